@@ -1,4 +1,4 @@
-"""The daemon: engine and API in one process."""
+"""Main function of the daemon, which runs the engine, the API server and the swarm agent."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ log = structlog.get_logger(__name__)
 ReadConfig = Callable[[], DaemonConfig]
 
 _STREAM_GRACE_S = 1.0
-# How long a CPU-bound thread may hold the GIL. Python's default of 5 ms is noticeable.
+# How long a CPU-bound thread may hold the GIL. Python's default of 5 ms adds noticeable latency.
 _SWITCH_INTERVAL_S = 0.0005
 # How long the engine may take to stop, beyond the containers' own timeouts.
 _ENGINE_GRACE_S = 30.0
@@ -48,7 +48,7 @@ _ENGINE_GRACE_S = 30.0
 def run(initial: DaemonConfig, read_config: ReadConfig) -> None:
     """Run until SIGTERM or SIGINT; SIGHUP reloads the configuration.
 
-    Errors:  SkepError if the daemon cannot start; everything is then undone.
+    Errors:  SkepError if the daemon cannot start; all resources are released first.
     """
     _set_up_logs(initial)
     os.environ.update(initial.proxies)  # read by requests to registries and by `docker info`
@@ -77,7 +77,7 @@ def _warn_if_clients_unverified(config: DaemonConfig, listeners: Iterable[Listen
     if tls is not None and not tls.verify and any(listener.tls for listener in listeners):
         log.warning(
             "daemon.clients_not_verified",
-            reason="whoever reaches the TCP port is root on this machine, without a certificate",
+            reason="any client of the TCP port has root access without a certificate",
         )
 
 
@@ -106,7 +106,7 @@ async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[
     headers = fixed_headers(own_version())
     server = ApiServer(app, listeners, headers, swarm_wiring.create_shortcut(swarm))
     metrics = swarm_wiring.create_metrics_server(swarm, engine, metrics_listeners)
-    # Objects from start-up live until the end, so the garbage collector can skip them.
+    # Objects created at startup live until exit, so the garbage collector can skip them.
     gc.collect()
     gc.freeze()
     await server.start()
@@ -137,7 +137,7 @@ async def _stop_engine(engine: Engine, live: LiveSettings) -> None:
 
 
 async def _reload(live: LiveSettings, read_config: ReadConfig, env: SystemEnv) -> None:
-    """Apply the settings that a reload can change; an invalid configuration changes nothing."""
+    """Apply the reloadable settings; if the new configuration is invalid, keep the current one."""
     notify_reloading()
     try:
         new_config = read_config()

@@ -1,6 +1,6 @@
 """Wiring of a swarm node: chooses the adapters that a daemon outside a swarm does not need.
 
-Import it only when needed: gRPC and cryptography take 20 MB and 0.25 s.
+Import this module lazily: importing gRPC and cryptography costs 20 MB of memory and 0.25 s.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from agent.adapters.engine_overlay import EngineOverlay
 from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.node_state import SavedNodeState
-from agent.core.task_to_container import LABEL, NodeFacts
+from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.overlay.sync import OverlaySync
 from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerLauncher
@@ -77,12 +77,12 @@ def new_node(
     worker = TaskWorker(
         WorkerEnv(
             executor=EngineExecutor(engine.containers, engine.overlay.state),
-            files=task_files(engine.containers),
+            files=create_task_files(engine.containers),
             records=TaskDatabase(file.directory / "tasks.db"),
             logs=EngineLogs(engine.containers),
             clock=clock,
             random=random,
-            node=lambda: _node_facts(certificates.node_id),
+            node=lambda: _get_node_info(certificates.node_id),
             networks=overlays,
         )
     )
@@ -110,16 +110,15 @@ def new_node(
 async def remove_tasks(engine: Engine, node_id: str) -> None:
     """Remove the swarm's task containers, task files and networks from this machine.
 
-    Other containers stay, but lose the swarm's networks.
-    node_id: the node whose tasks to remove; "" for all. Failures are logged and do not keep the
-    node in the swarm.
+    Only the tasks of `node_id` are removed, or all tasks if it is "". Other containers are kept,
+    but disconnected from swarm networks. Failures are only logged, so the node can still leave.
     """
     async with asyncio.TaskGroup() as group:
         for record in engine.containers.store.all():
-            task_node_id = (record.config.Labels or {}).get(f"{LABEL}node.id")
+            task_node_id = (record.config.Labels or {}).get(f"{LABEL_PREFIX}node.id")
             if task_node_id is not None and node_id in ("", task_node_id):
-                removal = remove(engine.containers, record.id, force=True, volumes=True)
-                group.create_task(_log_failure(removal, container=record.id))
+                operation = remove(engine.containers, record.id, force=True, volumes=True)
+                group.create_task(_log_failure(operation, container=record.id))
     engine.overlay.state.attachments = NoAttachments()
     overlay = EngineOverlay(engine.overlay)
     await _log_failure(close_gateway(engine.overlay))
@@ -131,26 +130,26 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
                 disconnect(engine.containers, network_id, request), container=sandbox.container_id
             )
         await _log_failure(overlay.drop(network_id), network=network_id)
-    files = task_files(engine.containers)
+    files = create_task_files(engine.containers)
     for task_id in await files.tasks():
         await _log_failure(files.remove(task_id), task=task_id)
 
 
-async def _log_failure(removal: Awaitable[object], **fields: str) -> None:
+async def _log_failure(operation: Awaitable[object], **fields: str) -> None:
     try:
-        await removal
+        await operation
     except NotFound:
         log.debug("swarm.gone_before", **fields)
     except SkepError as error:
         log.warning("swarm.not_removed", error=error.message, **fields)
 
 
-def task_files(engine: ContainersEnv) -> TmpfsTaskFiles:
+def create_task_files(engine: ContainersEnv) -> TmpfsTaskFiles:
     """Return the store of the tasks' secrets and configs."""
     settings = engine.settings.current
     return TmpfsTaskFiles(settings.exec_root / "tasks", settings.id_maps)
 
 
-def _node_facts(node_id: str) -> NodeFacts:
+def _get_node_info(node_id: str) -> TemplateNodeInfo:
     system = os.uname()
-    return NodeFacts(node_id, system.nodename, "linux", system.machine)
+    return TemplateNodeInfo(node_id, system.nodename, "linux", system.machine)

@@ -1,4 +1,4 @@
-"""Start another program of this installation, instead of `python -m NAME`.
+"""Launcher for another module of this installation; a safe replacement for `python -m NAME`.
 
     python -P own_program.py NAME ARGUMENTS...
 

@@ -11,7 +11,7 @@ from types import ModuleType
 
 from fastapi import FastAPI
 
-from agent.adapters.interfaces import list_interfaces, source_towards
+from agent.adapters.interfaces import find_source_address, list_interfaces
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_process import SubprocessLauncher
 from agent.adapters.manager_shortcut import ManagerShortcut
@@ -56,7 +56,7 @@ class SwarmWiring:
         return SwarmView(self.membership, self.manager)
 
     async def stop(self, *, keep_tasks_running: bool) -> None:
-        """Stop node and manager; the files stay."""
+        """Stop the node and its manager, but keep their files."""
         if self.membership.node is not None:
             if keep_tasks_running:
                 await self.membership.node.pause()
@@ -71,7 +71,7 @@ def prepare(config: DaemonConfig) -> SwarmWiring:
 
 
 def create_shortcut(swarm: SwarmWiring) -> ManagerShortcut:
-    """Return the shortcut for requests that only the manager serves."""
+    """Return the fast path that forwards simple swarm requests to the manager as raw bytes."""
     return ManagerShortcut(
         swarm.manager,
         lambda: manager_unavailable_error(swarm.membership.status) is None,
@@ -137,7 +137,7 @@ def install(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> SwarmEnv:
         manager=swarm.manager,
         clock=clock,
         host_interfaces=host_interfaces,
-        source_towards=source_towards,
+        find_source_address=find_source_address,
         describe=describe_node,
         new_node=new_node,
         remove_tasks=remove_tasks,
@@ -174,6 +174,6 @@ def create_metrics_server(
 
 def _import_node_wiring() -> ModuleType:
     """Import and return the module with a node's adapters; the first import takes 0.25 s."""
-    # gRPC would otherwise prepare for every child process that the daemon starts.
+    # Otherwise gRPC runs its fork handlers for every child process that the daemon starts.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
     return importlib.import_module("agent.node_wiring")

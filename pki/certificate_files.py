@@ -1,8 +1,8 @@
-"""A node's certificate on disk: root.crt, node.crt and node.key, replaced together.
+"""A node's certificate on disk: root.crt, node.crt and node.key, replaced atomically as a set.
 
-New files are first written to `next/`, which appears atomically, and then moved one by one. If the
-writer is killed in between, the next reader completes the move. node.key may be encrypted with a
-passphrase (a manager's `Keyring.node_key`).
+New files are staged in a directory that is atomically renamed to `next/`, and are then moved into
+place one by one. If the writer is killed in between, the next reader completes the move. node.key
+may be encrypted with a passphrase (a manager's `Keyring.node_key`).
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _NEXT, _PREPARED, _LOCK = "next", "next.new", ".lock"
 class CertificateFiles:
     """The files in `<state dir>/certificates`, shared by the agent and the local manager.
 
-    All methods block for the disk, or for the other process's lock: call them in a thread.
+    All methods block on disk I/O or on the file lock, so call them in a thread.
     """
 
     def __init__(self, state_dir: Path) -> None:
@@ -48,14 +48,14 @@ class CertificateFiles:
         """
         with self._locked():
             roots, chain, key = (self._read(name) for name in _MODES)
-        private = key_from_pem(key, passphrase if is_encrypted(key) else None)
+        private_key = key_from_pem(key, passphrase if is_encrypted(key) else None)
         certificate = load_chain(chain)[0]
         load_chain(roots)
-        if certificate.public_key() != private.public_key():
+        if certificate.public_key() != private_key.public_key():
             raise UnusableKey(
                 f"{self._directory / _KEY} is not the key of {self._directory / _CHAIN}"
             )
-        return Credentials(roots=roots, chain=chain, key=key_to_pem(private))
+        return Credentials(roots=roots, chain=chain, key=key_to_pem(private_key))
 
     def read_public(self) -> tuple[bytes, bytes]:
         """Return roots and chain, which need no passphrase. Errors: FileNotFoundError."""
@@ -101,13 +101,13 @@ class CertificateFiles:
         """Re-encrypt the key with the `new` passphrase; None means unencrypted."""
         with self._locked():
             key = self._read(_KEY)
-            private = key_from_pem(key, old if is_encrypted(key) else None)
-            replace_file(self._directory / _KEY, key_to_pem(private, new), _MODES[_KEY])
+            private_key = key_from_pem(key, old if is_encrypted(key) else None)
+            replace_file(self._directory / _KEY, key_to_pem(private_key, new), _MODES[_KEY])
 
     def remove(self) -> None:
         """Delete the certificate, because the node has left its cluster.
 
-        Other files in the directory stay.
+        Unknown files in the directory are kept.
         """
         for directory in (self._directory / _PREPARED, self._directory / _NEXT, self._directory):
             for name in _MODES:

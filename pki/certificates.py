@@ -1,8 +1,8 @@
-"""Certificates and signing requests of nodes, in X.509.
+"""X.509 certificates and certificate signing requests (CSRs) of nodes.
 
     O = cluster id    OU = swarm-manager or swarm-worker    CN = node id
 
-Only the key in a request matters: the manager writes the subject.
+Only the public key of a CSR is used; the manager sets the subject.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _CHAIN_LIMIT_BYTES = 256 << 10
 
 
 class CertificateRole(StrEnum):
-    """The role in a certificate's OU; JOIN belongs to a token, not to a node."""
+    """The role in a certificate's OU. JOIN marks certificates derived from a join token."""
 
     MANAGER = "swarm-manager"
     WORKER = "swarm-worker"
@@ -52,17 +52,17 @@ class Identity:
 
 
 def identity_of(certificate: x509.Certificate) -> Identity:
-    """Return the identity in a certificate; `is_issued_by` verifies it.
+    """Return the identity in a certificate's subject, without verifying the signature.
 
-    Errors:  BadCertificate for a missing or repeated part, or an unknown role.
+    Errors:  BadCertificate for a missing or repeated attribute, or an unknown role.
     """
     subject = certificate.subject
     try:
         role = CertificateRole(_single_attribute(subject, NameOID.ORGANIZATIONAL_UNIT_NAME))
     except ValueError:
-        raise BadCertificate("the certificate has no role that this cluster knows") from None
+        raise BadCertificate("the certificate has an unknown role") from None
     if role is CertificateRole.JOIN:
-        raise BadCertificate("the certificate names no node")
+        raise BadCertificate("a join certificate does not identify a node")
     return Identity(
         _single_attribute(subject, NameOID.COMMON_NAME),
         role,
@@ -73,18 +73,18 @@ def identity_of(certificate: x509.Certificate) -> Identity:
 def _single_attribute(name: x509.Name, oid: x509.ObjectIdentifier) -> str:
     values = name.get_attributes_for_oid(oid)
     if len(values) != 1 or not isinstance(values[0].value, str) or not values[0].value:
-        raise BadCertificate("the certificate's subject is not one of a node")
+        raise BadCertificate("the certificate's subject does not identify a node")
     return values[0].value
 
 
 def load_chain(pem: bytes) -> list[x509.Certificate]:
-    """Return the certificates of a PEM text, in order; BadCertificate when there is none."""
+    """Parse a PEM bundle into its certificates, in order. Errors: BadCertificate."""
     if len(pem) > _CHAIN_LIMIT_BYTES:
-        raise BadCertificate("the certificates are larger than any that this cluster makes")
+        raise BadCertificate("the certificate chain is too large")
     try:
         return x509.load_pem_x509_certificates(pem)
     except (ValueError, UnsupportedAlgorithm) as cause:
-        raise BadCertificate("no certificate in PEM form") from cause
+        raise BadCertificate("no valid PEM certificate found") from cause
 
 
 def load_certificate(pem: bytes) -> x509.Certificate:
@@ -116,7 +116,7 @@ def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
 def find_issuer(
     certificate: x509.Certificate, roots: Sequence[x509.Certificate]
 ) -> x509.Certificate | None:
-    """Return the root whose key signed the certificate; None when none of them did."""
+    """Return the root that signed the certificate, or None."""
     return next((root for root in roots if is_issued_by(certificate, root)), None)
 
 
@@ -144,13 +144,13 @@ def public_key_of_csr(pem: bytes) -> ec.EllipticCurvePublicKey:
     if len(pem) > _REQUEST_LIMIT_BYTES:
         raise BadSigningRequest(f"it is larger than {_REQUEST_LIMIT_BYTES} bytes")
     try:
-        request = x509.load_pem_x509_csr(pem)
-        is_genuine = request.is_signature_valid
-        key = request.public_key()
+        csr = x509.load_pem_x509_csr(pem)
+        is_signature_valid = csr.is_signature_valid
+        key = csr.public_key()
     except (ValueError, TypeError, UnsupportedAlgorithm) as cause:
-        raise BadSigningRequest("it is not PEM of a request") from cause
-    if not is_genuine:
-        raise BadSigningRequest("its signature is not by its own key")
+        raise BadSigningRequest("it is not a PEM-encoded CSR") from cause
+    if not is_signature_valid:
+        raise BadSigningRequest("its signature does not match its public key")
     if not isinstance(key, ec.EllipticCurvePublicKey) or key.curve.name != "secp256r1":
         raise BadSigningRequest("its key is not an elliptic curve key on P-256")
     return key

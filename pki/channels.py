@@ -1,4 +1,4 @@
-"""Secure channels to managers: mutual TLS that trusts only the cluster's root."""
+"""gRPC channels to managers, with mutual TLS that trusts only the cluster's root CA."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ import grpc.aio
 from pki.certificates import MANAGER_NAME
 
 MESSAGE_LIMIT_BYTES = 4 << 20  # larger data is split
-# Pings detect connections to dead machines. gRPC answers them itself, however busy Python is.
-# Managers ping once a second, as often as gRPC can, and wait only briefly: a node that is wrongly
-# taken for dead still has a grace period to reconnect, and a dead one's tasks are missing all that
-# time.
+# HTTP/2 keepalive pings detect dead peers. gRPC answers them in C, even while Python is busy.
+# Managers ping once a second, gRPC's maximum rate, with a short timeout: a node wrongly considered
+# dead still has a grace period to reconnect, whereas slow detection delays the rescheduling of a
+# dead node's tasks.
 _SERVER_PING_MS = 1_000
 _SERVER_PING_TIMEOUT_MS = 1_200
 _CLIENT_PING_MS = 2_000
@@ -28,7 +28,7 @@ _COMMON_OPTIONS: tuple[tuple[str, int], ...] = (
 SERVER_OPTIONS = (
     *_COMMON_OPTIONS,
     ("grpc.keepalive_timeout_ms", _SERVER_PING_TIMEOUT_MS),
-    # Without this option, gRPC waits for a minute, whatever the previous one says.
+    # Without this option, gRPC waits for a minute regardless of keepalive_timeout_ms.
     ("grpc.http2.ping_timeout_ms", _SERVER_PING_TIMEOUT_MS),
     ("grpc.keepalive_time_ms", _SERVER_PING_MS),
     ("grpc.http2.min_ping_interval_without_data_ms", _CLIENT_PING_MS // 2),
@@ -44,8 +44,8 @@ _CLIENT_OPTIONS = (
     ("grpc.keepalive_time_ms", _CLIENT_PING_MS),
     ("grpc.enable_http_proxy", 0),
     ("grpc.initial_reconnect_backoff_ms", 100),
-    # The minimum time for an attempt to connect. A manager with a thousand new nodes needs seconds
-    # for their handshakes, and aborted ones are wasted work.
+    # Also the minimum connect timeout. A manager needs seconds for the handshakes of a thousand new
+    # nodes, and a handshake that the client aborts is wasted work.
     ("grpc.min_reconnect_backoff_ms", 2_000),
     ("grpc.max_reconnect_backoff_ms", 2_000),
     ("grpc.use_local_subchannel_pool", 1),  # channels never share a connection
@@ -68,8 +68,10 @@ class Credentials:
 def open_channel(address: str, credentials: Credentials) -> grpc.aio.Channel:
     """Return a channel to the manager at host:port; close it after use.
 
-    The peer must be a manager of this cluster: its certificate needs a trusted root and a manager's
-    name, whatever the address. New credentials need a new channel.
+    The peer must be a manager of this cluster: its certificate must chain to a trusted root and
+    contain `MANAGER_NAME`, regardless of the address. New credentials require a new channel.
     """
-    secure = grpc.ssl_channel_credentials(credentials.roots, credentials.key, credentials.chain)
-    return grpc.aio.secure_channel(address, secure, options=_CLIENT_OPTIONS)
+    channel_credentials = grpc.ssl_channel_credentials(
+        credentials.roots, credentials.key, credentials.chain
+    )
+    return grpc.aio.secure_channel(address, channel_credentials, options=_CLIENT_OPTIONS)

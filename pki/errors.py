@@ -6,22 +6,22 @@ from api.errors import Forbidden, InvalidArgument, Unauthenticated, Unavailable
 
 
 class ManagerUnreachable(Unavailable):
-    """No manager answers at the address."""
+    """No manager responds at the address."""
 
     def __init__(self, address: str, reason: str) -> None:
         super().__init__(f"could not reach a manager at {address}: {reason}")
 
 
 class BadCertificate(Unauthenticated):
-    """The certificate is not valid here; the message names it and the reason."""
+    """The certificate is invalid or untrusted; the message gives the reason."""
 
 
 class BadSigningRequest(InvalidArgument):
-    """The signing request is not signed by its own key, or of an unsupported kind."""
+    """The CSR is malformed, has an invalid signature, or has an unsupported key type."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"invalid certificate signing request: {reason}")
 
 
 class UnusableKey(Forbidden):
-    """The private key cannot be read: encrypted with another key, or of an unsupported kind."""
+    """The private key cannot be loaded: the passphrase is wrong, or its type is unsupported."""

@@ -1,6 +1,6 @@
-"""Find out why a manager and a node refuse each other: gRPC reports only a closed connection.
+"""Diagnose a failed TLS handshake with a manager, which gRPC reports only as a closed connection.
 
-A second handshake, by Python's own TLS, shows which side refused.
+A second handshake with the `ssl` module shows which peer rejected the other's certificate.
 """
 
 from __future__ import annotations
@@ -53,16 +53,16 @@ async def diagnose_handshake(
 
 
 def _try_handshake(address: str, context: ssl.SSLContext, timeout_s: float) -> SkepError | None:
-    """Attempt a handshake outside the event loop, whose TLS would log a traceback when aborted."""
+    """Attempt a blocking handshake; the event loop's TLS would log a traceback if it is aborted."""
     host, _, port = address.rpartition(":")
-    with socket.create_connection((host.strip("[]"), int(port)), timeout_s) as plain:
+    with socket.create_connection((host.strip("[]"), int(port)), timeout_s) as tcp_socket:
         try:
-            session = context.wrap_socket(plain, server_hostname=MANAGER_NAME)
+            tls_socket = context.wrap_socket(tcp_socket, server_hostname=MANAGER_NAME)
         except ssl.SSLCertVerificationError as cause:
             return UntrustedManager(address, cause.verify_message)
-        with session:
+        with tls_socket:
             try:
-                greeting = session.recv(1)
+                greeting = tls_socket.recv(1)
             except ssl.SSLError:
                 return CertificateRejected(address)
     return None if greeting else CertificateRejected(address)

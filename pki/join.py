@@ -1,10 +1,10 @@
 """The certificate of a joining node, derived from the join token's secret.
 
-Managers accept only peers with a certificate, which a joining node does not have yet. So both sides
-derive a key from the secret (HKDF), and a CA from the key. Managers trust this
-CA, and the node issues itself a certificate with it. A peer without a valid token fails in
-the handshake, and the secret itself is sent only to a manager whose root was checked. The
-certificate has no practical expiry: rotating the token revokes it, and a node's clock may be wrong.
+Managers require mutual TLS, but a joining node has no certificate yet. Both peers therefore derive
+a key from the secret (HKDF), and a CA from that key. Managers trust this CA, and the node uses it
+to issue itself a certificate. A peer without a valid token fails the handshake, and the secret
+itself is sent only to a manager whose root was verified. The certificate effectively never expires,
+because a node's clock may be wrong; rotating the token revokes it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from pki.keys import key_to_pem, new_key
 from pki.tokens import JoinToken
 
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
-_SEED_BYTES = 48  # 128 bits more than the order, which removes the bias of the remainder
+_SEED_BYTES = 48  # 128 bits more than the order, which makes modulo bias negligible
 _NOT_BEFORE = datetime.datetime(2000, 1, 1, tzinfo=datetime.UTC)
 _NOT_AFTER = datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
 
@@ -58,9 +58,9 @@ def _derive_key(token: JoinToken) -> ec.EllipticCurvePrivateKey:
 
 
 def _ca_certificate(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
-    """Return the certificate of the derived key.
+    """Return the self-signed CA certificate of the derived key.
 
-    Its name has the key's fingerprint, so that successive tokens never share a name.
+    Its subject contains the key's fingerprint, so that successive tokens never share a subject.
     """
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     name = _subject_name(identifier.digest.hex())
@@ -86,10 +86,10 @@ def _certificate_builder(
     )
 
 
-def _subject_name(common: str) -> x509.Name:
+def _subject_name(common_name: str) -> x509.Name:
     return x509.Name(
         [
             x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, CertificateRole.JOIN),
-            x509.NameAttribute(NameOID.COMMON_NAME, common),
+            x509.NameAttribute(NameOID.COMMON_NAME, common_name),
         ]
     )

@@ -17,10 +17,10 @@ from protos.errors import translate_rpc_errors
 
 @asynccontextmanager
 async def open_join_channel(address: str, token: JoinToken) -> AsyncIterator[grpc.aio.Channel]:
-    """Open a channel to the manager at host:port, trusting only the root that the token names.
+    """Open a channel to the manager at host:port, trusting only the root that the token pins.
 
-    Errors:  those of `fetch_root`, also if the token is rotated while the block runs; the
-             SkepErrors of failed calls in the block.
+    Errors:  as `fetch_root`, which also applies if the token is rotated during the block; a
+             SkepError if an RPC in the block fails.
     """
     root = await fetch_root(address, token)
     try:
@@ -29,5 +29,6 @@ async def open_join_channel(address: str, token: JoinToken) -> AsyncIterator[grp
                 yield channel
     except (Unavailable, Unauthenticated):
         # gRPC reports a token that was just rotated as a closed socket or an unknown certificate.
+        # Fetching the root again raises the more specific InvalidJoinToken in that case.
         await fetch_root(address, token)
         raise

@@ -1,4 +1,4 @@
-"""A joining node's key and signing request, kept on disk so that a retry joins the same node."""
+"""A joining node's key and CSR, stored on disk so that a retried join gets the same node id."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ def load_or_create_join_csr(directory: Path) -> tuple[bytes, bytes]:
     try:
         key, begin, rest = path.read_bytes().partition(_REQUEST_BEGIN)
     except FileNotFoundError:
-        private = new_key()
-        key, request = key_to_pem(private), new_csr(private)
+        private_key = new_key()
+        key, csr = key_to_pem(private_key), new_csr(private_key)
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        replace_file(path, key + request)
-        return key, request
+        replace_file(path, key + csr)
+        return key, csr
     return key, begin + rest
 
 

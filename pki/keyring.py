@@ -4,10 +4,10 @@ Without autolock, the KEK is in the file itself, which protects only copies of t
 With autolock, it is the operator's unlock key, and never on disk. All data is encrypted with data
 keys, so that locking, or changing the KEK, changes only this file.
 
-    data keys   encrypt the log's records: the newest encrypts, older ones still decrypt
+    data keys   for Raft log records: the newest key encrypts, older keys only decrypt
     node key    number 0: the passphrase of node.key
 
-Source:  AES-256-GCM (NIST SP 800-38D); a key's number and purpose are authenticated with it.
+Source:  AES-256-GCM (NIST SP 800-38D); a key's number and purpose are the associated data.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ _VERSION = 1
 
 
 class DamagedKeys(Internal):
-    """keys.json cannot be read, and so neither can the data that it encrypts."""
+    """keys.json is corrupt, so the manager's data cannot be decrypted."""
 
     def __init__(self, path: str) -> None:
         super().__init__(
-            f"{path} is damaged: without it this manager's data cannot be opened. Put it back "
-            "from a backup, or let the node leave the swarm (--force) and join again"
+            f"{path} is damaged: without it this manager's data cannot be decrypted. Restore it "
+            "from a backup, or leave the swarm (--force) and join again"
         )
 
 
@@ -67,22 +67,22 @@ class KeyFile(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True)
 class Keyring:
-    """A manager's decrypted keys. `data` has at least one key, by number, oldest first."""
+    """A manager's decrypted keys. `data` maps numbers to one or more data keys, oldest first."""
 
     node_key: bytes = field(repr=False)
     data: dict[int, bytes] = field(repr=False)
 
     @property
     def newest(self) -> int:
-        """The number of the key that encrypts."""
+        """The number of the data key that is used for encryption."""
         return max(self.data)
 
     def with_new_key(self) -> Keyring:
-        """Return the ring with another data key, which encrypts from now on."""
+        """Return the keyring with a new data key, which is used for encryption from now on."""
         return Keyring(self.node_key, {**self.data, self.newest + 1: new_key()})
 
-    def without_before(self, number: int) -> Keyring:
-        """Return the ring without data keys older than this one; the newest always stays."""
+    def without_keys_before(self, number: int) -> Keyring:
+        """Return the keyring without the data keys below `number`; the newest is always kept."""
         remaining = {n: key for n, key in self.data.items() if n >= min(number, self.newest)}
         return Keyring(self.node_key, remaining)
 
@@ -93,12 +93,12 @@ def new_key() -> bytes:
 
 
 def new_keyring() -> Keyring:
-    """Return a ring with one data key."""
+    """Return a keyring with a node key and one data key."""
     return Keyring(new_key(), {1: new_key()})
 
 
 def wrap(ring: Keyring, kek: bytes, *, is_locked: bool) -> bytes:
-    """Return the file's content: all keys encrypted with the KEK, which is left out when locked."""
+    """Encrypt all keys with the KEK, and serialize them; a locked file omits the KEK."""
     cipher = AESGCM(kek)
     keys = {_NODE_KEY: ring.node_key, **ring.data}
     wrapped = tuple(
@@ -122,7 +122,7 @@ def read_key_file(content: bytes, path: str) -> KeyFile:
 
 
 def unwrap(file: KeyFile, kek: bytes | None, path: str) -> Keyring:
-    """Return the decrypted keys; an unlocked file has the KEK itself.
+    """Decrypt the keys. `kek` is needed only for a locked file.
 
     Errors:  InvalidUnlockKey for a wrong or missing key; DamagedKeys if the key is right, but
              decryption fails.

@@ -17,7 +17,7 @@ def new_key() -> ec.EllipticCurvePrivateKey:
 
 
 def key_to_pem(key: ec.EllipticCurvePrivateKey, passphrase: bytes | None = None) -> bytes:
-    """Return the key as PKCS#8, encrypted where there is a passphrase."""
+    """Return the key as PKCS#8 PEM, encrypted if a passphrase is given."""
     encryption: serialization.KeySerializationEncryption = serialization.NoEncryption()
     if passphrase is not None:
         encryption = serialization.BestAvailableEncryption(passphrase)
@@ -27,11 +27,11 @@ def key_to_pem(key: ec.EllipticCurvePrivateKey, passphrase: bytes | None = None)
 
 
 def key_from_pem(pem: bytes, passphrase: bytes | None = None) -> ec.EllipticCurvePrivateKey:
-    """Return the key. Errors: UnusableKey, which never contains any of it."""
+    """Load a PEM key. Errors: UnusableKey, whose message never contains key material."""
     try:
         key = serialization.load_pem_private_key(pem, passphrase)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        raise UnusableKey("the private key is not PEM, or has another passphrase") from None
+        raise UnusableKey("the private key is not valid PEM, or the passphrase is wrong") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise UnusableKey("the private key is not an elliptic curve key")
     return key

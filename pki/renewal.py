@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-# Certificates are valid from before their creation, for slow clocks; that time does not count.
+# Certificates are backdated to tolerate clock skew; that period is not counted as lifetime.
 _BACKDATE = timedelta(hours=1)
-_EARLIEST = 0.5
-_SPREAD = 0.3
+_MIN_LIFETIME_FRACTION = 0.5
+_JITTER_FRACTION = 0.3
 
 
 def renewal_time(not_before: datetime, not_after: datetime, jitter: float) -> datetime:
@@ -16,5 +16,7 @@ def renewal_time(not_before: datetime, not_after: datetime, jitter: float) -> da
     `jitter` is random in [0, 1). Backdating counts as at most a third of a short lifetime.
     """
     lifetime = not_after - not_before
-    start = not_before + min(_BACKDATE, lifetime / 3)
-    return start + (not_after - start) * (_EARLIEST + _SPREAD * jitter)
+    issued_at = not_before + min(_BACKDATE, lifetime / 3)
+    return issued_at + (not_after - issued_at) * (
+        _MIN_LIFETIME_FRACTION + _JITTER_FRACTION * jitter
+    )

@@ -1,7 +1,7 @@
-"""The first contact with a cluster: fetch its root certificate and check it by the token's digest.
+"""Fetch a cluster's root CA certificate, and verify it against the digest in the join token.
 
-This also distinguishes a refused token from an unreachable manager: after the handshake, a manager
-that does not know the token closes with an alert, while one that does sends a greeting.
+This also distinguishes a rejected token from an unreachable manager. After the handshake, a manager
+that rejects the token sends a TLS alert; otherwise it sends its HTTP/2 connection preface.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from pki.join import join_credentials
 from pki.ssl_context import load_credentials
 from pki.tokens import JoinToken, root_digest
 
-_DER = 2  # ssl's own number for the form of a certificate's bytes
+_DER = 2  # the value of `_ssl.ENCODING_DER`
 
 
 async def fetch_root(address: str, token: JoinToken, timeout_s: float = 10) -> bytes:
@@ -64,16 +64,17 @@ async def _fetch(address: str, token: JoinToken) -> bytes:
 
 def _describe_failure(cause: OSError | EOFError) -> str:
     if isinstance(cause, ssl.SSLError | EOFError):
-        return "the server there does not speak TLS as managers do"
+        return "the TLS handshake failed; the server may not be a manager"
     if cause.errno is not None and cause.errno > 0:
         return os.strerror(cause.errno)
-    return str(cause) or "the connection broke"
+    return str(cause) or "the connection was lost"
 
 
 def _unverified_context(credentials: Credentials) -> ssl.SSLContext:
     """Return a client context without verification, since the digest is a stricter check.
 
-    Only TLS 1.3, in which the manager sends its chain before it verifies ours.
+    It requires TLS 1.3, where the client's handshake completes before the manager verifies the
+    client's certificate, so the manager's chain is available even if the token is rejected.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -85,7 +86,7 @@ def _unverified_context(credentials: Credentials) -> ssl.SSLContext:
 
 
 def _peer_chain(writer: asyncio.StreamWriter) -> list[x509.Certificate]:
-    """Return the certificates that the peer sent, unchecked."""
+    """Return the unverified certificate chain that the peer sent."""
     session: Any = writer.get_extra_info("ssl_object")
     if hasattr(session, "get_unverified_chain"):  # public from Python 3.13 on
         encoded = session.get_unverified_chain()

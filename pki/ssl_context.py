@@ -1,4 +1,4 @@
-"""Load credentials into Python's own TLS, which reads certificates from files only."""
+"""Load in-memory credentials into the `ssl` module, which only reads certificates from files."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@
     SWMKEY-1-<43 characters>                   the key that unlocks a locked manager
 
 The digest identifies the cluster: a node trusts only managers whose root matches it.
-Source:  the forms are Docker's, for its command line and users' scripts.
+Source:  the formats are Docker's, for compatibility with its CLI and with users' scripts.
 """
 
 from __future__ import annotations

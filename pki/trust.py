@@ -1,4 +1,4 @@
-"""Peers that a manager accepts: the cluster's nodes, and holders of a valid join token."""
+"""Authenticate the peers of a manager: the cluster's nodes, and holders of a valid join token."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ JOINING = Identity("", CertificateRole.JOIN, "")
 
 @dataclass(frozen=True, slots=True)
 class Trust:
-    """The roots, and the CAs of the join tokens (`pki.join`)."""
+    """The trusted root CAs, and the CAs derived from the join tokens (see `pki.join`)."""
 
     roots: tuple[x509.Certificate, ...]
     joins: tuple[x509.Certificate, ...] = ()
@@ -38,23 +38,23 @@ class Trust:
         return to_pem(*self.roots, *self.joins)
 
     def roots_pem(self) -> bytes:
-        """Return only the roots, which nodes and managers trust for managers."""
+        """Return only the root CAs, in PEM; clients verify a manager's certificate against them."""
         return to_pem(*self.roots)
 
     def identify(
         self, certificate: x509.Certificate, chain: Sequence[x509.Certificate] = ()
     ) -> Identity:
-        """Return the certificate's identity; JOINING for one made from a token.
+        """Return the certificate's identity, or JOINING if it was derived from a join token.
 
-        The subject counts only if a root signed the certificate, or a CA in the chain that
-        a root signed (cross-signed during a rotation). The holder of a token could write any name.
+        The subject is trusted only if the issuer is a root, or an intermediate CA in the chain that
+        a root signed (cross-signed during a rotation). A token holder could claim any subject.
         Errors:  BadCertificate if neither a root nor a token's CA signed it.
         """
         if find_issuer(certificate, [*self.roots, *self._intermediates(chain)]) is not None:
             return identity_of(certificate)
         if find_issuer(certificate, self.joins) is not None:
             return JOINING
-        raise BadCertificate("the certificate is not of this cluster")
+        raise BadCertificate("the certificate was not issued by this cluster")
 
     def _intermediates(self, chain: Sequence[x509.Certificate]) -> list[x509.Certificate]:
         """Return the CA certificates in a chain that a root has signed."""

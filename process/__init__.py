@@ -1,1 +1,1 @@
-"""Back-off, clocks, logs and other parts that all processes of Skep share."""
+"""Back-off, clocks, logging and other utilities that all Skep processes share."""

@@ -16,8 +16,8 @@ def replace_file(
 ) -> None:
     """Replace a file durably; readers see the old or the new content, even after a power loss.
 
-    Only one writer at a time. The temporary file, by default the path plus `TEMPORARY_SUFFIX`, is
-    overwritten if a killed writer left it.
+    Concurrent writers are not supported. The temporary file defaults to the path plus
+    `TEMPORARY_SUFFIX`, and is overwritten if an earlier writer left it behind.
     """
     temporary = temporary or path.with_name(path.name + TEMPORARY_SUFFIX)
     write_file(temporary, content, mode)

@@ -1,4 +1,4 @@
-"""Durations in Go's form: `1h30m`, `500ms`."""
+"""Parse durations in Go's format, such as `1h30m` or `500ms`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _UNIT_NS = {
 
 
 def duration_ns(text: str) -> int | None:
-    """Return the nanoseconds, None for an invalid duration."""
+    """Parse a duration into nanoseconds; return None if it is invalid."""
     if not _DURATION.fullmatch(text):
         return None
     return sum(int(float(number) * _UNIT_NS[unit]) for number, unit in _PART.findall(text))

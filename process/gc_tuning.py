@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 @contextmanager
 def freeze_imports() -> Iterator[None]:
-    """Pause the garbage collector within the block; then exempt all present objects from it."""
+    """Disable the garbage collector during the block, and then call `gc.freeze`."""
     gc.disable()
     try:
         yield

@@ -23,9 +23,9 @@ _PRIORITIES = {"debug": 7, "info": 6, "warning": 4, "error": 3, "critical": 2}
 
 
 def set_up_logs(level: str, log_format: str) -> None:
-    """Log at this level and above; may be called again.
+    """Configure logging at this level and above; may be called again to reconfigure.
 
-    Libraries that use standard logging appear from level warning on.
+    Libraries that use the standard `logging` module log only warnings and errors.
     """
     threshold = _LEVELS[level]
     render: structlog.typing.Processor

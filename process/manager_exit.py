@@ -1,4 +1,4 @@
-"""Exit codes by which a manager tells its daemon why it exited."""
+"""Exit codes with which a manager reports the reason for its exit to the daemon."""
 
 from __future__ import annotations
 

@@ -35,9 +35,9 @@ async def cancel(*tasks: asyncio.Future[Any]) -> None:
 async def run_to_completion(work: Awaitable[T]) -> T:
     """Return the result of `work`, deferring the caller's cancellation until it is done.
 
-    Use it for clean-up, and for work in threads. Under `asyncio.shield` the caller would leave
-    immediately and release its locks, while the work still needs them. `asyncio.shield` suits only
-    a wait for a task that has another owner.
+    Use it for clean-up, and for work in threads. With `asyncio.shield`, a cancelled caller would
+    return immediately and release locks that the work still needs. Use `asyncio.shield` only to
+    wait for a task that is owned by other code.
     """
     task = asyncio.ensure_future(work)
     try:

@@ -15,7 +15,7 @@ _RFC3339 = re.compile(r"(.{19})(?:\.([0-9]{1,9})[0-9]*)?(Z|[+-][0-9]{2}:[0-9]{2}
 
 
 def to_api_time(time_ns: int) -> str:
-    """Return RFC 3339 without trailing zeros, as Go prints it; 0 is Go's zero time, year 1."""
+    """Format nanoseconds as RFC 3339 without trailing zeros, as Go does; 0 gives `ZERO_TIME`."""
     if time_ns == 0:
         return ZERO_TIME
     seconds, fraction = divmod(time_ns, _NS)

@@ -1,4 +1,4 @@
-"""The version and the source revision that are running."""
+"""The version and Git revision of the running Skep installation."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 _CHECKOUT = Path(__file__).parents[1] / ".git"
 _REVISION_FILE = Path(__file__).with_name("revision")  # written by distribution packages
 
-# `skep` on PyPI is another program.
+# The name `skep` on PyPI belongs to an unrelated project.
 DISTRIBUTION = "skep-engine"
 
 
@@ -26,12 +26,12 @@ def revision(git: Path = _CHECKOUT) -> str:
 
     `git` is a repository's directory, or the `.git` file of a linked worktree.
     """
-    if pointer := _read(git):
-        git = git.parent / pointer.removeprefix("gitdir: ")
+    if gitdir_line := _read(git):
+        git = git.parent / gitdir_line.removeprefix("gitdir: ")
     head = _read(git / "HEAD") or _read(_REVISION_FILE) or _installed_commit()
     if head.startswith("ref: "):
-        shared = git / (_read(git / "commondir") or ".")
-        head = _commit_of(shared, head.removeprefix("ref: "))
+        common_dir = git / (_read(git / "commondir") or ".")
+        head = _resolve_ref(common_dir, head.removeprefix("ref: "))
     return head[:7]
 
 
@@ -44,7 +44,7 @@ def _installed_commit() -> str:
         return ""
 
 
-def _commit_of(git: Path, ref: str) -> str:
+def _resolve_ref(git: Path, ref: str) -> str:
     """Return a branch's commit, from its loose ref or from packed-refs."""
     packed = (line.split(" ", 1) for line in _read(git / "packed-refs").splitlines())
     return _read(git / ref) or next((pair[0] for pair in packed if pair[1:] == [ref]), "")

@@ -7,7 +7,7 @@ from protos.skep.v1 import dispatcher_pb2 as wire
 
 
 def to_wire(counts: ConnectionCounts | None) -> wire.ConnectionCounts | None:
-    """Return the message for a node's counts; None if the node does not count."""
+    """Convert a node's connection counts to a message; None if the node collects no counts."""
     if counts is None:
         return None
     return wire.ConnectionCounts(
@@ -25,7 +25,7 @@ def to_wire(counts: ConnectionCounts | None) -> wire.ConnectionCounts | None:
 
 
 def from_wire(request: wire.HeartbeatRequest) -> ConnectionCounts | None:
-    """Return the counts in a heartbeat; None if the node does not count."""
+    """Return the connection counts in a heartbeat; None if the node collects no counts."""
     if not request.HasField("connections"):
         return None
     return {

@@ -1,7 +1,7 @@
-"""Errors across gRPC: a SkepError raised in a manager's method is raised again in its caller.
+"""Propagate errors across gRPC: a SkepError raised in a manager is raised again in the caller.
 
-The status carries the message; the trailing metadata `skep-error` carries the names of the error's
-classes, leaf first. A caller of another version that lacks the leaf class raises its base.
+The gRPC status carries the message. The trailing metadata `skep-error` lists the error's class and
+its base classes, most derived first. The caller raises the first class that its version defines.
 """
 
 from __future__ import annotations
@@ -63,17 +63,17 @@ def from_status(error: grpc.aio.AioRpcError) -> SkepError:
     metadata = cast("grpc.aio.Metadata | None", error.trailing_metadata())
     names = str(metadata.get(_METADATA_KEY, "")) if metadata else ""
     message = error.details() or error.code().name.lower().replace("_", " ")
-    return _rebuild(_class_of(names, error.code()), message)
+    return _rebuild(_find_error_class(names, error.code()), message)
 
 
 def code_of(error: SkepError) -> grpc.StatusCode:
-    """Return the gRPC status for the error."""
+    """Return the gRPC status code for the error."""
     code = grpc.StatusCode.__members__[error.grpc]
     return grpc.StatusCode.INTERNAL if code is grpc.StatusCode.OK else code
 
 
 def details_of(error: SkepError) -> str:
-    """Return the error's message, cut to fit the header."""
+    """Return the error's message, truncated to fit in a header."""
     if len(error.message) <= _MESSAGE_LIMIT:
         return error.message
     return error.message[: _MESSAGE_LIMIT - 1] + "…"
@@ -85,7 +85,7 @@ def metadata_of(error: SkepError) -> tuple[tuple[str, str], ...]:
     return ((_METADATA_KEY, ",".join(kind.__name__ for kind in classes)),)
 
 
-def _class_of(names: str, code: grpc.StatusCode) -> type[SkepError]:
+def _find_error_class(names: str, code: grpc.StatusCode) -> type[SkepError]:
     if names:
         by_name = {kind.__name__: kind for kind in _subclasses(SkepError)}
         for name in names.split(","):

@@ -1,4 +1,4 @@
-"""Convert log options and log positions to and from their messages."""
+"""Convert log options and log positions to and from protobuf messages."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from protos.skep.v1.logs_pb2 import LogsOptions, LogsPosition
 
 
 def to_wire(options: LogOptions) -> LogsOptions:
-    """Return the message of options."""
+    """Convert log options to a message."""
     return LogsOptions(
         follow=options.follow,
         stdout=options.stdout,
@@ -22,7 +22,7 @@ def to_wire(options: LogOptions) -> LogsOptions:
 
 
 def from_wire(message: LogsOptions) -> LogOptions:
-    """Return the options in a message."""
+    """Convert a message to log options."""
     return LogOptions(
         follow=message.follow,
         stdout=message.stdout,
@@ -35,7 +35,7 @@ def from_wire(message: LogsOptions) -> LogOptions:
 
 
 def positions_to_wire(positions: Mapping[str, LogPosition]) -> list[LogsPosition]:
-    """Return the messages of positions by task."""
+    """Convert a map from task id to log position to a list of messages."""
     return [
         LogsPosition(task_id=task_id, moment_ns=position.moment_ns, count=position.count)
         for task_id, position in positions.items()
@@ -43,5 +43,5 @@ def positions_to_wire(positions: Mapping[str, LogPosition]) -> list[LogsPosition
 
 
 def positions_from_wire(messages: Iterable[LogsPosition]) -> dict[str, LogPosition]:
-    """Return the positions by task."""
+    """Convert a list of messages to a map from task id to log position."""
     return {message.task_id: LogPosition(message.moment_ns, message.count) for message in messages}

@@ -1,4 +1,4 @@
-"""Convert overlay updates, attachments and gateway reports to and from their messages."""
+"""Convert overlay updates, attachments and gateway reports to and from protobuf messages."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from protos.skep.v1 import dispatcher_pb2, overlay_pb2
 
 
 def to_wire(update: OverlayUpdate) -> overlay_pb2.OverlayMessage:
-    """Return the message of an update."""
+    """Convert an overlay update to a message."""
     return overlay_pb2.OverlayMessage(
         complete=update.is_complete,
         networks=map(_change_to_wire, update.networks),
@@ -33,7 +33,7 @@ def to_wire(update: OverlayUpdate) -> overlay_pb2.OverlayMessage:
 
 
 def from_wire(message: overlay_pb2.OverlayMessage) -> OverlayUpdate:
-    """Return the update in a message. Errors: Unsupported when the managers are newer."""
+    """Convert a message to an overlay update. Errors: Unsupported if its version is too new."""
     return OverlayUpdate(
         is_complete=message.complete,
         networks=tuple(map(_change_from_wire, message.networks)),
@@ -43,28 +43,28 @@ def from_wire(message: overlay_pb2.OverlayMessage) -> OverlayUpdate:
 
 
 def attachment_to_wire(attachment: AttachmentAddresses) -> overlay_pb2.AttachResponse:
-    """Return the message of a container's attachment."""
+    """Convert a container's attachment to a message."""
     return overlay_pb2.AttachResponse(
         network=_network_to_wire(attachment.network), addresses=attachment.addresses
     )
 
 
 def attachment_from_wire(response: overlay_pb2.AttachResponse) -> AttachmentAddresses:
-    """Return a container's attachment. Errors: Unsupported when the managers are newer."""
+    """Convert a message to an attachment. Errors: Unsupported if its version is too new."""
     return AttachmentAddresses(_network_from_wire(response.network), tuple(response.addresses))
 
 
 def report_to_wire(session_id: str, report: GatewayReport) -> overlay_pb2.ReportRequest:
-    """Return the message of a gateway's report."""
+    """Convert a gateway report to a message."""
     return overlay_pb2.ReportRequest(session_id=session_id, report=msgspec.msgpack.encode(report))
 
 
 def report_from_wire(request: overlay_pb2.ReportRequest) -> GatewayReport:
-    """Return a gateway's report. Errors: Unsupported."""
+    """Convert a message to a gateway report. Errors: Unsupported if it cannot be decoded."""
     try:
         return msgspec.msgpack.decode(request.report, type=GatewayReport)
     except msgspec.MsgspecError as error:
-        raise Unsupported(f"a gateway's report cannot be read: {error}") from error
+        raise Unsupported(f"cannot decode a gateway report: {error}") from error
 
 
 def _change_to_wire(change: NetworkUpdate) -> overlay_pb2.NetworkChange:
@@ -95,7 +95,7 @@ def _change_from_wire(change: overlay_pb2.NetworkChange) -> NetworkUpdate:
 
 
 def _network_to_wire(network: ClusterNetwork) -> dispatcher_pb2.ApiValue:
-    """Return a network, marked with the oldest version that reads all of it."""
+    """Encode a network, tagged with the oldest format version that supports all of its fields."""
     return dispatcher_pb2.ApiValue(
         version=required_version(network), msgpack=msgspec.msgpack.encode(network)
     )
@@ -104,13 +104,13 @@ def _network_to_wire(network: ClusterNetwork) -> dispatcher_pb2.ApiValue:
 def _network_from_wire(value: dispatcher_pb2.ApiValue) -> ClusterNetwork:
     if value.version > VERSION:
         raise Unsupported(
-            f"the managers send networks in version {value.version}; this node reads up to "
+            f"the managers send networks in version {value.version}; this node supports up to "
             f"{VERSION}: upgrade it"
         )
     try:
         return msgspec.msgpack.decode(value.msgpack, type=ClusterNetwork)
     except msgspec.MsgspecError as error:
-        raise Unsupported(f"a network cannot be read: {error}") from error
+        raise Unsupported(f"cannot decode a network: {error}") from error
 
 
 def _member_to_wire(member: Member) -> overlay_pb2.Member:
@@ -170,7 +170,7 @@ def _service_from_wire(service: overlay_pb2.ServiceEndpoint) -> OverlayService:
 
 
 def _route_from_wire(data: bytes) -> HttpRoute | None:
-    """Return a route; None if this node cannot read it, and so balances by connection."""
+    """Decode an HTTP route; None if absent or unreadable, so the node balances per connection."""
     try:
         return msgspec.msgpack.decode(data, type=HttpRoute) if data else None
     except msgspec.MsgspecError:

@@ -1,1 +1,1 @@
-"""The agent's adapters."""
+"""Adapters that connect the agent to the engine, the managers and the disk."""

@@ -22,15 +22,15 @@ _KINDS: dict[int, type[Assignment]] = {
 
 
 def to_wire(value: Any) -> wire.ApiValue:
-    """Return a value of the API's types as a message.
+    """Encode an API object as an `ApiValue` message.
 
-    Managers of any version accept it: an older one ignores unknown fields.
+    Managers of any version accept the message, because older versions ignore unknown fields.
     """
     return wire.ApiValue(version=1, msgpack=msgspec.msgpack.encode(value))
 
 
 def assignments_from_wire(message: wire.AssignmentsMessage) -> AssignmentsMessage:
-    """Decode a message, skipping the kinds of object that this node does not know.
+    """Decode an assignments message, skipping unknown kinds of object.
 
     Errors:  Unsupported if the managers use a newer version.
     """
@@ -53,10 +53,10 @@ def _key_from_wire(key: wire.AssignmentKey) -> AssignmentKey:
 def _decode_assignment(kind: type[Assignment], value: wire.ApiValue) -> Assignment:
     if value.version > VERSION:
         raise Unsupported(
-            f"the managers send tasks in version {value.version}, and this node reads up to "
+            f"the managers send tasks in version {value.version}, but this node supports up to "
             f"{VERSION}: upgrade it"
         )
     try:
         return msgspec.msgpack.decode(value.msgpack, type=kind)
     except msgspec.MsgspecError as error:
-        raise Unsupported(f"an assignment cannot be read: {error}") from error
+        raise Unsupported(f"cannot decode an assignment: {error}") from error

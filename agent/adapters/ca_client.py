@@ -18,22 +18,22 @@ _TIMEOUT_S = 15.0
 class GrpcCaClient:
     """Implements `CaClient`. Each request opens its own connection."""
 
-    async def admit(
-        self, address: str, token: JoinToken, request: bytes, availability: str
+    async def issue_with_token(
+        self, address: str, token: JoinToken, csr: bytes, availability: str
     ) -> CertificateResponse:
-        """Request a joining node's first certificate for a signing request."""
+        """Request a joining node's first certificate, authenticating with the join token."""
         message = IssueNodeCertificateRequest(
-            signing_request=request, token=token.text(), availability=availability
+            signing_request=csr, token=token.text(), availability=availability
         )
         async with open_join_channel(address, token) as channel:
             return await _issue(channel, message)
 
-    async def issue(
-        self, address: str, credentials: Credentials, request: bytes
+    async def renew(
+        self, address: str, credentials: Credentials, csr: bytes
     ) -> CertificateResponse:
-        """Request a renewed certificate for the node that has these credentials."""
+        """Request a renewed certificate, authenticating with the node's current credentials."""
         async with open_channel(address, credentials) as channel:
-            return await _issue(channel, IssueNodeCertificateRequest(signing_request=request))
+            return await _issue(channel, IssueNodeCertificateRequest(signing_request=csr))
 
 
 async def _issue(

@@ -24,7 +24,7 @@ class DiskCertificates:
         self._files = CertificateFiles(directory)
 
     async def read_public(self) -> tuple[bytes, bytes] | None:
-        """Return roots and chain; None if there are none."""
+        """Return the trusted roots and the certificate chain; None if there is no certificate."""
         return await _run_in_thread(self._read_public)
 
     async def load(self, passphrase: bytes | None) -> Credentials:
@@ -49,10 +49,10 @@ class DiskCertificates:
 
     async def read_manager_keys(self) -> KeyFile | None:
         """Return the local manager's keys, still encrypted."""
-        return await _run_in_thread(self._manager_keys)
+        return await _run_in_thread(self._read_manager_keys)
 
     async def load_or_create_join_csr(self) -> tuple[bytes, bytes]:
-        """Return the key and the signing request for a join; they survive a crash."""
+        """Return the private key and the CSR for a join; both are stored to survive a crash."""
         return await _run_in_thread(lambda: load_or_create_join_csr(self._directory))
 
     def _read_public(self) -> tuple[bytes, bytes] | None:
@@ -62,7 +62,7 @@ class DiskCertificates:
         self._files.replace(credentials, passphrase)
         delete_join_csr(self._directory)
 
-    def _manager_keys(self) -> KeyFile | None:
+    def _read_manager_keys(self) -> KeyFile | None:
         path = self._directory / KEY_FILE
         try:
             return read_key_file(path.read_bytes(), str(path))

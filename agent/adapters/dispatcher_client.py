@@ -1,4 +1,4 @@
-"""gRPC client of the dispatcher."""
+"""gRPC client of the leader's dispatcher, overlay and log broker services."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ class GrpcDispatchers:
     """Implements `Dispatchers`."""
 
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
-        """Return the dispatcher at host:port."""
+        """Return a client of the dispatcher at host:port."""
         return _GrpcDispatcher(
             open_channel(address, credentials), partial(diagnose_handshake, address, credentials)
         )
@@ -83,9 +83,9 @@ class _GrpcDispatcher:
     async def session(
         self, registration: SessionRequest
     ) -> AsyncIterator[SessionMessage | LeaderRedirect]:
-        """Register, and yield session messages.
+        """Register the node, and yield session messages.
 
-        If certificates prevent the connection, the error says which one, and what to do.
+        If the TLS handshake fails, the error names the rejected certificate and the remedy.
         """
         request = wire.SessionRequest(
             description=to_wire(registration.description),
@@ -107,7 +107,7 @@ class _GrpcDispatcher:
     async def heartbeat(
         self, session_id: str, timeout_s: float, connections: ConnectionCounts | None = None
     ) -> HeartbeatReply:
-        """Send a heartbeat with the counted connections."""
+        """Send a heartbeat that carries the node's connection counts."""
         request = wire.HeartbeatRequest(
             session_id=session_id, connections=connections_to_wire(connections)
         )
@@ -116,7 +116,7 @@ class _GrpcDispatcher:
         return HeartbeatReply(response.period_ms / 1000, tuple(response.counted_services))
 
     async def pause(self, session_id: str, timeout_s: float) -> None:
-        """Announce that this agent stops and will return."""
+        """Announce that this agent is temporarily unavailable, while its tasks keep running."""
         with _unary_call():
             await self._stub.Pause(wire.PauseRequest(session_id=session_id), timeout=timeout_s)
 
@@ -144,7 +144,7 @@ class _GrpcDispatcher:
     async def confirm_overlays(
         self, session_id: str, sequence: int, draining: Collection[str] = ()
     ) -> None:
-        """Confirm that this node has applied updates of networks."""
+        """Acknowledge the overlay updates up to this sequence number."""
         request = overlay_wire.ConfirmRequest(
             session_id=session_id, sequence=sequence, draining=sorted(draining)
         )
@@ -157,7 +157,9 @@ class _GrpcDispatcher:
         with _unary_call():
             await OverlayStub(self._channel).Report(request, timeout=_UPDATE_TIMEOUT_S)
 
-    async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:
+    async def wait_overlays_settled(
+        self, session_id: str, limit_s: float, task_id: str = ""
+    ) -> Settled:
         """Wait until all nodes have applied the current state, and the task has drained."""
         request = overlay_wire.SettledRequest(
             session_id=session_id, limit_ms=round(limit_s * 1000), task_id=task_id
@@ -189,7 +191,7 @@ class _GrpcDispatcher:
     async def keep_attachments(
         self, session_id: str, attachments: Collection[tuple[str, str]]
     ) -> None:
-        """Release all containers' addresses except these."""
+        """Release the addresses of all container attachments except the given ones."""
         request = overlay_wire.KeepRequest(
             session_id=session_id,
             attachments=[
@@ -235,13 +237,13 @@ class _GrpcDispatcher:
             call.cancel()
 
     async def publish_logs(
-        self, session_id: str, reading_id: str, messages: AsyncIterator[PublishLogsMessage]
+        self, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
     ) -> None:
-        """Send the logs of a subscription."""
+        """Stream the logs of a subscription to the log broker."""
         call = LogsStub(self._channel).Publish()
         try:
             with translate_rpc_errors():
-                await _write_all(call, session_id, reading_id, messages)
+                await _write_all(call, session_id, subscription_id, messages)
                 await call
         finally:
             call.cancel()
@@ -258,21 +260,21 @@ def _unary_call() -> Iterator[None]:
         with translate_rpc_errors():
             yield
     except asyncio.CancelledError:
-        # gRPC cancels the calls of a closed channel, also those of tasks that outlive the session.
+        # gRPC cancels the calls of a closed channel, even if the calling task is not cancelled.
         if (task := asyncio.current_task()) is None or task.cancelling():
             raise
         raise Unavailable("the connection to the manager was closed; try again") from None
 
 
 async def _write_all(
-    call: Any, session_id: str, reading_id: str, messages: AsyncIterator[PublishLogsMessage]
+    call: Any, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
 ) -> None:
     # The first message identifies the subscription, even if there is no output.
-    await call.write(LogsPublishRequest(reading_id=reading_id, session_id=session_id))
+    await call.write(LogsPublishRequest(reading_id=subscription_id, session_id=session_id))
     async for message in messages:
         await call.write(
             LogsPublishRequest(
-                reading_id=reading_id,
+                reading_id=subscription_id,
                 session_id=session_id,
                 data=message.data,
                 problem=message.problem,
@@ -305,7 +307,10 @@ def _session_from_wire(message: wire.SessionMessage) -> SessionMessage | LeaderR
 async def reassemble_updates(
     messages: AsyncIterable[overlay_wire.OverlayMessage],
 ) -> AsyncIterator[OverlayUpdate]:
-    """Join fragmented updates: the first fragment alone would remove the routes of the others."""
+    """Reassemble updates that were split into several messages.
+
+    Applying the first fragment on its own would remove the routes in the remaining fragments.
+    """
     update: OverlayUpdate | None = None
     async for message in messages:
         fragment = update_from_wire(message)

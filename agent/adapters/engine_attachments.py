@@ -1,4 +1,4 @@
-"""Lets the engine reserve addresses on the cluster's networks with the managers."""
+"""Reserve addresses on attachable overlay networks for the engine's standalone containers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from engine.ports.attachments import AddressGrant
 
 
 class StaticAddressUnsupported(Unsupported):
-    """The managers' version does not accept requested addresses."""
+    """The managers are too old to assign a static IP address."""
 
     def __init__(self) -> None:
         super().__init__(

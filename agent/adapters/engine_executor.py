@@ -11,7 +11,7 @@ import msgspec
 import structlog
 
 from agent.core.connections import count_inbound, exposed_tcp_ports, listening_ports
-from agent.core.task_files import PlacedFile
+from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import ExitStatus, RunningContainer
 from api.errors import Internal, NoSuchContainer, NotFound, NotModified, SkepError
@@ -34,8 +34,8 @@ log = structlog.get_logger(__name__)
 
 # More simultaneous starts would only compete for the CPUs.
 _MAX_CONCURRENT_STARTS = 8
-# Closing a listener resets connections that it has not accepted, so wait up to a second for them.
-# Accepted connections may last for ever, so wait only 0.2 s for short requests.
+# Closing a listener resets the connections in its accept queue, so wait up to 1 s for it to empty.
+# Accepted connections may stay open indefinitely, so they get only 0.2 s to finish short requests.
 _DRAIN_POLL_S = 0.02
 _DRAIN_POLLS, _ACCEPTED_POLLS = 50, 10
 _PORT_POLL_S = 0.1
@@ -51,9 +51,9 @@ class EngineExecutor:
         self._starts = asyncio.Semaphore(_MAX_CONCURRENT_STARTS)
 
     async def ensure_image(self, reference: str, auth: str) -> None:
-        """Pull the image if it is missing or its tag has moved; tasks share a pull.
+        """Pull the image if it is missing or its tag has changed; concurrent tasks share one pull.
 
-        If the registry fails, the node's image of that name is used.
+        If the registry fails, the local image with that name is used.
         """
         key = f"{reference} {auth}"
         pull_task = self._pulls.get(key)
@@ -74,7 +74,7 @@ class EngineExecutor:
             return None
         return record.id if record.name == name else None
 
-    async def create(self, container: TaskContainer, files: Sequence[PlacedFile]) -> str:
+    async def create(self, container: TaskContainer, files: Sequence[TaskFileMount]) -> str:
         """Create the container."""
         file_mounts = {file.target: file.source for file in files}
         async with self._starts:
@@ -85,14 +85,14 @@ class EngineExecutor:
 
     async def start(self, container_id: str) -> None:
         """Start the container."""
-        # Its addresses are in the task's assignment.
+        # The task's assignment includes the addresses, so the engine must not request any.
         self._overlay.preallocated.add(container_id)
         async with self._starts:
             with suppress(NotModified):
                 await start(self._env, container_id)
 
     def inspect(self, container_id: str) -> RunningContainer:
-        """Return the container's process and ports."""
+        """Return the container's pid and published ports."""
         record = self._get_record(container_id)
         return RunningContainer(record.state.pid, tuple(_published_ports(record)))
 
@@ -111,7 +111,7 @@ class EngineExecutor:
     async def wait_listening(
         self, container_id: str, ports: Collection[int], timeout_s: float
     ) -> None:
-        """Wait, for a limited time, until a container without a health check listens."""
+        """Wait up to `timeout_s` until a container without a health check listens on its ports."""
         config = self._get_record(container_id).config
         exposed = exposed_tcp_ports(config.ExposedPorts or {})
         if probe_of(config) is not None or not (ports or exposed):
@@ -142,10 +142,11 @@ class EngineExecutor:
         return ExitStatus(response.StatusCode, "out of memory" if was_oom_killed else "")
 
     async def wait_drained(self, container_id: str) -> None:
-        """Wait, briefly, until pending connections are accepted and short requests are done."""
+        """Wait briefly until pending connections are accepted and short requests have finished."""
         pid = self._get_record(container_id).state.pid
         for poll in range(_DRAIN_POLLS):
-            # The first pause covers connections sent before the last node learned of the stop.
+            # Sleep first: connections may still arrive that were opened just before the last
+            # node removed the task from load balancing.
             await asyncio.sleep(_DRAIN_POLL_S)
             try:
                 inbound = count_inbound(*await asyncio.to_thread(_read_tcp_tables, pid))
@@ -191,12 +192,12 @@ class EngineExecutor:
         self, container_id: str, condition: Callable[[ContainerRecord], bool]
     ) -> ContainerRecord:
         """Wait until the record meets the condition; return it. Errors: NoSuchContainer."""
-        listener = self._env.events.subscribe()
+        subscription = self._env.events.subscribe()
         try:
             while not condition(record := self._get_record(container_id)):
-                await listener.next()
+                await subscription.next()
         finally:
-            listener.close()
+            subscription.close()
         return record
 
     def _get_record(self, container_id: str) -> ContainerRecord:
@@ -207,7 +208,7 @@ class EngineExecutor:
 
 
 def _read_tcp_tables(pid: int) -> list[str]:
-    """Return the kernel's connection tables for a process's network. Errors: OSError."""
+    """Return /proc/PID/net/tcp and tcp6 of a process's network namespace. Errors: OSError."""
     net = Path(f"/proc/{pid}/net")
     return [path.read_text() for path in (net / "tcp", net / "tcp6") if path.exists()]
 

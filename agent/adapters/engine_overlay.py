@@ -1,4 +1,8 @@
-"""Overlay networks of the engine in the daemon's process."""
+"""Apply overlay network state to the engine that runs in the daemon's process.
+
+A target is a task that a service's load balancer forwards to. A retired target gets no new
+connections, but keeps its established ones. Flows are conntrack entries.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +42,7 @@ class EngineOverlay:
         return {network.id for network in self._env.store.all() if network.scope == SWARM}
 
     def attachments(self) -> set[tuple[str, str]]:
-        """Return standalone containers' attachments; after a restart, also those of old tasks."""
+        """Return standalone containers' attachments, plus those of tasks from before a restart."""
         store, preallocated = self._env.store, self._env.state.preallocated
         network_ids = self.network_ids()
         return self._env.state.pending_grants | {
@@ -50,12 +54,12 @@ class EngineOverlay:
         }
 
     async def put(self, network: ClusterNetwork, node_address: str) -> None:
-        """Create or update an overlay network; ignore others. Errors: BadNetwork, Internal."""
+        """Create or update an overlay network; ignore other drivers. Errors: SkepError."""
         if network.DriverState.Name == _DRIVER:
             await put_overlay(self._env, overlay_record(network, node_address))
 
     async def drop(self, network_id: str) -> bool:
-        """Remove a network; return False while containers are on it."""
+        """Remove a network; return False if containers are still attached to it."""
         record = self._env.store.find(network_id)
         if record is not None and record.is_ingress:
             await self._leave_ingress(network_id)
@@ -81,11 +85,11 @@ class EngineOverlay:
         await age_flows(self._env)
 
     async def is_rekeying_due(self) -> bool:
-        """Return whether this node's key has encrypted too many packets."""
+        """Return whether this node's IPsec key has reached its packet limit."""
         return await is_rekeying_due(self._env)
 
     async def set_keys(self, keys: Sequence[OverlayKey]) -> None:
-        """Replace the keys. Errors: Internal."""
+        """Replace the IPsec keys. Errors: Internal."""
         await set_keys(self._env, keys)
 
     async def count_connections(self, services: Collection[str]) -> ConnectionCounts | None:
@@ -98,11 +102,11 @@ class EngineOverlay:
             await apply_update(self._env, update, node_id)
 
     async def prepare_routes(self, update: OverlayUpdate, node_id: str) -> None:
-        """Give the HTTP gateway the urgent part of an update, before its networks are applied."""
+        """Apply the route changes that must reach the HTTP gateway before the network changes."""
         await prepare_routes(self._env, update, node_id)
 
     async def apply_routes(self, update: OverlayUpdate) -> None:
-        """Give the HTTP gateway an update, after its networks are applied."""
+        """Apply the remaining route changes to the HTTP gateway, after the network changes."""
         if self._env.state.gateway is not None:
             await self._env.state.gateway.apply(update)
 
@@ -111,16 +115,16 @@ class EngineOverlay:
         return self._env.state.has_route(service_id)
 
     async def draining(self) -> frozenset[str]:
-        """Return the tasks that are no longer targets, but still serve the gateway's requests."""
+        """Return the former targets that still have in-flight requests from the HTTP gateway."""
         gateway = self._env.state.gateway
         return frozenset() if gateway is None else await gateway.draining()
 
     async def gateway_report(self) -> GatewayReport | None:
-        """Return the gateway's counts and problems; None while this node needs no gateway."""
+        """Return the gateway's request counts and problems; None if this node needs no gateway."""
         gateway = self._env.state.gateway
         return None if gateway is None else await gateway.report()
 
     async def repair_gateway(self) -> None:
-        """Retry the gateway's failed steps."""
+        """Retry the gateway operations that have failed."""
         if self._env.state.gateway is not None:
             await self._env.state.gateway.repair()

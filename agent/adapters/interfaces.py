@@ -24,8 +24,8 @@ async def list_interfaces() -> list[Interface]:
         raise Internal(f"cannot read this machine's addresses: {error.strerror}") from error
 
 
-async def source_towards(remotes: Sequence[str]) -> str:
-    """Return the local address from which this machine reaches one of these remotes (host:port).
+async def find_source_address(remotes: Sequence[str]) -> str:
+    """Return the local source address of the route to the first reachable remote (host:port).
 
     Uses the kernel's routes, and sends nothing except DNS queries for host names. Returns "" if
     there is no address, or only a link-local one.
@@ -48,8 +48,8 @@ def _read_interfaces() -> list[Interface]:
         links = netlink.links(connection)
         entries = netlink.addresses(connection)
     addresses: dict[int, list[Address]] = {}
-    for index, text in entries:
-        addresses.setdefault(index, []).append(ip_interface(text).ip)
+    for index, cidr in entries:
+        addresses.setdefault(index, []).append(ip_interface(cidr).ip)
     return [
         Interface(link.name, tuple(addresses.get(link.index, ())), bool(link.flags & _LOOPBACK))
         for link in links

@@ -1,4 +1,4 @@
-"""HTTP/1.1 to the local manager over its unix socket, with persistent connections."""
+"""HTTP/1.1 client for the local manager's unix socket, with a pool of keep-alive connections."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any, cast
 
 import httptools
 
-from agent.ports.manager_api import Header, ManagerGone, ManagerRequest, ResponseStream
+from agent.ports.manager_api import Header, ManagerConnectionLost, ManagerRequest, ResponseStream
 from api.swarm_errors import ManagerNotReady
 from process.tasks import cancel
 
@@ -118,23 +118,23 @@ class ManagerConnection(asyncio.Protocol):
     # Callbacks of the transport.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Store the new connection."""
+        """Store the transport."""
         # uvloop's transports do not inherit from asyncio's classes.
         self._transport = cast("asyncio.Transport", transport)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Record that the connection is gone."""
+        """Record that the connection was closed, and wake all waiters."""
         del exc
         self._lost = True
         self._writable.set()
         self._activity.set()
 
     def pause_writing(self) -> None:
-        """Stop sending: the manager is slow."""
+        """Pause the upload: the transport's write buffer is full."""
         self._writable.clear()
 
     def resume_writing(self) -> None:
-        """Continue to send."""
+        """Resume the upload."""
         self._writable.set()
 
     def data_received(self, data: bytes) -> None:
@@ -167,7 +167,7 @@ class ManagerConnection(asyncio.Protocol):
             self.headers.append((name, value))
 
     def on_headers_complete(self) -> None:
-        """Record that the head is complete."""
+        """Record that the status line and headers have been received."""
         assert self._parser is not None
         self.status = self._parser.get_status_code()
         self._has_head = True
@@ -182,7 +182,7 @@ class ManagerConnection(asyncio.Protocol):
         self._is_complete = True
         self._parser = None
 
-    # Interface for the client.
+    # Methods for `ManagerHttp` and its callers.
 
     @property
     def transport(self) -> asyncio.Transport:
@@ -197,7 +197,7 @@ class ManagerConnection(asyncio.Protocol):
         return is_idle and self._keep_alive and not self._lost and not self._chunks
 
     def start_request(self, request: ManagerRequest, body: bytes | None) -> None:
-        """Send a request's head, and its body if it is complete."""
+        """Send the request line and headers, and `body` unless it is streamed (None)."""
         self._reset()
         self._parser = httptools.HttpResponseParser(self)
         lines = [request.method, b" ", request.target, b" HTTP/1.1\r\nhost: manager\r\n"]
@@ -216,7 +216,7 @@ class ManagerConnection(asyncio.Protocol):
         self._write(b"".join([*lines, b"\r\n", body or b""]))
 
     async def send_body(self, chunks: AsyncIterator[bytes]) -> None:
-        """Send a body's chunks, waiting while the manager is slow."""
+        """Stream the request body, with backpressure."""
         async for chunk in chunks:
             if not chunk:
                 continue
@@ -228,10 +228,13 @@ class ManagerConnection(asyncio.Protocol):
             self._write(b"0\r\n\r\n")
 
     async def wait_for_head(self, upload: asyncio.Future[None] | None) -> None:
-        """Wait for the response's head. Errors: ManagerGone; errors of the body's source."""
+        """Wait for the status line and headers.
+
+        Errors:  ManagerConnectionLost, or the exception with which `upload` failed.
+        """
         while not self._has_head:
             if self._lost:
-                raise ManagerGone
+                raise ManagerConnectionLost
             self._activity.clear()
             if upload is None:
                 await self._activity.wait()
@@ -255,14 +258,14 @@ class ManagerConnection(asyncio.Protocol):
         return body
 
     async def iter_chunks(self) -> AsyncIterator[bytes]:
-        """Yield the body as it arrives. Errors: ManagerGone."""
+        """Yield the body as it arrives. Errors: ManagerConnectionLost."""
         while True:
             while self._chunks:
                 yield self._pop_chunk()
             if self._is_complete:
                 return
             if self._lost:
-                raise ManagerGone
+                raise ManagerConnectionLost
             self._activity.clear()
             await self._activity.wait()
 

@@ -20,13 +20,13 @@ from agent.ports.manager_process import (
 from process.streams import send
 
 _STOP_GRACE_S = 10.0
-# How long to read the last message of an exited process: another process may still hold its pipe.
+# Timeout for the last status line of an exited manager: another process may keep its pipe open.
 _LAST_LINE_TIMEOUT_S = 1.0
 _LINE_LIMIT_BYTES = 1 << 20
 
 
 class _StatusLine(msgspec.Struct):
-    """A JSON line on the manager's stdout: it is ready, or it exits with this error."""
+    """A JSON line on the manager's stdout that reports either readiness or a fatal error."""
 
     ready: bool = False
     locked: bool = False
@@ -38,8 +38,8 @@ class _StatusLine(msgspec.Struct):
 class SubprocessLauncher:
     """Implements `ManagerLauncher`.
 
-    When the daemon dies, for whatever reason, the kernel stops its manager, which would otherwise
-    block the next one. setpriv requests this before the manager's program starts.
+    The manager is started through `setpriv --pdeathsig`, so the kernel terminates it when the
+    daemon dies. An orphaned manager would prevent the next one from starting.
     """
 
     def __init__(self, socket: Path, log_level: str = "info", log_format: str = "text") -> None:
@@ -88,13 +88,14 @@ class _ManagerSubprocess:
         self._process = process
 
     async def wait_ready(self) -> ManagerReady:
-        """Wait until the manager serves."""
+        """Wait until the manager accepts requests."""
         status = await self._read_status()
         if status.ready:
             return ManagerReady(status.node_id, status.locked)
         code = await self._process.wait()
         raise ManagerFailed(
-            status.error or f"the manager ended with {code}: its own log says why", status.code
+            status.error or f"the manager ended with {code}: see its log for the reason",
+            status.code,
         )
 
     async def wait_exit(self) -> ManagerExit:

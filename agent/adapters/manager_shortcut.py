@@ -1,4 +1,4 @@
-"""Forward simple requests to the manager as raw bytes.
+"""Fast path ("shortcut") that forwards simple requests to the manager as raw bytes, without ASGI.
 
 This uses the connection pool of `ManagerHttp`. The manager proxy handles a request instead if it
 has a chunked or large body, is an upgrade or a log stream, finds no idle connection, or arrives
@@ -15,7 +15,7 @@ from typing import cast
 import httptools
 
 from agent.adapters.manager_http import ManagerConnection, ManagerHttp
-from agent.ports.manager_api import ManagerGone
+from agent.ports.manager_api import ManagerConnectionLost
 from api.http.shortcut import Downstream, Relay
 
 _BODY_LIMIT_BYTES = 256 << 10
@@ -43,7 +43,7 @@ class ManagerShortcut:
         )
 
     def body_length(self, head: bytes) -> int | None:
-        """Return the length of the body of a simple request for the manager; None for others."""
+        """Return the body length if the request qualifies for the fast path, otherwise None."""
         if (
             not self._simple_request.fullmatch(head)
             or _UNSUPPORTED_HEADER.search(head)
@@ -51,7 +51,7 @@ class ManagerShortcut:
         ):
             return None
         if _OLD_SERVICE_WRITE.match(head):
-            return None  # the manager proxy must pin its image
+            return None  # before API 1.30, the manager proxy must pin the service's image
         length_headers = _ANY_LENGTH.findall(head)
         if not length_headers:
             return 0
@@ -111,7 +111,7 @@ class _Relay(asyncio.Protocol):
         self._keep_alive = self._parser.should_keep_alive()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Report that the manager is gone."""
+        """Fail the relay because the connection to the manager was lost."""
         self._connection.connection_lost(exc)
         self._fail()
 
@@ -120,12 +120,12 @@ class _Relay(asyncio.Protocol):
         self._transport.pause_reading()
 
     def resume(self) -> None:
-        """Continue to read the response."""
+        """Resume reading the response."""
         if self._downstream is not None:
             self._transport.resume_reading()
 
     def abandon(self) -> None:
-        """Close the connection: the client is gone."""
+        """Abort the connection to the manager because the client has disconnected."""
         self._downstream = None
         self._transport.abort()
 
@@ -143,4 +143,4 @@ class _Relay(asyncio.Protocol):
         downstream, self._downstream = self._downstream, None
         self._transport.abort()
         if downstream is not None:
-            downstream.fail_relay(ManagerGone())
+            downstream.fail_relay(ManagerConnectionLost())

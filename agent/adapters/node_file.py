@@ -1,4 +1,4 @@
-"""node.json, and the swarm's directory."""
+"""Store the node's swarm membership in `<data root>/swarm/node.json`, and clean that directory."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ _MANAGER_FILES = (
     f"{_RAFT_LOG}-mark",
     "keys.json",
 )
-# The names of all files of node and manager, by directory, inner ones first. No other file is ever
-# deleted.
+# Maps each directory, innermost first, to a pattern for the files that node and manager create in
+# it. Files that do not match are never deleted.
 _CERTIFICATE = re.compile(r"(root\.crt|node\.crt|node\.key)(\.new)?|\.lock")
 _OWN_FILES = {
     "certificates/next.new": _CERTIFICATE,
@@ -63,17 +63,17 @@ class DiskNodeFile:
         await self._run_in_thread("write", lambda: self._save(state))
 
     async def claim(self) -> None:
-        """Delete old state, and refuse other files."""
+        """Delete leftover state; raise Conflict if the directory contains unknown files."""
         await self._run_in_thread("clear", self._clear)
         foreign = await self._run_in_thread("read", self._list_foreign_files)
         if foreign:
             raise Conflict(
                 f"{self.directory} holds files that are not Skep's ({', '.join(foreign)}): "
-                "move them away, and try again"
+                "move them elsewhere and try again"
             )
 
     async def clear(self) -> None:
-        """Delete the state."""
+        """Delete the node's and the manager's files; keep unknown files, and log a warning."""
         await self._run_in_thread("clear", self._clear)
         foreign = await self._run_in_thread("read", self._list_foreign_files)
         if foreign:
@@ -91,8 +91,8 @@ class DiskNodeFile:
         try:
             return await finish_in_thread(work)
         except OSError as error:
-            where = error.filename or self.directory
-            raise Internal(f"cannot {action} {where}: {error.strerror}") from error
+            path = error.filename or self.directory
+            raise Internal(f"cannot {action} {path}: {error.strerror}") from error
 
     def _load(self) -> SavedNodeState | None:
         try:
@@ -107,7 +107,7 @@ class DiskNodeFile:
                 f"{self.directory} to take this node out of its swarm"
             ) from error
         if state.version > VERSION:
-            raise Internal(f"{self._path} was written by a newer version of this program")
+            raise Internal(f"{self._path} was written by a newer version of Skep")
         return state
 
     def _save(self, state: SavedNodeState) -> None:
@@ -137,7 +137,7 @@ class DiskNodeFile:
 
 
 def _remove_matching(directory: Path, pattern: re.Pattern[str]) -> None:
-    """Delete the files with these names, and the directory if it is then empty."""
+    """Delete the files that match the pattern, and then the directory if it is empty."""
     if not directory.is_dir():
         return
     for name in os.listdir(directory):

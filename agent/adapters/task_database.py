@@ -1,4 +1,4 @@
-"""The database for a node's tasks."""
+"""Persist the node's assigned tasks and their networks in SQLite (tasks.db)."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class TaskDatabase:
         )
 
     async def probe_disk(self) -> None:
-        """Test the disk: write as much as a small task needs, and delete it again."""
+        """Check that the disk is writable by writing, syncing and deleting a 1 MiB file."""
         await asyncio.to_thread(self._probe_disk)
 
     async def close(self) -> None:

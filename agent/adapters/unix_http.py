@@ -1,4 +1,4 @@
-"""Send single HTTP requests to a unix socket, for commands that use a daemon or manager."""
+"""Blocking HTTP client with which CLI commands call a daemon's or manager's unix socket."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def send_request(
 ) -> Iterator[http.client.HTTPResponse]:
     """Send a request and yield the response, which must be read within the block.
 
-    A mapping is sent as JSON, an iterator's bytes as they arrive.
+    A mapping `body` is encoded as JSON; an iterator is streamed.
     Errors:  Unavailable if nothing listens, ErrorResponse for a status of 400 or higher.
     """
     connection = _UnixConnection(path, timeout_s)

@@ -1,4 +1,4 @@
-"""A directory of dated backups: the name of the next one, and the old ones to delete."""
+"""Naming and retention of timestamped backups in a directory."""
 
 from __future__ import annotations
 
@@ -15,6 +15,6 @@ def name_at(moment: datetime) -> str:
 
 
 def surplus(names: Iterable[str], keep: int) -> list[str]:
-    """Return all but the newest `keep` backups; files with other names do not count."""
+    """Return the backups to delete: all but the newest `keep`. Other file names are ignored."""
     backups = sorted((name for name in names if _NAME.fullmatch(name)), reverse=True)
     return backups[keep:]

@@ -1,4 +1,4 @@
-"""The file with the key for an operator's backups: created once, reused, never overwritten."""
+"""`--key-file`: the backup encryption key, which is created once, reused and never overwritten."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _PREFIX = "SKEPBACKUP-1-"
 def read_existing_key(file: Path) -> str:
     """Return the key for the next backup; "" if the file has none yet.
 
-    A pipe or device is written for each backup, and never read.
+    A pipe or device is never read: each backup writes a new key to it.
     Errors:  InvalidArgument if the file has other content.
     """
     try:
@@ -25,10 +25,10 @@ def read_existing_key(file: Path) -> str:
         return ""
     except OSError as error:
         raise InvalidArgument(f"cannot read the key in {file}: {error.strerror}") from error
-    text = _read(file)
-    if text and (not text.startswith(_PREFIX) or len(text.split()) > 1):
+    key = _read(file)
+    if key and (not key.startswith(_PREFIX) or len(key.split()) > 1):
         raise InvalidArgument(f"{file} does not contain a backup key: choose another file")
-    return text
+    return key
 
 
 def read_or_prompt_key(file: Path | None) -> str:
@@ -44,7 +44,7 @@ def read_or_prompt_key(file: Path | None) -> str:
 
 
 def save_key(file: Path, key: str) -> None:
-    """Write a new key durably; existing content stays.
+    """Append a new key to the file, and fsync it; existing content is never overwritten.
 
     Errors:  Conflict if another backup has created the file meanwhile; OSError, after removing a
              file that this call created.
@@ -54,7 +54,7 @@ def save_key(file: Path, key: str) -> None:
     try:
         descriptor = os.open(file, flags, 0o600)
     except FileExistsError as error:
-        raise Conflict(f"another backup has just created {file}: run this one again") from error
+        raise Conflict(f"another backup has just created {file}: run the command again") from error
     try:
         with os.fdopen(descriptor, "w", encoding="ascii") as stream:
             stream.write(f"{key}\n")

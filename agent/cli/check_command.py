@@ -33,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Print the missing requirements; return 0 if all of them are optional."""
+    """Print the missing requirements; return 0 if only optional ones are missing."""
     del parsed
     programs = find_missing(PROGRAMS, _available_programs())
     features = find_missing(FEATURES, _available_features())
@@ -45,17 +45,17 @@ def run(parsed: argparse.Namespace) -> int:
         programs.append(PROXY)
     for line in conflicts:
         sys.stdout.write(f"{line}\n")
-    manager = next(filter(shutil.which, _PACKAGE_MANAGERS), "")
-    if command := install_command(programs, manager):
+    package_manager = next(filter(shutil.which, _PACKAGE_MANAGERS), "")
+    if command := install_command(programs, package_manager):
         sys.stdout.write(f"Install it:  {command}\n")
-    if any(requirement.is_needed for requirement in (*programs, *features)) or conflicts:
+    if any(requirement.is_required for requirement in (*programs, *features)) or conflicts:
         return 1
     sys.stdout.write("Skep can run here.\n")
     return 0
 
 
 def find_shadowed_packages(root: Path) -> list[str]:
-    """Return a line for each of our packages that another distribution has replaced."""
+    """Return a message for each Skep package that another Python distribution shadows."""
     lines = []
     for name in _OWN_PACKAGES:
         spec = importlib.util.find_spec(name)
@@ -72,7 +72,7 @@ def find_shadowed_packages(root: Path) -> list[str]:
 
 
 def find_former_distribution() -> list[str]:
-    """Return a line if release 0.1.0, which had the name `skep`, is still installed."""
+    """Return a message if release 0.1.0, which was distributed as `skep`, is still installed."""
     for distribution in distributions(name="skep"):
         if "agent/daemon.py," in (distribution.read_text("RECORD") or ""):
             return [
@@ -91,7 +91,7 @@ def _proxy_problem() -> str:
 
 
 def _format_missing(requirement: Requirement) -> str:
-    kind = "missing" if requirement.is_needed else "not found"
+    kind = "missing" if requirement.is_required else "not found"
     return f"{kind:<10} {' or '.join(requirement.any_of)}: {requirement.purpose}"
 
 
@@ -112,14 +112,14 @@ def _available_programs() -> set[str]:
 def _available_features() -> set[str]:
     """Return the kernel's features: built in, loaded, or available as modules."""
     release = platform.release()
-    listed = {"overlay"} if "\toverlay" in _read(Path("/proc/filesystems")) else set()
-    listed |= {line.split()[0] for line in _read(Path("/proc/modules")).splitlines() if line}
+    loaded = {"overlay"} if "\toverlay" in _read(Path("/proc/filesystems")) else set()
+    loaded |= {line.split()[0] for line in _read(Path("/proc/modules")).splitlines() if line}
     modules = Path("/lib/modules", release)
-    text = "".join(_read(modules / name) for name in ("modules.builtin", "modules.dep"))
+    module_index = "".join(_read(modules / name) for name in ("modules.builtin", "modules.dep"))
     names = {name for requirement in FEATURES for name in requirement.any_of}
-    available = {name for name in names if name in listed or f"/{name}.ko" in text}
-    # Without a list of modules, only overlayfs can be ruled out; assume that the rest is built in.
-    return available if text else available | names - {"overlay"}
+    available = {name for name in names if name in loaded or f"/{name}.ko" in module_index}
+    # Without a module index, only overlayfs can be detected; assume that the rest is built in.
+    return available if module_index else available | names - {"overlay"}
 
 
 def _read(path: Path) -> str:

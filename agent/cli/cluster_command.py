@@ -1,4 +1,4 @@
-"""`skep cluster`: status of the managers, backups, and labels of the cluster."""
+"""`skep cluster`: show the managers' status; back up, restore and label the cluster."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ import msgspec
 from agent.adapters.unix_http import send_request
 from agent.cli.backup_folder import name_at, surplus
 from agent.cli.backup_key import read_existing_key, read_or_prompt_key, save_key
-from agent.cli.host_flag import add_host_flag, socket_of
+from agent.cli.host_flag import add_host_flag, parse_socket_path
 from agent.cli.table import format_table
 from agent.own_program import build_command
 from api.errors import InvalidArgument, SkepError, Unavailable, Unsupported
@@ -34,7 +34,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     subcommands = parser.add_subparsers(dest="subcommand", metavar="COMMAND", required=True)
     parents = [common]
     status = subcommands.add_parser(
-        "status", parents=parents, help="show the managers: the leader, and each one's progress"
+        "status", parents=parents, help="show the managers' Raft roles and replication progress"
     )
     status.add_argument("--json", action="store_true", help="print the full status as JSON")
     backup = subcommands.add_parser(
@@ -85,7 +85,7 @@ def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Run the subcommand."""
     try:
-        _SUBCOMMANDS[parsed.subcommand](parsed, socket_of(parsed.host))
+        _SUBCOMMANDS[parsed.subcommand](parsed, parse_socket_path(parsed.host))
     except SkepError as error:
         sys.stderr.write(f"skep cluster {parsed.subcommand}: {error.message}\n")
         return 1
@@ -120,7 +120,7 @@ def _format_row(member: dict[str, Any]) -> Sequence[str]:
 def _create_backup(parsed: argparse.Namespace, socket: Path) -> None:
     """Write a backup and its key.
 
-    The file has a temporary name until both are complete.
+    The backup keeps a temporary name until both it and the key have been written.
     """
     target, key_file = parsed.file, parsed.key_file
     directory = target if target.is_dir() else None
@@ -129,7 +129,7 @@ def _create_backup(parsed: argparse.Namespace, socket: Path) -> None:
     if directory is not None:
         target = directory / name_at(datetime.now(UTC))
     if key_file is not None and key_file.resolve() == target.resolve():
-        raise InvalidArgument("the backup and its key need two files")
+        raise InvalidArgument("the backup and its key must be different files")
     existing_key = "" if key_file is None else read_existing_key(key_file)
     temporary = target.with_name(f".{target.name}.part")
     try:
@@ -181,7 +181,7 @@ def _verify_backup(file: Path, key: str) -> None:
 
 
 def _download(socket: Path, file: Path, existing_key: str) -> str:
-    """Write a backup to a file, encrypted with the existing key if there is one; return its key."""
+    """Download a backup to a file, and return its key: `existing_key` if given, else a new key."""
     with send_request(
         socket, "GET", "/cluster/backup", headers={KEY_HEADER: existing_key} if existing_key else {}
     ) as response:
@@ -218,7 +218,7 @@ def _restore(parsed: argparse.Namespace, socket: Path) -> None:
 
 
 def _set_labels(parsed: argparse.Namespace, socket: Path) -> None:
-    """Add labels to the cluster's, replacing those with the same names."""
+    """Add labels to the cluster's spec, replacing existing labels with the same keys."""
     if invalid := [
         label for label in parsed.labels if not label.partition("=")[0] or "=" not in label
     ]:
@@ -228,8 +228,8 @@ def _set_labels(parsed: argparse.Namespace, socket: Path) -> None:
     spec = swarm["Spec"]
     new_labels = dict(label.split("=", 1) for label in parsed.labels)
     labels = {**(spec.get("Labels") or {}), **new_labels}
-    target = f"/swarm/update?version={swarm['Version']['Index']}"
-    with send_request(socket, "POST", target, {**spec, "Labels": labels}):
+    path = f"/swarm/update?version={swarm['Version']['Index']}"
+    with send_request(socket, "POST", path, {**spec, "Labels": labels}):
         pass
 
 

@@ -47,15 +47,15 @@ def render_script() -> str:
 
 
 def _completions(parser: argparse.ArgumentParser) -> list[str]:
-    """Return the long flags and sub-commands of a parser, including its sub-commands' own."""
+    """Return the long flags and subcommands of a parser, recursively."""
     words: list[str] = []
     for action in parser._actions:  # noqa: SLF001 argparse has no other way to list them
         if action.help == argparse.SUPPRESS:
             continue
         words += [option for option in action.option_strings if option.startswith("--")]
         if isinstance(action, argparse._SubParsersAction):  # noqa: SLF001
-            for name, sub in action.choices.items():
-                words += [name, *_completions(sub)]
+            for name, subparser in action.choices.items():
+                words += [name, *_completions(subparser)]
         elif not action.option_strings and action.choices:
             words += map(str, action.choices)
     return list(dict.fromkeys(words))

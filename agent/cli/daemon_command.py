@@ -39,7 +39,7 @@ def run(parsed: argparse.Namespace) -> int:
             sys.stderr.writelines(f"warning: {warning}\n" for warning in config.warnings)
             sys.stdout.write("configuration OK\n")
             return 0
-        # A file that vanishes must not reset the settings at a reload.
+        # If the file is deleted later, a reload must fail rather than reset the settings.
         must_exist = parsed.config_file is not None and parsed.config_file.exists()
         reread = partial(read_config, parsed.config_file, flags, must_exist=must_exist)
         return _run_daemon(config, reread)
@@ -48,8 +48,8 @@ def run(parsed: argparse.Namespace) -> int:
         return 1
 
 
-def _run_daemon(config: DaemonConfig, read: Callable[[], DaemonConfig]) -> int:
+def _run_daemon(config: DaemonConfig, reread_config: Callable[[], DaemonConfig]) -> int:
     with freeze_imports():
-        from agent import daemon  # noqa: PLC0415 - the engine is heavy; --validate skips it
-    daemon.run(config, read)
+        from agent import daemon  # noqa: PLC0415 - slow to import; --validate skips it
+    daemon.run(config, reread_config)
     return 0

@@ -1,4 +1,4 @@
-"""The flags of `skep daemon`: Docker's names, each for one key of daemon.json."""
+"""The flags of `skep daemon`. They have dockerd's names, and each sets one key of daemon.json."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from agent.cli.daemon_help import HELP
 from agent.core.docker_keys import UNSUPPORTED_KEYS
 from agent.startup.options import DaemonOptions
 
-# Keys with lists or maps: the flag that adds one element, and the element's form.
-_REPEATED = {
+# Maps each list or map key to the repeatable flag that adds an element, and the flag's metavar.
+_REPEATABLE_FLAGS = {
     "hosts": ("host", "ADDRESS"),
     "labels": ("label", "KEY=VALUE"),
     "insecure-registries": ("insecure-registry", "HOST"),
@@ -29,33 +29,33 @@ _REPEATED = {
     "runtimes": ("add-runtime", "NAME=PATH"),
     "node-generic-resources": ("node-generic-resource", "KIND=VALUE"),
 }
-_SHORT = {
+_SHORT_FLAGS = {
     "hosts": "-H", "debug": "-D", "group": "-G", "log-level": "-l", "pidfile": "-p",
     "bridge": "-b", "storage-driver": "-s", "restart": "-r",
 }  # fmt: skip
 _PROXIES = ("http-proxy", "https-proxy", "no-proxy")
-# Keys without a flag of the same name: `builder` is too complex for one, `proxies` has three, and
-# the flag for `host-gateway-ips` is named after the older key.
+# Keys without a flag of the same name: `builder` is too complex for a flag, `proxies` has three
+# flags, and the flag for `host-gateway-ips` is named after the older key `host-gateway-ip`.
 FILE_ONLY_KEYS = frozenset({"builder", "proxies", "host-gateway-ips"})
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Add a flag for every key. dockerd's flags without an effect here are accepted, but hidden."""
+    """Add a flag for every key. dockerd flags that Skep does not support are parsed, but hidden."""
     options = type_info(DaemonOptions)
     assert isinstance(options, StructType)
     for field in options.fields:
         key = field.encode_name
         if key in FILE_ONLY_KEYS:
             continue
-        names = [_SHORT[key]] if key in _SHORT else []
+        names = [_SHORT_FLAGS[key]] if key in _SHORT_FLAGS else []
         settings: dict[str, Any] = {"dest": key, "default": argparse.SUPPRESS, "help": HELP[key]}
         kinds = field.type.types if isinstance(field.type, UnionType) else (field.type,)
-        if key in _REPEATED:
-            flag, metavar = _REPEATED[key]
+        if key in _REPEATABLE_FLAGS:
+            flag, metavar = _REPEATABLE_FLAGS[key]
             settings |= {"action": "append", "metavar": metavar}
         elif isinstance(kinds[0], BoolType):
             flag = key
-            settings |= _SWITCH
+            settings |= _BOOLEAN_FLAG
         else:
             flag = key
             settings |= {"type": int if len(kinds) == 1 and isinstance(kinds[0], IntType) else str}
@@ -72,8 +72,8 @@ def _add_unsupported_flags(parser: argparse.ArgumentParser) -> None:
     for key, unsupported in UNSUPPORTED_KEYS.items():
         if not unsupported.flag:
             continue
-        names = [_SHORT[key]] if key in _SHORT else []
-        settings: dict[str, Any] = _SWITCH if unsupported.is_switch else {}
+        names = [_SHORT_FLAGS[key]] if key in _SHORT_FLAGS else []
+        settings: dict[str, Any] = _BOOLEAN_FLAG if unsupported.is_switch else {}
         if unsupported.is_list:
             settings = {"action": "append"}
         parser.add_argument(
@@ -113,12 +113,17 @@ def _parse_boolean(text: str) -> bool:
             raise argparse.ArgumentTypeError(f"{text!r} is neither true nor false")
 
 
-_SWITCH: dict[str, Any] = {"nargs": "?", "const": True, "type": _parse_boolean, "metavar": "BOOL"}
+_BOOLEAN_FLAG: dict[str, Any] = {
+    "nargs": "?",
+    "const": True,
+    "type": _parse_boolean,
+    "metavar": "BOOL",
+}
 
 
-def _parse_pairs(flag: str, texts: list[str]) -> dict[str, str]:
+def _parse_pairs(flag: str, values: list[str]) -> dict[str, str]:
     pairs = {}
-    for text in texts:
+    for text in values:
         name, separator, value = text.partition("=")
         if not separator or not name:
             raise ValueError(f"--{flag}: {text!r} is not of the form {_metavar_of(flag)}")
@@ -127,33 +132,33 @@ def _parse_pairs(flag: str, texts: list[str]) -> dict[str, str]:
 
 
 def _metavar_of(flag: str) -> str:
-    return next(metavar for name, metavar in _REPEATED.values() if name == flag)
+    return next(metavar for name, metavar in _REPEATABLE_FLAGS.values() if name == flag)
 
 
-def _parse_log_options(texts: list[str]) -> dict[str, str]:
-    return _parse_pairs("log-opt", texts)
+def _parse_log_options(values: list[str]) -> dict[str, str]:
+    return _parse_pairs("log-opt", values)
 
 
-def _parse_features(texts: list[str]) -> dict[str, bool]:
-    pairs = (text.partition("=") for text in texts)
+def _parse_features(values: list[str]) -> dict[str, bool]:
+    pairs = (text.partition("=") for text in values)
     return {name: _parse_boolean(value or "true") for name, _, value in pairs}
 
 
-def _parse_network_options(texts: list[str]) -> dict[str, dict[str, str]]:
+def _parse_network_options(values: list[str]) -> dict[str, dict[str, str]]:
     options: dict[str, dict[str, str]] = {}
-    for text in texts:
+    for text in values:
         for driver, option in _parse_pairs("default-network-opt", [text]).items():
             options.setdefault(driver, {}).update(_parse_pairs("default-network-opt", [option]))
     return options
 
 
-def _parse_runtimes(texts: list[str]) -> dict[str, Any]:
-    return {name: {"path": path} for name, path in _parse_pairs("add-runtime", texts).items()}
+def _parse_runtimes(values: list[str]) -> dict[str, Any]:
+    return {name: {"path": path} for name, path in _parse_pairs("add-runtime", values).items()}
 
 
-def _parse_pools(texts: list[str]) -> list[dict[str, Any]]:
+def _parse_pools(values: list[str]) -> list[dict[str, Any]]:
     pools: list[dict[str, Any]] = []
-    for text in texts:
+    for text in values:
         pair = _parse_pairs("default-address-pool", text.split(","))
         if pair.keys() != {"base", "size"} or not pair["size"].isdecimal():
             metavar = _metavar_of("default-address-pool")
@@ -162,9 +167,9 @@ def _parse_pools(texts: list[str]) -> list[dict[str, Any]]:
     return pools
 
 
-def _parse_ulimits(texts: list[str]) -> dict[str, Any]:
+def _parse_ulimits(values: list[str]) -> dict[str, Any]:
     limits: dict[str, Any] = {}
-    for name, value in _parse_pairs("default-ulimit", texts).items():
+    for name, value in _parse_pairs("default-ulimit", values).items():
         soft, _, hard = value.partition(":")
         try:
             limits[name] = {"Name": name, "Soft": int(soft), "Hard": int(hard or soft)}

@@ -12,7 +12,7 @@ from typing import TypeVar
 import msgspec
 
 from agent.adapters.unix_http import ErrorResponse, send_request
-from agent.cli.host_flag import add_host_flag, socket_of
+from agent.cli.host_flag import add_host_flag, parse_socket_path
 from agent.core.diagnosis import (
     ReportedCluster,
     ReportedInfo,
@@ -35,7 +35,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Print a line for each problem; return 0 if there is none."""
     try:
-        problems = _diagnose(socket_of(parsed.host))
+        problems = _diagnose(parse_socket_path(parsed.host))
     except SkepError as error:
         problems = [f"daemon: {error.message}"]
     for line in problems:
@@ -77,7 +77,7 @@ def _diagnose_certificate_file(file: Path) -> list[str]:
         return []
     except OSError as error:
         return [f"certificate: cannot read {file}: {error.strerror}"]
-    from pki.certificates import load_certificate  # noqa: PLC0415 - it is heavy
+    from pki.certificates import load_certificate  # noqa: PLC0415 - slow to import
 
     leaf = load_certificate(content)
     return diagnose_certificate(

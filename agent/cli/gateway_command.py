@@ -8,7 +8,7 @@ import sys
 import msgspec
 
 from agent.adapters.unix_http import send_request
-from agent.cli.host_flag import add_host_flag, socket_of
+from agent.cli.host_flag import add_host_flag, parse_socket_path
 from agent.cli.table import format_table
 from api.errors import SkepError
 from api.types.gateway_status import GatewayStatus, RouteStatus
@@ -27,7 +27,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Print the routes, then a line for each problem; return 0 if there is none."""
     try:
-        with send_request(socket_of(parsed.host), "GET", "/cluster/gateway") as response:
+        with send_request(parse_socket_path(parsed.host), "GET", "/cluster/gateway") as response:
             content = response.read()
     except SkepError as error:
         sys.stderr.write(f"skep gateway status: {error.message}\n")

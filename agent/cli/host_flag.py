@@ -1,4 +1,4 @@
-"""The flag --host, for commands that contact a daemon or manager on this machine."""
+"""The `--host` flag of commands that contact a daemon or manager on this machine."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def add_host_flag(parser: argparse.ArgumentParser, owner: str) -> None:
     )
 
 
-def socket_of(host: str) -> Path:
+def parse_socket_path(host: str) -> Path:
     """Return the socket path of `unix://...`. Errors: InvalidArgument for other addresses."""
     if not host.startswith("unix://"):
         raise InvalidArgument(

@@ -58,7 +58,7 @@ def run(parsed: argparse.Namespace) -> int:
         sys.stderr.write("skep install: choose one of --replace-docker and --restore-docker\n")
         return 2
     if not shutil.which("systemctl") or not (root / "run/systemd/system").is_dir():
-        sys.stderr.write("skep install: systemd does not run here: start `skep daemon` yourself\n")
+        sys.stderr.write("skep install: systemd is not running: start `skep daemon` yourself\n")
         return 1
     try:
         state = _inspect_system(root, replace_docker=parsed.replace_docker)
@@ -108,7 +108,7 @@ _UNIT_PREFIXES = ("lib", "usr/lib", "etc")
 
 
 def _read_valid_config(file: Path) -> dict[str, object] | None:
-    """Return a configuration. Errors: InvalidArgument if Skep could not start with it."""
+    """Return a parsed daemon.json, None if missing. Errors: InvalidArgument if it is invalid."""
     if not file.exists():
         return None
     read_config(file, {})
@@ -116,10 +116,10 @@ def _read_valid_config(file: Path) -> dict[str, object] | None:
 
 
 def _build_unit() -> str:
-    """Return a unit that starts this installation."""
-    text = (_INSTALLED_UNIT if _INSTALLED_UNIT.exists() else _UNIT).read_text()
-    program = Path(sys.prefix) / "bin/skep"
-    return render_unit(text, str(program))
+    """Return the systemd unit that starts this installation's `skep` binary."""
+    template = (_INSTALLED_UNIT if _INSTALLED_UNIT.exists() else _UNIT).read_text()
+    binary = Path(sys.prefix) / "bin/skep"
+    return render_unit(template, str(binary))
 
 
 def _execute(step: InstallStep, root: Path) -> None:

@@ -1,4 +1,4 @@
-"""The `skep` command: its sub-commands, their flags, exit codes."""
+"""Entry point of the `skep` command: parse the arguments and dispatch to a subcommand."""
 
 from __future__ import annotations
 
@@ -55,11 +55,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
             delegated_code: int = importlib.import_module(module).exec_program(argv[1:])
             return delegated_code
     for name, (module, summary) in COMMANDS.items():
-        sub = commands.add_parser(
+        subparser = commands.add_parser(
             name, help=summary, description=f"{summary[0].upper()}{summary[1:]}."
         )
         if name == requested:
-            importlib.import_module(module).add_arguments(sub)
+            importlib.import_module(module).add_arguments(subparser)
     parsed = parser.parse_args(argv)
     exit_code: int = importlib.import_module(COMMANDS[parsed.command][0]).run(parsed)
     return exit_code

@@ -9,6 +9,6 @@ from agent.own_program import build_command
 
 
 def exec_program(arguments: Sequence[str]) -> int:
-    """Replace this process by the manager, which parses its own flags."""
+    """Exec the manager in place of this process; the manager parses its own flags."""
     argv = build_command("manager", arguments)
     os.execv(argv[0], argv)  # noqa: S606 - no shell

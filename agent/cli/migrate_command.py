@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from agent.cli.confirmation import confirm
-from agent.cli.host_flag import socket_of
+from agent.cli.host_flag import parse_socket_path
 from agent.core.migration.inventory import Json, is_running, name_of, restart_policy_of
 from agent.core.migration.plan import KINDS, MigrationPlan, plan
 from agent.core.migration.requests import keeps_subnets
@@ -76,12 +76,12 @@ def run(parsed: argparse.Namespace) -> int:
     """Show the plan, ask for confirmation, and execute it; return 0 if nothing failed."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        old = DaemonClient(socket_of(parsed.source), "the old daemon")
+        old = DaemonClient(parse_socket_path(parsed.source), "the old daemon")
         if parsed.stack_file is not None:
             return _write_stack(old, parsed.stack_file)
         if parsed.save_swarm is not None:
             return _save_swarm(old, parsed.save_swarm)
-        new = DaemonClient(socket_of(parsed.host), "the new daemon")
+        new = DaemonClient(parse_socket_path(parsed.host), "the new daemon")
         if parsed.load_swarm is not None:
             return _load_swarm(new, parsed)
         old_id, info = old.get("/info")["ID"], new.get("/info")
@@ -103,15 +103,15 @@ def _migrate(env: MigrationEnv, parsed: argparse.Namespace) -> int:
         print_line(f"The move of {names} was interrupted, and is completed or rolled back first.")
         if not parsed.dry_run:
             finish_switchover(env)
-    old = env.old.inventory()
-    migration = plan(old, env.new.inventory(), kinds, env.journal.current)
-    for line in (*_summarize(migration), *(f"note: {remark}" for remark in migration.remarks)):
+    old_inventory = env.old.inventory()
+    migration = plan(old_inventory, env.new.inventory(), kinds, env.journal.current)
+    for line in (*_summarize(migration), *(f"note: {note}" for note in migration.notes)):
         print_line(line)
     if migration.is_empty or parsed.dry_run:
         return 0
     if not parsed.yes and not confirm("Continue?"):
         return 1
-    if failures := move(env, old, migration):
+    if failures := move(env, old_inventory, migration):
         print_line(f"{failures} could not be moved. Run the command again for the rest.")
         return 1
     print_line("Done.")
@@ -131,7 +131,7 @@ def _summarize(migration: MigrationPlan) -> Iterator[str]:
     if migration.is_empty:
         yield (
             "Nothing to transfer."
-            if migration.remarks
+            if migration.notes
             else "Everything has been transferred already."
         )
         return

@@ -7,7 +7,7 @@ import json
 import sys
 
 from agent.adapters.unix_http import send_request
-from agent.cli.host_flag import add_host_flag, socket_of
+from agent.cli.host_flag import add_host_flag, parse_socket_path
 from api.errors import SkepError
 
 
@@ -25,7 +25,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Print a line for each difference; return 0 if there is none."""
     try:
-        with send_request(socket_of(parsed.host), "GET", "/skep/networks/differences") as response:
+        with send_request(
+            parse_socket_path(parsed.host), "GET", "/skep/networks/differences"
+        ) as response:
             differences: list[str] = json.loads(response.read())
     except SkepError as error:
         sys.stderr.write(f"skep network doctor: {error.message}\n")

@@ -1,4 +1,4 @@
-"""`skep rollout`: show and control the rollout of a service's new revision."""
+"""`skep rollout`: show and control the canary or blue-green rollout of a service's new revision."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from urllib.parse import quote
 import msgspec
 
 from agent.adapters.unix_http import send_request
-from agent.cli.host_flag import add_host_flag, socket_of
-from agent.cli.rollout_format import format_numbers, format_result, format_summary
+from agent.cli.host_flag import add_host_flag, parse_socket_path
+from agent.cli.rollout_format import format_metrics, format_result, format_summary
 from agent.cli.rollout_watch import EXIT_CODES, NO_LEADER, RolloutWatch
 from agent.cli.service_command import show_history
 from agent.cli.table import format_table
@@ -65,7 +65,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Run the subcommand; return the exit code."""
     try:
-        socket = socket_of(parsed.host)
+        socket = parse_socket_path(parsed.host)
         if parsed.subcommand == "ls":
             _list(socket)
             return 0
@@ -108,7 +108,7 @@ def _show_status(socket: Path, parsed: argparse.Namespace) -> int:
     if parsed.json:
         _write([msgspec.json.encode(status).decode()])
     else:
-        _write([format_summary(status), *format_numbers(status.Sides, status.Checks)])
+        _write([format_summary(status), *format_metrics(status.Sides, status.Checks)])
     return 0
 
 

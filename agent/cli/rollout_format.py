@@ -1,4 +1,7 @@
-"""The text of `skep rollout status` and `skep rollout history`."""
+"""Format the output of `skep rollout status` and `skep rollout history`.
+
+A rollout has two sides: the stable (old) tasks and the canary (new) tasks.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +22,8 @@ def format_summary(status: RolloutStatus) -> str:
     )
 
 
-def format_numbers(sides: Sequence[RolloutSide], checks: Sequence[RolloutCheck]) -> Iterator[str]:
-    """Yield the tables of sides and checks, each after an empty line."""
+def format_metrics(sides: Sequence[RolloutSide], checks: Sequence[RolloutCheck]) -> Iterator[str]:
+    """Yield the tables of traffic per side and of analysis checks, each after an empty line."""
     if sides:
         yield ""
         yield from format_table(_side_rows(sides))
@@ -31,7 +34,7 @@ def format_numbers(sides: Sequence[RolloutSide], checks: Sequence[RolloutCheck])
 
 
 def format_result(result: RolloutResult) -> Iterator[str]:
-    """Yield the lines of a past rollout."""
+    """Yield the lines that describe a finished rollout."""
     started, ended = map(datetime.fromisoformat, (result.StartedAt, result.EndedAt))
     duration = timedelta(seconds=max(round((ended - started).total_seconds()), 0))
     old, new = (image.partition("@")[0] for image in (result.StableImage, result.NewImage))
@@ -41,19 +44,19 @@ def format_result(result: RolloutResult) -> Iterator[str]:
     )
     reason = f": {result.Reason}" if result.Reason else ""
     yield f"    {result.State} after {duration} at step {result.Step}/{result.StepCount}{reason}"
-    for line in format_numbers(result.Sides, result.Checks):
+    for line in format_metrics(result.Sides, result.Checks):
         yield f"    {line}".rstrip()
 
 
 def _side_rows(sides: Sequence[RolloutSide]) -> list[tuple[str, ...]]:
-    counts_requests = sides[0].Requests is not None
+    has_request_metrics = sides[0].Requests is not None
     headings = (
-        ("REQUESTS", "ERRORS", "P50", "P99") if counts_requests else ("CONNECTIONS", "FAILED")
+        ("REQUESTS", "ERRORS", "P50", "P99") if has_request_metrics else ("CONNECTIONS", "FAILED")
     )
     rows: list[tuple[str, ...]] = [("SIDE", "WANTED", "MEASURED", *headings)]
     for side in sides:
         shares = side.Side, f"{side.WantedShare} %", _format_amount(side.MeasuredShare, "%")
-        if counts_requests:
+        if has_request_metrics:
             chosen = f" ({side.ChosenRequests} chosen)" if side.ChosenRequests else ""
             latencies = _format_amount(side.P50Ms, "ms"), _format_amount(side.P99Ms, "ms")
             rows.append((*shares, f"{side.Requests}{chosen}", str(side.Errors), *latencies))

@@ -14,7 +14,7 @@ from urllib.parse import quote
 import msgspec
 
 from agent.adapters.unix_http import ErrorResponse, send_request
-from agent.cli.rollout_format import format_numbers, format_summary
+from agent.cli.rollout_format import format_metrics, format_summary
 from api.errors import SkepError, Unavailable
 from api.types.rollouts import RolloutStatus
 from api.types.services import Service, UpdateState, UpdateStatus
@@ -35,7 +35,7 @@ _IN_PROGRESS = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 
 
 class ExitCode(IntEnum):
-    """The result of a watch; 2 stands for invalid usage, as in all commands."""
+    """The exit code of a watch. As in all commands, 2 is reserved for invalid usage."""
 
     COMPLETED = 0
     ABORTED = 1
@@ -45,7 +45,7 @@ class ExitCode(IntEnum):
 
 
 class RolloutWatch:
-    """Follows the first rollout that it sees, also across restarts of the daemon."""
+    """Polls the first rollout that it observes until it ends, even across daemon restarts."""
 
     def __init__(self, socket: Path, service: str, *, is_json: bool, until_paused: bool) -> None:
         self._socket = socket
@@ -57,20 +57,20 @@ class RolloutWatch:
 
     def run(self, timeout_s: float | None) -> ExitCode:
         """Print each change until there is a result, and return it."""
-        started_s = answered_s = time.monotonic()
+        started_s = last_response_s = time.monotonic()
         while True:
             is_unreachable = False
             try:
                 if (result := self._poll()) is not None:
                     return result
-                answered_s = time.monotonic()
+                last_response_s = time.monotonic()
             except Unavailable as error:
                 is_unreachable = True
                 self._warn(f"{error.message}; trying again")
             except SkepError as error:
                 self._warn(error.message)
                 return ExitCode.UNKNOWN
-            if timeout_s is None and time.monotonic() - answered_s > _MAX_OUTAGE_S:
+            if timeout_s is None and time.monotonic() - last_response_s > _MAX_OUTAGE_S:
                 self._warn(f"no answer for {_MAX_OUTAGE_S:g} s")
                 return ExitCode.UNKNOWN
             if timeout_s is not None and time.monotonic() - started_s >= timeout_s:
@@ -92,23 +92,23 @@ class RolloutWatch:
         self._revision = self._revision or status.NewRevision
         if status.NewRevision != self._revision:
             self._warn(f"an update to revision {status.NewRevision} replaced the rollout")
-            has_won = status.StableRevision == self._revision
-            return ExitCode.COMPLETED if has_won else ExitCode.ABORTED
-        result = self._exit_code_of(status)
+            was_promoted = status.StableRevision == self._revision
+            return ExitCode.COMPLETED if was_promoted else ExitCode.ABORTED
+        result = self._get_exit_code(status)
         self._show(status, is_last=result is not None)
         return result
 
     def _show(self, status: RolloutStatus, *, is_last: bool) -> None:
-        """Print a change of state; the numbers change all the time, and do not count as one."""
+        """Print the status if the state has changed; add the metrics only to the last status."""
         summary = format_summary(status)
         if summary != self._last_line:
             self._print(msgspec.json.encode(status).decode() if self._is_json else summary)
         if is_last and not self._is_json:
-            for line in format_numbers(status.Sides, status.Checks):
+            for line in format_metrics(status.Sides, status.Checks):
                 self._print(line)
         self._last_line = summary
 
-    def _exit_code_of(self, status: RolloutStatus) -> ExitCode | None:
+    def _get_exit_code(self, status: RolloutStatus) -> ExitCode | None:
         if status.IsHalted:
             return ExitCode.HALTED
         if status.State == "completed" or (status.State == "paused" and self._until_paused):
@@ -116,7 +116,7 @@ class RolloutWatch:
         return ExitCode.ABORTED if status.State == "aborted" else None
 
     def _poll_service(self, no_rollout: SkepError) -> ExitCode | None:
-        """Follow a creation or an update without a rollout, until all tasks run."""
+        """Poll a service that was created or updated without a rollout, until all tasks run."""
         service = self._get(self._path, Service)
         mode = service.Spec.Mode.Replicated
         if mode is None:
@@ -148,7 +148,7 @@ class RolloutWatch:
                 raise Unavailable(error.message) from error
             raise
         except (OSError, http.client.HTTPException, msgspec.DecodeError) as error:
-            raise Unavailable(f"the answer of {self._socket} is incomplete: {error}") from error
+            raise Unavailable(f"incomplete response from {self._socket}: {error}") from error
 
     def _print(self, line: str) -> None:
         if line != self._last_line:

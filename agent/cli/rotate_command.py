@@ -1,4 +1,4 @@
-"""`skep secret` and `skep config`: new versions under the same name."""
+"""`skep secret rotate` and `skep config rotate`: create a new version under the same name."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from urllib.parse import quote
 import msgspec
 
 from agent.adapters.unix_http import send_request
-from agent.cli.host_flag import add_host_flag, socket_of
+from agent.cli.host_flag import add_host_flag, parse_socket_path
 from api.errors import InvalidArgument, SkepError
 from api.types.contents import RotateResponse
 
@@ -30,20 +30,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Create the new version, and print the services that get it."""
+    """Create the new version, and print the services that will be updated to use it."""
     kind = parsed.command
     try:
         data = _read(parsed.file)
         target = f"/{kind}s/{quote(parsed.name, safe='')}/rotate"
         body = {"Data": base64.b64encode(data).decode()}
-        with send_request(socket_of(parsed.host), "POST", target, body) as response:
+        with send_request(parse_socket_path(parsed.host), "POST", target, body) as response:
             result = msgspec.json.decode(response.read(), type=RotateResponse)
     except SkepError as error:
         sys.stderr.write(f"skep {kind} rotate: {error.message}\n")
         return 1
-    users = ", ".join(result.Services) or "no service"
+    services = ", ".join(result.Services) or "no service"
     outcome = "already has this content" if result.Unchanged else "has a new version"
-    sys.stdout.write(f"{parsed.name} {outcome}; it goes to {users}.\n")
+    sys.stdout.write(f"{parsed.name} {outcome}; it goes to {services}.\n")
     for job in result.Jobs:
         sys.stdout.write(f"The job {job} does not run again; its next tasks get this version.\n")
     for warning in result.Warnings:

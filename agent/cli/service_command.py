@@ -1,4 +1,4 @@
-"""`skep service`: show a service's revisions, and return to an earlier one."""
+"""`skep service`: show a service's revision history, and roll back to an earlier revision."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from urllib.parse import quote
 import msgspec
 
 from agent.adapters.unix_http import send_request
-from agent.cli.host_flag import add_host_flag, socket_of
+from agent.cli.host_flag import add_host_flag, parse_socket_path
 from agent.cli.table import format_table
 from agent.core.spec_changes import describe_changes
 from api.errors import SkepError
@@ -47,7 +47,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Run the subcommand."""
     try:
-        _SUBCOMMANDS[parsed.subcommand](parsed, socket_of(parsed.host))
+        _SUBCOMMANDS[parsed.subcommand](parsed, parse_socket_path(parsed.host))
     except SkepError as error:
         sys.stderr.write(f"skep service {parsed.subcommand}: {error.message}\n")
         return 1

@@ -1,4 +1,4 @@
-"""Rows of text in columns."""
+"""Format rows of text as a table with aligned columns."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Stop Skep and its containers before the package is removed: `python -m agent.cli.take_down`.
 
-With live restore, the containers would keep running unmanaged, and the kernel would keep bridges
-and firewall rules until the next boot. Data and configuration stay.
+Otherwise, live restore would leave the containers running unmanaged, and bridges and firewall rules
+would remain until the next boot. Data and configuration are kept.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Any
 from agent.adapters.unix_http import send_request
 from agent.cli import take_over
 from agent.startup.config import read_file
-from agent.startup.system_stop import MARK
+from agent.startup.system_stop import STOP_MARKER
 from api.errors import SkepError
 from engine.adapters.network.links import KernelLinks
 from engine.adapters.network.nftables import Nftables
@@ -37,13 +37,13 @@ def main() -> int:
         exec_root = Path(settings.get("exec-root", "/run/skep"))
         bridges = _list_bridges() if _SOCKET.exists() else []
         if exec_root.is_dir():
-            (exec_root / MARK).touch()
+            (exec_root / STOP_MARKER).touch()
         if Path("/run/systemd/system").is_dir():
             subprocess.run(["systemctl", "disable", "--now", *_UNITS], check=True)
         if take_over.main():
             return 1
         asyncio.run(_clean_up_kernel(bridges, exec_root, settings.get("firewall-table", "skep")))
-        (exec_root / MARK).unlink(missing_ok=True)
+        (exec_root / STOP_MARKER).unlink(missing_ok=True)
     except (SkepError, OSError, subprocess.CalledProcessError) as error:
         sys.stderr.write(f"{error}\n")
         return 1

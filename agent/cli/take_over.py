@@ -45,7 +45,7 @@ def is_listening(path: Path) -> bool:
 
 
 def listener_pid(path: Path) -> int:
-    """Return the process that listens on a socket, 0 if none does."""
+    """Return the pid of the process that listens on a socket; 0 if there is no listener."""
     with socket.socket(socket.AF_UNIX) as probe:
         try:
             probe.connect(str(path))

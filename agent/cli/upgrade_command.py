@@ -17,14 +17,14 @@ from typing import Any
 import msgspec
 
 from agent.adapters.unix_http import send_request
-from agent.cli.host_flag import add_host_flag, socket_of
+from agent.cli.host_flag import add_host_flag, parse_socket_path
 from agent.cli.take_over import is_listening
 from agent.cli.upgrade_start import (
-    INSTALLED,
+    INSTALLED_SOURCE_DIR,
     CommandLine,
     check_clients,
     check_start,
-    running_command_line,
+    read_daemon_command_line,
 )
 from agent.core.upgrade import (
     ClusterUpgrade,
@@ -36,7 +36,7 @@ from agent.core.upgrade import (
     check_file_modes,
     check_node,
     check_unavailable_manager,
-    schema_read_by,
+    max_schema_of_release,
 )
 from api.errors import InvalidArgument, SkepError
 from api.formats import CLUSTER_SCHEMA, FILES
@@ -50,7 +50,7 @@ _FIRST_VERSION = 1
 
 @dataclass(frozen=True, slots=True)
 class _Release:
-    """The version that would start: its source, and the newest formats that it reads."""
+    """The release to check: its source directory, and the newest formats that it supports."""
 
     directory: Path
     version: str
@@ -89,7 +89,7 @@ def run(parsed: argparse.Namespace) -> int:
     """Print a line for each finding; return 1 if one of them is a blocker."""
     try:
         release = _read_release(parsed.release)
-        findings = [*_run_checks(socket_of(parsed.host), parsed.data_root, release)]
+        findings = [*_run_checks(parse_socket_path(parsed.host), parsed.data_root, release)]
     except SkepError as error:
         sys.stderr.write(f"skep upgrade: {error.message}\n")
         return 1
@@ -107,9 +107,9 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 def _read_release(directory: Path | None) -> _Release:
-    """Return the version in a directory, or the installed one. Errors: InvalidArgument."""
+    """Return the release in a directory, or the installed one for None. Errors: InvalidArgument."""
     if directory is None:
-        return _Release(INSTALLED, own_version(), CLUSTER_SCHEMA, FILES)
+        return _Release(INSTALLED_SOURCE_DIR, own_version(), CLUSTER_SCHEMA, FILES)
     try:
         version = tomllib.loads((directory / "pyproject.toml").read_text())["project"]["version"]
     except (OSError, ValueError, KeyError) as error:
@@ -126,30 +126,30 @@ def _run_checks(
 ) -> Iterator[UpgradeFinding]:
     info = _fetch_info(socket)
     root = data_root or Path(info.get("DockerRootDir") or Settings().data_root)
-    running = _running_version(socket) if info else ""
+    running_version = _running_version(socket) if info else ""
     yield from check_node(
         NodeUpgrade(
             installed=release.version,
-            running=running,
+            running=running_version,
             files=[*_stored_files(root, release)],
             containers=info.get("ContainersRunning", 0),
             is_live_restore=info.get("LiveRestoreEnabled", True),
         )
     )
-    line = running_command_line(socket, root) if info else CommandLine()
-    if line is None:
+    command_line = read_daemon_command_line(socket, root) if info else CommandLine()
+    if command_line is None:
         yield UpgradeFinding(
             "The daemon's configuration cannot be read: run this as root on its machine.",
             is_blocker=True,
         )
     else:
-        yield from check_start(release.directory, line)
-        if release.version != running:
-            yield from check_clients(line, running)
+        yield from check_start(release.directory, command_line)
+        if release.version != running_version:
+            yield from check_clients(command_line, running_version)
     swarm = info.get("Swarm") or {}
     yield from _check_swarm(socket, swarm, release)
-    if swarm.get("ControlAvailable") and release.schema > schema_read_by(running):
-        yield from check_file_modes(running, _fetch_services(socket))
+    if swarm.get("ControlAvailable") and release.schema > max_schema_of_release(running_version):
+        yield from check_file_modes(running_version, _fetch_services(socket))
 
 
 def _check_swarm(
@@ -171,7 +171,7 @@ def _check_swarm(
 
 
 def _fetch_services(socket: Path) -> list[Service]:
-    """Return the services; none without a quorum, which is a finding of its own."""
+    """Return the services; [] without a quorum, which is reported as a separate finding."""
     try:
         with send_request(socket, "GET", "/services") as response:
             return msgspec.json.decode(response.read(), type=list[Service])
@@ -180,7 +180,7 @@ def _fetch_services(socket: Path) -> list[Service]:
 
 
 def _fetch_info(socket: Path) -> dict[str, Any]:
-    """Return the daemon's information; {} if none runs."""
+    """Return the response of GET /info; {} if no daemon is running."""
     if not is_listening(socket):
         return {}
     with send_request(socket, "GET", "/info") as response:
@@ -189,7 +189,7 @@ def _fetch_info(socket: Path) -> dict[str, Any]:
 
 
 def _running_version(socket: Path) -> str:
-    """Return the daemon's own version; releases up to 0.2.0 have no component for it."""
+    """Return the daemon's Skep version. Releases up to 0.2.0 do not list it as a component."""
     with send_request(socket, "GET", "/version") as response:
         version = json.loads(response.read())
     versions = {component["Name"]: component["Version"] for component in version["Components"]}
@@ -197,14 +197,14 @@ def _running_version(socket: Path) -> str:
 
 
 def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> ClusterUpgrade:
-    """Return the managers' information; a manager of 0.1.0 shows only their versions."""
+    """Return the managers' versions and schemas; a manager of 0.1.0 reports no schemas."""
     with send_request(socket, "GET", "/cluster/status") as response:
         status = json.loads(response.read())
     managers = [
         ManagerVersion(
             hostname=member["Hostname"],
             version=member["Version"],
-            schema=member.get("Schema") or schema_read_by(member["Version"]),
+            schema=member.get("Schema") or max_schema_of_release(member["Version"]),
             is_leader=member["IsLeader"],
             is_reachable=member["IsReachable"],
             is_local=member["NodeID"] == status["NodeID"],
@@ -221,12 +221,12 @@ def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> Clu
 
 
 def _stored_files(root: Path, release: _Release) -> Iterator[StoredFile]:
-    """Yield the existing files with their versions."""
-    for name, readable in release.files.items():
+    """Yield the versioned files that exist in the data root, with their format versions."""
+    for name, max_supported in release.files.items():
         path = root / name
         if path.exists():
-            written = _json_version(path) if path.suffix == ".json" else _database_version(path)
-            yield StoredFile(name, written, readable)
+            version = _json_version(path) if path.suffix == ".json" else _database_version(path)
+            yield StoredFile(name, version, max_supported)
 
 
 def _json_version(path: Path) -> int | None:

@@ -14,13 +14,13 @@ from pathlib import Path
 from agent.cli import daemon_command
 from agent.cli.daemon_flags import flags_as_keys
 from agent.cli.take_over import listener_pid
-from agent.core.claim import LOCK
+from agent.core.claim import LOCK_FILE
 from agent.core.upgrade import UpgradeFinding, check_tls
 from agent.startup.config import DEFAULT_FILE, read_config, read_file
 from api.errors import SkepError
 from api.http.listeners import UnixAddress
 
-INSTALLED = Path(__file__).parents[2]
+INSTALLED_SOURCE_DIR = Path(__file__).parents[2]
 _TIMEOUT_S = 120.0
 _WARNING = "warning: "
 
@@ -33,13 +33,14 @@ class CommandLine:
     directory: Path = Path("/")
 
 
-def running_command_line(socket: Path, data_root: Path) -> CommandLine | None:
-    """Return the command line of the daemon behind a socket; None if it cannot be read."""
+def read_daemon_command_line(socket: Path, data_root: Path) -> CommandLine | None:
+    """Return the command line of the daemon that serves a socket; None if it cannot be read."""
     pids = [listener_pid(socket)]
-    # The socket may be systemd's. With userns-remap, the lock is one level above the data root.
+    # With socket activation the listener is systemd, so also try the pid in the daemon's lock file.
+    # With userns-remap, that file is in the parent of the data root.
     for root in (data_root, data_root.parent):
         with suppress(OSError, ValueError):
-            pids.append(int((root / LOCK).read_text()))
+            pids.append(int((root / LOCK_FILE).read_text()))
     for pid in pids:
         with suppress(OSError, ValueError):
             argv = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
@@ -48,16 +49,20 @@ def running_command_line(socket: Path, data_root: Path) -> CommandLine | None:
     return None
 
 
-def check_start(release: Path, line: CommandLine) -> Iterator[UpgradeFinding]:
+def check_start(release: Path, command_line: CommandLine) -> Iterator[UpgradeFinding]:
     """Yield the warnings and errors with which the version in `release` would start."""
-    validated = _run_python(release, line, "-m", "agent", "daemon", *line.arguments, "--validate")
+    validated = _run_python(
+        release, command_line, "-m", "agent", "daemon", *command_line.arguments, "--validate"
+    )
     lines = validated.stderr.splitlines()
-    for warning in (text for text in lines if text.startswith(_WARNING)):
+    for warning in (line for line in lines if line.startswith(_WARNING)):
         yield UpgradeFinding(f"Configuration: {warning.removeprefix(_WARNING)}.")
     # Releases up to 0.2.0 have the manager's wiring in manager/manager.py.
     wiring = "wiring" if (release / "manager/wiring.py").exists() else "manager"
     imports = f"import agent.daemon, manager.{wiring}"
-    outcome = validated if validated.returncode else _run_python(release, line, "-c", imports)
+    outcome = (
+        validated if validated.returncode else _run_python(release, command_line, "-c", imports)
+    )
     if outcome.returncode:
         reason = outcome.stderr.strip().rpartition("\n")[2]
         yield UpgradeFinding(f"The daemon would not start: {reason}", is_blocker=True)
@@ -65,13 +70,16 @@ def check_start(release: Path, line: CommandLine) -> Iterator[UpgradeFinding]:
         yield UpgradeFinding("The daemon will start with its current configuration.")
 
 
-def check_clients(line: CommandLine, running: str) -> Iterator[UpgradeFinding]:
-    """Yield the changes for clients over TCP that the installed version brings."""
+def check_clients(command_line: CommandLine, running: str) -> Iterator[UpgradeFinding]:
+    """Yield the changes that the installed version causes for clients that connect over TCP."""
     parser = argparse.ArgumentParser(exit_on_error=False)
     daemon_command.add_arguments(parser)
     # `check_start` reports a configuration that cannot be read.
-    with suppress(argparse.ArgumentError, SkepError, OSError, ValueError), chdir(line.directory):
-        parsed, _ = parser.parse_known_args(line.arguments)
+    with (
+        suppress(argparse.ArgumentError, SkepError, OSError, ValueError),
+        chdir(command_line.directory),
+    ):
+        parsed, _ = parser.parse_known_args(command_line.arguments)
         flags = flags_as_keys(parsed)
         config = read_config(parsed.config_file, flags)
         keys = {**read_file(parsed.config_file or DEFAULT_FILE), **flags}
@@ -86,12 +94,14 @@ def check_clients(line: CommandLine, running: str) -> Iterator[UpgradeFinding]:
             )
 
 
-def _run_python(release: Path, line: CommandLine, *argv: str) -> subprocess.CompletedProcess[str]:
+def _run_python(
+    release: Path, command_line: CommandLine, *argv: str
+) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-P", *argv]
     try:
         return subprocess.run(
             command,
-            cwd=line.directory,
+            cwd=command_line.directory,
             env={**os.environ, "PYTHONPATH": str(release.absolute())},
             stdin=subprocess.DEVNULL,
             capture_output=True,

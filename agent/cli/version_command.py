@@ -1,4 +1,4 @@
-"""`skep version`, and the flag --version."""
+"""`skep version`, and the output of the `--version` flag."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def version_line() -> str:
-    """Return version and build in the form of `docker --version`."""
+    """Return the version and build in the format of `docker --version`."""
     return f"Skep version {own_version()}, build {revision() or 'unknown'}"
 
 

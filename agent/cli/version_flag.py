@@ -1,4 +1,4 @@
-"""The flag --version, as in `docker` and `dockerd`."""
+"""The `--version` flag, as in `docker` and `dockerd`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import sys
 class _ShowVersion(argparse.Action):
     def __call__(self, parser: argparse.ArgumentParser, *_: object) -> None:
         """Print version and build, and exit."""
-        # Import this only on use: every command has the flag.
+        # Imported lazily, because every command loads this module.
         line = importlib.import_module("agent.cli.version_command").version_line()
         sys.stdout.write(f"{line}\n")
         parser.exit()

@@ -1,1 +1,1 @@
-"""The agent's decisions, as pure code."""
+"""The agent's pure logic, which performs no I/O."""

@@ -1,9 +1,9 @@
-"""Choose the addresses on which a swarm node listens, is advertised, and carries data.
+"""Choose a swarm node's listen, advertise and data path addresses.
 
-Users give addresses, names of interfaces, or nothing. The choice depends on the list of the
+Each setting is an IP address, an interface name, or empty. An empty setting is derived from the
 machine's interfaces; interfaces of container networks are never chosen automatically.
 Source:  Docker's documentation of `docker swarm init`: `--advertise-addr`, `--listen-addr` and
-         `--data-path-addr`. Its command line matches some of these messages.
+         `--data-path-addr`. The Docker CLI matches on some of the error messages below.
 """
 
 from __future__ import annotations
@@ -71,15 +71,18 @@ class AmbiguousAddress(BadAddress):
     """The machine has several addresses, and the user must choose one."""
 
     def __init__(self, first: tuple[str, Address], second: tuple[str, Address]) -> None:
-        start = "could not choose an IP address to advertise since this system has multiple"
-        if first[0] == second[0]:
-            where = f"addresses on interface {first[0]} ({first[1]} and {second[1]})"
+        (first_name, first_ip), (second_name, second_ip) = first, second
+        if first_name == second_name:
+            location = f"interface {first_name} ({first_ip} and {second_ip})"
         else:
-            where = (
-                f"addresses on different interfaces ({first[1]} on {first[0]} and "
-                f"{second[1]} on {second[0]})"
+            location = (
+                f"different interfaces ({first_ip} on {first_name} and "
+                f"{second_ip} on {second_name})"
             )
-        super().__init__(f"{start} {where}")
+        super().__init__(
+            "could not choose an IP address to advertise since this system has multiple "
+            f"addresses on {location}"
+        )
 
 
 class AmbiguousInterface(BadAddress):
@@ -112,19 +115,19 @@ _BAD_DEFAULT = (
 
 
 def choose_addresses(
-    machine: HostInterfaces, listen: str, advertise: str, data_path: str
+    host_interfaces: HostInterfaces, listen: str, advertise: str, data_path: str
 ) -> NodeAddresses:
-    """Return the addresses for the user's three settings, each "" if not given.
+    """Resolve `--listen-addr`, `--advertise-addr` and `--data-path-addr`; "" means unset.
 
     Errors:  BadAddress, NoSystemAddress, AmbiguousAddress, AmbiguousInterface.
     """
-    listen_host, port = _resolve_listen(machine, listen)
-    host, advertised_port = _resolve_advertise(machine, advertise, port)
+    listen_host, port = _resolve_listen(host_interfaces, listen)
+    host, advertised_port = _resolve_advertise(host_interfaces, advertise, port)
     return NodeAddresses(
         listen=join_host_port(str(listen_host), port),
         advertise=join_host_port(str(host), advertised_port),
-        data_path=_resolve_data_path(machine, data_path),
-        local=_choose_local(machine, listen_host, host),
+        data_path=_resolve_data_path(host_interfaces, data_path),
+        local=_choose_local(host_interfaces, listen_host, host),
     )
 
 
@@ -160,58 +163,62 @@ def join_host_port(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _resolve_listen(machine: HostInterfaces, text: str) -> tuple[Address, int]:
+def _resolve_listen(host_interfaces: HostInterfaces, text: str) -> tuple[Address, int]:
     host, port = split_host_port(text.removeprefix("tcp://"), DEFAULT_PORT)
     if not host:
         return IPv4Address(0), port
-    address = _interface_address(machine, host) or _parse_ip(host)
+    address = _interface_address(host_interfaces, host) or _parse_ip(host)
     if address is None:
         raise BadAddress(_BAD_LISTEN)
     return address, port
 
 
-def _resolve_advertise(machine: HostInterfaces, text: str, port: int) -> tuple[Address, int]:
+def _resolve_advertise(
+    host_interfaces: HostInterfaces, text: str, port: int
+) -> tuple[Address, int]:
     if text:
         host, port = split_host_port(text, port)
-        return _resolve_host(machine, host, _BAD_ADVERTISE), port
-    if machine.default_advertise:
-        return _resolve_host(machine, machine.default_advertise, _BAD_DEFAULT), port
-    return _find_system_address(machine), port
+        return _resolve_host(host_interfaces, host, _BAD_ADVERTISE), port
+    if host_interfaces.default_advertise:
+        return _resolve_host(host_interfaces, host_interfaces.default_advertise, _BAD_DEFAULT), port
+    return _find_system_address(host_interfaces), port
 
 
-def _resolve_data_path(machine: HostInterfaces, text: str) -> str:
-    return str(_resolve_host(machine, text, _BAD_DATA_PATH)) if text else ""
+def _resolve_data_path(host_interfaces: HostInterfaces, text: str) -> str:
+    return str(_resolve_host(host_interfaces, text, _BAD_DATA_PATH)) if text else ""
 
 
-def _resolve_host(machine: HostInterfaces, host: str, error_message: str) -> Address:
-    address = _interface_address(machine, host) or _parse_ip(host)
+def _resolve_host(host_interfaces: HostInterfaces, host: str, error_message: str) -> Address:
+    address = _interface_address(host_interfaces, host) or _parse_ip(host)
     if address is None or address.is_unspecified:
         raise BadAddress(error_message)
     return address
 
 
-def _choose_local(machine: HostInterfaces, listen: Address, advertise: Address) -> str:
+def _choose_local(host_interfaces: HostInterfaces, listen: Address, advertise: Address) -> str:
     if not listen.is_unspecified:
         return str(listen)
     if advertise.is_loopback or any(
-        advertise in interface.addresses for interface in machine.interfaces
+        advertise in interface.addresses for interface in host_interfaces.interfaces
     ):
         return str(advertise)
     try:
-        return str(_find_system_address(machine))
+        return str(_find_system_address(host_interfaces))
     except BadAddress as error:
         raise BadAddress(_NO_LISTEN) from error
 
 
-def _find_system_address(machine: HostInterfaces) -> Address:
-    """Return the machine's only address for other machines, preferring IPv4.
+def _find_system_address(host_interfaces: HostInterfaces) -> Address:
+    """Return the machine's only externally usable address, preferring IPv4.
 
     Errors:  NoSystemAddress, AmbiguousAddress.
     """
     chosen: tuple[str, Address] | None = None
-    for interface in machine.interfaces:
+    for interface in host_interfaces.interfaces:
         usable = [ip for ip in interface.addresses if _is_usable(ip)]
-        if interface.is_loopback or any(_is_in_container_subnet(machine, ip) for ip in usable):
+        if interface.is_loopback or any(
+            _is_in_container_subnet(host_interfaces, ip) for ip in usable
+        ):
             continue
         address = _only_address(interface.name, usable)
         if address is None:
@@ -234,9 +241,9 @@ def _only_address(name: str, usable: Sequence[Address]) -> Address | None:
     return None
 
 
-def _interface_address(machine: HostInterfaces, name: str) -> Address | None:
+def _interface_address(host_interfaces: HostInterfaces, name: str) -> Address | None:
     """Return an interface's address; None if there is no interface with this name."""
-    for interface in machine.interfaces:
+    for interface in host_interfaces.interfaces:
         if interface.name != name:
             continue
         usable = [ip for ip in interface.addresses if ip.is_loopback or _is_usable(ip)]
@@ -266,5 +273,7 @@ def _is_usable(address: Address) -> bool:
     )
 
 
-def _is_in_container_subnet(machine: HostInterfaces, address: Address) -> bool:
-    return any(address in ip_network(subnet, strict=False) for subnet in machine.container_subnets)
+def _is_in_container_subnet(host_interfaces: HostInterfaces, address: Address) -> bool:
+    return any(
+        address in ip_network(subnet, strict=False) for subnet in host_interfaces.container_subnets
+    )

@@ -1,6 +1,7 @@
 """A node's assignments: its tasks, and the secrets, configs and networks that they need.
 
-The first change of a stream is complete and replaces everything. Later changes are incremental.
+The first update of a stream is a full set that replaces all assignments. Later updates are
+incremental.
 """
 
 from __future__ import annotations
@@ -18,7 +19,10 @@ AssignmentKey: TypeAlias = tuple[type[Assignment], str]
 
 @dataclass(frozen=True, slots=True)
 class AssignmentsMessage:
-    """One message of a change; it is the last one unless `more_follows`."""
+    """One message of an update. `more_follows` is set on all but its last message.
+
+    `is_complete` marks a full set of assignments, as opposed to an incremental update.
+    """
 
     items: tuple[Assignment, ...] = ()
     removed: tuple[AssignmentKey, ...] = ()
@@ -36,7 +40,7 @@ class Assignments:
     networks: Mapping[str, ClusterNetwork] = field(default_factory=dict)
 
     def apply(self, messages: Iterable[AssignmentsMessage]) -> Assignments:
-        """Return the assignments after a change, given as one or more messages."""
+        """Return the assignments after applying an update that consists of these messages."""
         messages = list(messages)
         items: dict[AssignmentKey, Assignment] = (
             {} if any(message.is_complete for message in messages) else self._items()

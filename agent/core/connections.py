@@ -24,7 +24,7 @@ class InboundConnections(Struct, frozen=True):
 def count_inbound(*tables: str) -> InboundConnections:
     """Return the counts from the contents of /proc/PID/net/tcp and tcp6.
 
-    Both are needed together, since an IPv6 listener also accepts IPv4.
+    Pass both tables in one call, because an IPv6 listener also accepts IPv4 connections.
     """
     rows = [row for table in tables for row in _parse_table(table)]
     ports = {port for port, state, _ in rows if state == _LISTEN}
@@ -47,7 +47,7 @@ def listening_ports(*tables: str) -> set[int]:
 
 
 def exposed_tcp_ports(exposed: Iterable[str]) -> set[int]:
-    """Return the TCP ports among a container's exposed ones, such as `80/tcp`."""
+    """Return the TCP port numbers from exposed ports such as `80/tcp`."""
     numbers = (port.removesuffix("/tcp") for port in exposed)
     return {int(number) for number in numbers if number.isdecimal()}
 

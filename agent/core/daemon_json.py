@@ -1,6 +1,6 @@
 """Parse daemon.json as Docker would, with errors that give the line and column.
 
-Source:  moby, daemon/config: UTF-8, or UTF-16 with a byte order mark; null omits a key.
+Source:  moby, daemon/config: UTF-8, or UTF-16 with a byte order mark; a null value means unset.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ def decode(content: bytes) -> dict[str, Any]:
     except msgspec.MsgspecError as error:
         raise InvalidArgument(_describe_syntax_error(str(error), text.encode())) from error
     except RecursionError as error:
-        raise InvalidArgument("too many levels of brackets") from error
+        raise InvalidArgument("JSON is nested too deeply") from error
     options: dict[str, Any] = _drop_nulls(document)
     return options
 
 
 def describe_type_error(error: msgspec.ValidationError, options: dict[str, Any]) -> str:
-    """Return the error for a value of a wrong type, with its key: `log-opts: max-file: ...`."""
+    """Return the message for a value of the wrong type, with its key: `log-opts: max-file: ...`."""
     match = _TYPE_ERROR.fullmatch(str(error))
     if match is None:
         return str(error)

@@ -11,10 +11,10 @@ _NANOS = 1_000_000_000
 
 
 def describe(info: SystemInfo, version: str) -> NodeDescription:
-    """Return the description, except for facts that only the certificate has.
+    """Return the node description without `TLSInfo`, which comes from the certificate.
 
-    `version` is Skep's own, so that `docker node ls` shows the progress of an upgrade.
-    If the configuration sets a label twice, the last value counts.
+    `version` is Skep's version, so that `docker node ls` shows the progress of an upgrade.
+    If the configuration sets a label twice, the last value wins.
     """
     plugins = {
         "Volume": info.Plugins.Volume,

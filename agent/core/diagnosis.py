@@ -11,13 +11,13 @@ from api.types.swarm import LocalNodeState
 
 _MIN_FREE_BYTES = 1 << 29
 # Nodes renew their certificates long before this margin. A certificate within it means that the
-# node was refused, or offline, for weeks.
+# node has been offline, or its renewals have been rejected, for weeks.
 _EXPIRY_MARGIN = timedelta(days=7)
 _EXPIRY_MARGIN_FRACTION = 0.15
 
 
 class ReportedSwarm(Struct, frozen=True):
-    """`Swarm` of GET /info."""
+    """The `Swarm` field of the GET /info response."""
 
     LocalNodeState: str = ""
     ControlAvailable: bool = False
@@ -25,14 +25,14 @@ class ReportedSwarm(Struct, frozen=True):
 
 
 class ReportedInfo(Struct, frozen=True):
-    """GET /info."""
+    """The fields of the GET /info response that the checks use."""
 
     DockerRootDir: str
     Swarm: ReportedSwarm = ReportedSwarm()
 
 
 class ReportedManager(Struct, frozen=True):
-    """A member of GET /cluster/status."""
+    """A manager in the GET /cluster/status response."""
 
     Hostname: str
     IsReachable: bool
@@ -40,21 +40,21 @@ class ReportedManager(Struct, frozen=True):
 
 
 class ReportedCluster(Struct, frozen=True):
-    """GET /cluster/status."""
+    """The fields of the GET /cluster/status response that the checks use."""
 
     HasQuorum: bool
     Members: Sequence[ReportedManager]
 
 
 def diagnose_disk(directory: str, free_bytes: int) -> list[str]:
-    """Return the problems of the data root's disk."""
+    """Report low free space on the data root's disk."""
     if free_bytes >= _MIN_FREE_BYTES:
         return []
     return [f"disk: {free_bytes >> 20} MiB are free at {directory}"]
 
 
 def diagnose_node(swarm: ReportedSwarm) -> list[str]:
-    """Return the problems of the node's swarm membership."""
+    """Report a locked manager, a swarm error, or a missing session."""
     if swarm.LocalNodeState == LocalNodeState.LOCKED:
         return ["manager: it is locked; unlock it with docker swarm unlock"]
     if swarm.Error:
@@ -65,7 +65,7 @@ def diagnose_node(swarm: ReportedSwarm) -> list[str]:
 
 
 def diagnose_managers(cluster: ReportedCluster) -> list[str]:
-    """Return the problems of the managers as a group."""
+    """Report unreachable managers and a lost quorum."""
     problems = [
         f"manager {member.Hostname}: {member.Error or 'it does not answer'}"
         for member in cluster.Members
@@ -79,7 +79,7 @@ def diagnose_managers(cluster: ReportedCluster) -> list[str]:
 
 
 def diagnose_certificate(not_before: datetime, not_after: datetime, now: datetime) -> list[str]:
-    """Return the problems of the node's certificate, from its dates, or of the clock."""
+    """Report a node certificate that is not yet valid, has expired, or is about to expire."""
     if now < not_before:
         return [f"clock: it shows {now:%F %T} UTC, before the node's certificate was issued"]
     if now > not_after:

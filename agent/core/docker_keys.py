@@ -1,7 +1,7 @@
 """Keys of Docker's daemon.json that Skep does not implement.
 
-A key that makes no difference here is accepted, and the log says why. A key that the operator may
-rely on is refused with the reason.
+A key that is safe to ignore is accepted with a warning. A key whose effect the operator may rely on
+is rejected, and the error gives the reason.
 
 Source:  dockerd's flags, API 1.56. docs/configuration.md shows the same table.
 """
@@ -22,15 +22,16 @@ from api.errors import InvalidArgument
 class UnsupportedKey:
     """How to treat a key that Skep does not implement.
 
-    `harmless` lists the accepted values, None for all; `explanation` says why they change nothing.
-    Any other value is refused with `refusal`, unless the kernel lacks the feature in `needs`: then
-    dockerd ignores it too. `flag` is the name of dockerd's flag, "" for none.
+    `harmless` lists the accepted values (None accepts all), and `explanation` is the warning for
+    them. Any other value is rejected with the message `refusal`, unless the kernel lacks the
+    feature `kernel_feature`, in which case dockerd ignores the key too. `flag` is the name of
+    dockerd's flag, or "" if there is no flag.
     """
 
     explanation: str = ""
     harmless: tuple[object, ...] | None = None
     refusal: str = ""
-    needs: str = ""
+    kernel_feature: str = ""
     flag: str = ""
     is_list: bool = False
     is_switch: bool = False
@@ -116,7 +117,7 @@ UNSUPPORTED_KEYS: Mapping[str, UnsupportedKey] = {
     "selinux-enabled": UnsupportedKey(
         harmless=_OFF,
         refusal="containers get no SELinux labels",
-        needs=SELINUX,
+        kernel_feature=SELINUX,
         flag="selinux-enabled",
         is_switch=True,
     ),
@@ -143,17 +144,19 @@ _REMOVED_KEYS = {
     "graph": "it is data-root now",
     "cluster-store": "use docker swarm init",
     "cluster-advertise": "use docker swarm init",
-    "api-cors-header": "put a web server before the API",
+    "api-cors-header": "put a reverse proxy in front of the API",
     "disable-legacy-registry": "there are no such registries any more",
 }
 
 
 def filter_unsupported(
-    options: Mapping[str, Any], supported_keys: Collection[str], absent: Collection[str] = ()
+    options: Mapping[str, Any],
+    supported_keys: Collection[str],
+    absent_features: Collection[str] = (),
 ) -> tuple[dict[str, Any], tuple[str, ...]]:
     """Return the supported options, and a warning for each ignored key.
 
-    `absent` are features, such as SELINUX, that the kernel does not have.
+    `absent_features` are features, such as SELINUX, that the kernel does not have.
     Errors:  InvalidArgument: a refused value, or an unknown key.
     """
     supported: dict[str, Any] = {}
@@ -163,7 +166,7 @@ def filter_unsupported(
         if key in supported_keys:
             supported[key] = value
         elif key in UNSUPPORTED_KEYS:
-            warnings += _check_value(key, UNSUPPORTED_KEYS[key], value, absent)
+            warnings += _check_value(key, UNSUPPORTED_KEYS[key], value, absent_features)
         else:
             unknown.append(key)
     if unknown:
@@ -172,7 +175,7 @@ def filter_unsupported(
 
 
 def _check_value(
-    key: str, unsupported: UnsupportedKey, value: Any, absent: Collection[str]
+    key: str, unsupported: UnsupportedKey, value: Any, absent_features: Collection[str]
 ) -> list[str]:
     values = value if isinstance(value, list) else [value]
     if unsupported.harmless is not None:
@@ -181,8 +184,10 @@ def _check_value(
                 item == harmless and type(item) is type(harmless)
                 for harmless in unsupported.harmless
             ):
-                if unsupported.needs in absent:
-                    return [f"{key} changes nothing: the kernel has no {unsupported.needs}"]
+                if unsupported.kernel_feature in absent_features:
+                    return [
+                        f"{key} changes nothing: the kernel has no {unsupported.kernel_feature}"
+                    ]
                 raise InvalidArgument(
                     f"{key}: {format_value(item)} is not supported: {unsupported.refusal}"
                 )
@@ -200,7 +205,7 @@ def format_value(value: object) -> str:
 
 def _describe_unknown(keys: list[str], supported_keys: Collection[str]) -> str:
     """Return the error message for unknown keys, with suggestions."""
-    text = "the following directives don't match any configuration option: " + ", ".join(keys)
+    message = "the following directives don't match any configuration option: " + ", ".join(keys)
     hints = []
     for key in keys:
         similar = difflib.get_close_matches(
@@ -210,4 +215,4 @@ def _describe_unknown(keys: list[str], supported_keys: Collection[str]) -> str:
             hints.append(f"{key}: {_REMOVED_KEYS[key]}")
         elif similar:
             hints.append(f"{key}: did you mean {similar[0]}?")
-    return f"{text} ({'; '.join(hints)})" if hints else text
+    return f"{message} ({'; '.join(hints)})" if hints else message

@@ -1,4 +1,4 @@
-"""Generic resources of a node: `gpu=2`, or `gpu=UUID1` for each item.
+"""Parse a node's generic resources: discrete (`gpu=2`) or named (`gpu=UUID1,gpu=UUID2`).
 
 Source:  `node-generic-resources` in Docker's daemon.json.
 """
@@ -15,19 +15,19 @@ from api.types.resources import (
 )
 
 
-def parse_generic_resources(texts: Iterable[str]) -> tuple[GenericResource, ...]:
-    """Parse generic resources; each text may have several, separated by commas.
+def parse_generic_resources(entries: Iterable[str]) -> tuple[GenericResource, ...]:
+    """Parse generic resources; each entry may hold several, separated by commas.
 
-    Errors:  InvalidArgument for a text that is not KIND=VALUE, an invalid number, a kind that is
-             both counted and named, or counted twice, and a duplicate name.
+    Errors:  InvalidArgument for an item that is not KIND=VALUE, a negative count, a duplicate
+             name or count, or a kind that is both discrete and named.
     """
     resources: dict[tuple[str, str], GenericResource] = {}
-    for text in ",".join(texts).split(","):
-        if not text:
+    for item in ",".join(entries).split(","):
+        if not item:
             continue
-        kind, separator, value = text.partition("=")
+        kind, separator, value = item.partition("=")
         if not (kind and separator and value):
-            raise InvalidArgument(f"could not parse GenericResource: '{text}' is not KIND=VALUE")
+            raise InvalidArgument(f"could not parse GenericResource: '{item}' is not KIND=VALUE")
         is_discrete = value.lstrip("-").isdecimal()
         if any(other == kind and (is_discrete or not name) for other, name in resources):
             raise InvalidArgument(
@@ -36,7 +36,7 @@ def parse_generic_resources(texts: Iterable[str]) -> tuple[GenericResource, ...]
             )
         key = (kind, "" if is_discrete else value)
         if key in resources:
-            raise InvalidArgument(f"could not parse GenericResource: '{text}' is there twice")
+            raise InvalidArgument(f"could not parse GenericResource: '{item}' is specified twice")
         resources[key] = (
             _discrete_resource(kind, int(value)) if is_discrete else _named_resource(kind, value)
         )

@@ -16,7 +16,7 @@ SOCKET = "run/skep.sock"
 DOCKER_SOCKET = "run/docker.sock"
 TMPFILES_CONF = "etc/tmpfiles.d/skep-docker-socket.conf"
 DOCKER_UNITS = ("docker.socket", "docker.service")
-# packaging/deb/daemon.json: these are defaults, not the user's settings.
+# The content of packaging/deb/daemon.json. A file that still has it was not edited by the user.
 _PACKAGED_CONFIGURATION = {"log-opts": {"max-size": "100m", "max-file": "3"}}
 
 _OWN_FILES = "Skep has its own files"
@@ -63,9 +63,10 @@ InstallStep = WriteFile | CreateSymlink | RemoveFile | Systemctl
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InstallState:
-    """The current state: the package's unit, Docker's units, configurations (None: no file).
+    """The state of the system before the installation.
 
-    `has_taken_socket`: Docker's socket is a link to Skep's.
+    `has_taken_socket` means that Docker's socket is a symlink to Skep's. `configuration` and
+    `docker_configuration` are the parsed daemon.json files, None if missing.
     """
 
     has_packaged_unit: bool = False
@@ -78,7 +79,7 @@ class InstallState:
 def plan_install(state: InstallState, unit: str, *, replace_docker: bool) -> list[InstallStep]:
     """Return the steps to start Skep now and at boot, optionally instead of Docker."""
     steps: list[InstallStep] = []
-    start = [Systemctl(("daemon-reload",)), Systemctl(("enable", "--now", "skep.service"))]
+    start_steps = [Systemctl(("daemon-reload",)), Systemctl(("enable", "--now", "skep.service"))]
     if not state.has_packaged_unit:
         steps.append(WriteFile(UNIT, unit))
     if replace_docker:
@@ -87,14 +88,14 @@ def plan_install(state: InstallState, unit: str, *, replace_docker: bool) -> lis
         if state.docker_configuration and not _has_own_configuration(state):
             merged = _merge_configuration(state.configuration or {}, state.docker_configuration)
             steps.append(WriteFile(CONFIGURATION, merged))
-            start.append(Systemctl(("restart", "skep.service")))
+            start_steps.append(Systemctl(("restart", "skep.service")))
         steps.append(WriteFile(TMPFILES_CONF, f"L+ /{DOCKER_SOCKET} - - - - /{SOCKET}\n"))
         steps.append(CreateSymlink(DOCKER_SOCKET, f"/{SOCKET}"))
-    return [*steps, *start]
+    return [*steps, *start_steps]
 
 
 def configuration_notes(state: InstallState) -> list[str]:
-    """Return a line for each of Docker's settings that Skep does not take over."""
+    """Return a note for each Docker setting that is not copied to Skep's configuration."""
     docker = state.docker_configuration or {}
     if docker and _has_own_configuration(state):
         return [f"/{DOCKER_CONFIGURATION} is not taken over: /{CONFIGURATION} has your settings"]
@@ -106,7 +107,7 @@ def configuration_notes(state: InstallState) -> list[str]:
 
 
 def render_unit(template: str, program: str) -> str:
-    """Return the packaged unit with another program, quoted as systemd.service(5) requires."""
+    """Return the unit with `program` as its binary, quoted as systemd.service(5) requires."""
     quoted = program.replace("%", "%%")
     if not re.fullmatch(r"[\w%/.+@:-]+", quoted):
         quoted = '"' + quoted.replace("\\", "\\\\").replace('"', '\\"') + '"'
@@ -141,7 +142,10 @@ def describe(step: InstallStep) -> str:
 
 
 def _merge_configuration(packaged: Mapping[str, Any], docker: Mapping[str, Any]) -> str:
-    """Return Docker's settings; the package's log rotation stays unless they choose a driver."""
+    """Return daemon.json with Docker's settings.
+
+    The packaged log rotation options are kept unless Docker's settings choose a log driver.
+    """
     settings = {key: value for key, value in docker.items() if key not in _SKIPPED_KEYS}
     return (
         json.dumps(settings if "log-driver" in settings else {**packaged, **settings}, indent=2)

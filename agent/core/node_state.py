@@ -1,4 +1,4 @@
-"""A node's saved state in its swarm, besides its certificate: node.json."""
+"""The content of node.json: a swarm node's addresses, its known managers, and any pending join."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ VERSION = 1
 
 
 class KnownManager(Struct, frozen=True, rename="camel"):
-    """A manager's node id, "" if unknown, and its address."""
+    """A manager's node id ("" if unknown) and address."""
 
     node_id: str
     address: str
 
 
 class PendingJoin(Struct, frozen=True, kw_only=True, rename="camel"):
-    """A join that has no certificate yet. The token is deleted from disk once it has one."""
+    """A join in progress. The token is deleted from disk once the node has its certificate."""
 
     remotes: tuple[str, ...]
     token: str
@@ -25,9 +25,9 @@ class PendingJoin(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class SavedNodeState(Struct, frozen=True, kw_only=True, rename="camel"):
-    """A node's saved state; addresses as in `NodeAddresses`.
+    """A node's persistent state. `NodeAddresses` describes the address fields.
 
-    `pending` is set until the first certificate.
+    `pending` is set until the node has received its first certificate.
     """
 
     listen: str

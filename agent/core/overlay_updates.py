@@ -19,7 +19,7 @@ T = TypeVar("T", bound=Member | OverlayService)
 
 
 def merge_updates(first: OverlayUpdate, second: OverlayUpdate) -> OverlayUpdate:
-    """Merge two updates; the size depends on the number of changed objects, not of changes."""
+    """Coalesce two updates into one that has at most one entry per changed object."""
     if second.is_complete:
         return second
     networks = {update.network_id: update for update in first.networks}
@@ -31,7 +31,7 @@ def merge_updates(first: OverlayUpdate, second: OverlayUpdate) -> OverlayUpdate:
 
 
 def _merge_network(first: NetworkUpdate, second: NetworkUpdate) -> NetworkUpdate:
-    # A removal or a complete network supersedes all earlier changes.
+    # A removal, or the full state of a network, supersedes all earlier changes.
     if second.is_gone or second.network is not None:
         return second
     members = _Delta(first.members, first.removed_members).merge(
@@ -51,7 +51,7 @@ def _merge_network(first: NetworkUpdate, second: NetworkUpdate) -> NetworkUpdate
 
 
 def _merge_targets(first: NetworkUpdate, second: NetworkUpdate) -> tuple[TargetsChange, ...]:
-    """Merge changes of targets; a complete service replaces its earlier changes."""
+    """Merge changes of load-balancer targets; a full service entry supersedes earlier changes."""
     replaced = {service.id for service in second.services}.union(second.removed_services)
     merged = {
         change.service_id: change for change in first.targets if change.service_id not in replaced

@@ -1,4 +1,4 @@
-"""The managers that a node knows, and the choice of the next one to contact.
+"""Weighted random selection of the manager that a node connects to next.
 
 Each manager has a weight from 1 to 64, which grows with successes and shrinks with failures. So
 managers that responded recently are preferred, and failing ones are rarely tried.
@@ -34,7 +34,7 @@ class ManagerPeers:
         return [peer.address for peer in self.entries]
 
     def with_managers(self, managers: Iterable[tuple[str, str]]) -> ManagerPeers:
-        """Return the peers after the managers have sent their list of (node id, address).
+        """Replace the peers with this list of (node id, address), keeping existing weights.
 
         An empty list changes nothing: a node without any manager's address could never reconnect.
         """
@@ -46,7 +46,7 @@ class ManagerPeers:
         return ManagerPeers(tuple(peers.values())) if peers else self
 
     def with_address(self, node_id: str, address: str) -> ManagerPeers:
-        """Return the peers with this one added."""
+        """Return the peers with this manager added, unless its address is already known."""
         if address in self.addresses:
             return self
         return ManagerPeers((*self.entries, ManagerPeer(node_id, address)))
@@ -63,9 +63,9 @@ class ManagerPeers:
         )
 
     def choose(self, fraction: float, tried: Sequence[str] = ()) -> str | None:
-        """Pick an address by weight; `fraction` is random in [0, 1), and `tried` come last.
+        """Pick an address at random by weight; return None if no manager is known.
 
-        Returns None if no manager is known.
+        `fraction` is a random number in [0, 1). Addresses in `tried` are only a last resort.
         """
         candidates = [peer for peer in self.entries if peer.address not in tried]
         candidates = candidates or list(self.entries)

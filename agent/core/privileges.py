@@ -1,4 +1,4 @@
-"""Translate a task's security options for the engine."""
+"""Convert a task's `Privileges` to the `SecurityOpt` list of its container."""
 
 from __future__ import annotations
 

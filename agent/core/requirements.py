@@ -10,18 +10,18 @@ from dataclasses import dataclass
 class Requirement:
     """A requirement, met by any of the programs, libraries or kernel features in `any_of`.
 
-    `packages` are the packages to install, by package manager. Without `is_needed`, it is optional.
+    `packages` maps each package manager to the name of the package to install.
     """
 
     any_of: Sequence[str]
     purpose: str
     packages: Mapping[str, str]
-    is_needed: bool = True
+    is_required: bool = True
 
 
-def _packages(name: str, **others: str) -> Mapping[str, str]:
-    """Return the package's name by package manager; `others` are the exceptions."""
-    return {"apt-get": name, "dnf": name, "zypper": name, "apk": name, "pacman": name, **others}
+def _packages(name: str, **overrides: str) -> Mapping[str, str]:
+    """Map each package manager to the package `name`, with exceptions in `overrides`."""
+    return {"apt-get": name, "dnf": name, "zypper": name, "apk": name, "pacman": name, **overrides}
 
 
 PROGRAMS = (
@@ -39,26 +39,30 @@ PROGRAMS = (
         ("ps",), "docker top", _packages("procps-ng", **{"apt-get": "procps", "apk": "procps"})
     ),
     Requirement(
-        ("docker-init", "catatonit", "tini-static"),  # only static programs run in any image
+        (
+            "docker-init",
+            "catatonit",
+            "tini-static",
+        ),  # must be statically linked to run in any image
         "docker run --init",
         _packages("catatonit", **{"apt-get": "tini", "apk": "tini-static"}),
-        is_needed=False,
+        is_required=False,
     ),
     Requirement(
         ("docker",),
         "the command line (package docker-cli, or docker.io with Docker's daemon)",
         {},
-        is_needed=False,
+        is_required=False,
     ),
-    Requirement(("git",), "docker build from repositories", _packages("git"), is_needed=False),
+    Requirement(("git",), "docker build from repositories", _packages("git"), is_required=False),
 )
-PROXY = Requirement(("haproxy",), "the HTTP gateway", _packages("haproxy"), is_needed=False)
+PROXY = Requirement(("haproxy",), "the HTTP gateway", _packages("haproxy"), is_required=False)
 FEATURES = (
     Requirement(("overlay",), "images and containers (overlayfs)", {}),
     Requirement(("veth",), "networks", {}),
     Requirement(("bridge",), "networks", {}),
     Requirement(("nf_tables",), "the firewall", {}),
-    Requirement(("vxlan",), "networks over several hosts", {}, is_needed=False),
+    Requirement(("vxlan",), "networks over several hosts", {}, is_required=False),
 )
 
 
@@ -73,12 +77,12 @@ def find_missing(
     ]
 
 
-def install_command(missing: Sequence[Requirement], manager: str) -> str:
+def install_command(missing: Sequence[Requirement], package_manager: str) -> str:
     """Return the command that installs the missing packages, "" if no package would help."""
     names = dict.fromkeys(
-        requirement.packages[manager]
+        requirement.packages[package_manager]
         for requirement in missing
-        if requirement.packages.get(manager)
+        if requirement.packages.get(package_manager)
     )
-    subcommand = {"apk": "add", "pacman": "-S"}.get(manager, "install")
-    return f"{manager} {subcommand} {' '.join(names)}" if names else ""
+    subcommand = {"apk": "add", "pacman": "-S"}.get(package_manager, "install")
+    return f"{package_manager} {subcommand} {' '.join(names)}" if names else ""

@@ -1,4 +1,4 @@
-"""Name the differences between two revisions of a service, without showing any values."""
+"""List the fields that differ between two revisions of a service, without revealing values."""
 
 from __future__ import annotations
 

@@ -9,8 +9,10 @@ r"""The task state machine: the agent's next step, from the observed and the des
     running            wait         wait         shut down
     complete …         nothing      nothing      nothing
 
-An observed state only moves forward. A step that fails ends the task: rejected before it started,
-failed from then on.
+The intent is the desired state, simplified; HOLD means "prepare, but do not start yet".
+
+The observed state only moves forward. A failed step ends the task: as REJECTED before the state
+STARTING, and as FAILED from then on.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from api.types.tasks import TaskState
 
 
 class Intent(Enum):
-    """The desired state, as far as it matters to a node."""
+    """The desired state, reduced to the three cases that a node distinguishes."""
 
     HOLD = auto()  # prepare the task, but do not start it before its restart delay has passed
     RUN = auto()
@@ -80,9 +82,9 @@ _TABLE: dict[TaskState, dict[Intent, TaskStep | None]] = {
 
 
 def intent_of(desired: TaskState) -> Intent:
-    """Return the intent of a desired state. Jobs have COMPLETE, which means to run.
+    """Return the intent of a desired state. COMPLETE, the desired state of job tasks, means RUN.
 
-    A desired state before READY means READY, since a node has no earlier state to wait in.
+    A desired state before READY is treated as READY, the first state in which a task can wait.
     """
     if desired <= TaskState.READY:
         return Intent.HOLD

@@ -20,7 +20,7 @@ from api.types.swarm import LocalNodeState
 class ManagerPhase(Enum):
     """The state of the local manager."""
 
-    ABSENT = auto()  # none should run
+    ABSENT = auto()  # no manager should run on this node
     STARTING = auto()  # or restarting after an exit
     LOCKED = auto()
     SERVING = auto()
@@ -30,8 +30,8 @@ class ManagerPhase(Enum):
 class SwarmStatus:
     """A node's swarm status; outside a swarm, all fields have their defaults.
 
-    `role` is the certificate's, None without one. `has_session` means that the managers know the
-    node, and that it is still registered.
+    `role` is the role in the node's certificate, or None without a certificate. `has_session` means
+    that the node has registered with the managers.
     """
 
     in_swarm: bool = False
@@ -59,7 +59,7 @@ def local_state(status: SwarmStatus) -> LocalNodeState:
 
 
 def has_control(status: SwarmStatus) -> bool:
-    """Return whether this node can read and change the cluster."""
+    """Return whether the local manager serves the cluster API (`ControlAvailable` in GET /info)."""
     return status.in_swarm and status.manager is ManagerPhase.SERVING
 
 
@@ -72,7 +72,7 @@ def ping_header(status: SwarmStatus) -> str:
 
 
 def manager_unavailable_error(status: SwarmStatus) -> SkepError | None:
-    """Return the error for requests that need the local manager; None if it serves."""
+    """Return the error for requests that need the local manager; None if it is available."""
     match status:
         case SwarmStatus(manager=ManagerPhase.SERVING):
             return None

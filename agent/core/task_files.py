@@ -10,7 +10,7 @@ import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from agent.core.task_to_container import NodeFacts, container_spec, template_context
+from agent.core.task_to_container import TemplateNodeInfo, container_spec, template_context
 from api.container_templates import TEMPLATE_NAME
 from api.errors import InvalidArgument, NotFound
 from api.templates.errors import CallError, excerpt
@@ -21,7 +21,7 @@ from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.objects import Driver
 from api.types.secrets import FileTarget
 
-_SECRETS = "/run/secrets"
+_SECRETS_DIR = "/run/secrets"
 _MODE_MASK = 0o7777
 
 
@@ -37,8 +37,8 @@ class TaskFile:
 
 
 @dataclass(frozen=True, slots=True)
-class PlacedFile:
-    """A file at `source` on the host, to appear at `target` in the container."""
+class TaskFileMount:
+    """A bind mount of the host file `source` at `target` in the container."""
 
     source: str
     target: str
@@ -51,13 +51,13 @@ class MissingDependency(NotFound):
         super().__init__(f"{kind} {name} not found")
 
 
-def files_of(
+def build_task_files(
     task: AssignedTask,
-    node: NodeFacts,
+    node: TemplateNodeInfo,
     secrets: Mapping[str, AssignedSecret],
     configs: Mapping[str, AssignedConfig],
 ) -> list[TaskFile]:
-    """Return the files of a task.
+    """Return a task's secret and config files, with their templates expanded.
 
     Errors:  MissingDependency, TemplateError, InvalidArgument for an owner that is not a number.
     """
@@ -71,7 +71,7 @@ def files_of(
             raise MissingDependency("secret", secret_ref.SecretName or secret_ref.SecretID)
         if secret_ref.File is not None:
             task_secrets[secret_ref.File.Name] = secret.Data
-            path = _resolve_path(_SECRETS, secret_ref.File.Name or secret.Name)
+            path = _resolve_path(_SECRETS_DIR, secret_ref.File.Name or secret.Name)
             files.append((secret_ref.File, path, secret.Data, secret.Templating))
     for config_ref in spec.Configs:
         config = configs.get(config_ref.ConfigID)

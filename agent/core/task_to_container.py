@@ -25,15 +25,15 @@ from api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkingC
 from api.types.resources import GenericResource, ResourceRequirements
 from api.types.tasks import READY_PORT_LABEL
 
-LABEL = "com.docker.swarm."
-# Marks cluster networks that stand for one of the node's own: host, none, bridge.
-PREDEFINED = "com.docker.swarm.predefined"
+LABEL_PREFIX = "com.docker.swarm."
+# Marks swarm networks that represent a node's predefined network: host, none or bridge.
+PREDEFINED_LABEL = "com.docker.swarm.predefined"
 _NANOS = 1_000_000_000
-_RESOURCE = "DOCKER_RESOURCE_"
+_RESOURCE_ENV_PREFIX = "DOCKER_RESOURCE_"
 
 
 @dataclass(frozen=True, slots=True)
-class NodeFacts:
+class TemplateNodeInfo:
     """The node's properties for template placeholders."""
 
     node_id: str
@@ -50,8 +50,8 @@ class TaskContainer:
     request: ContainerCreateRequest
 
 
-def container_of(
-    task: AssignedTask, node: NodeFacts, networks: Mapping[str, ClusterNetwork]
+def build_task_container(
+    task: AssignedTask, node: TemplateNodeInfo, networks: Mapping[str, ClusterNetwork]
 ) -> TaskContainer:
     """Return the container of a task, without its secrets and configs.
 
@@ -65,7 +65,7 @@ def container_of(
     request = ContainerCreateRequest(
         Labels=_labels(task, spec),
         StopSignal=spec.StopSignal or UNSET,
-        StopTimeout=_grace_s(spec),
+        StopTimeout=_stop_timeout_s(spec),
         Tty=spec.TTY,
         OpenStdin=spec.OpenStdin,
         User=spec.User,
@@ -83,7 +83,7 @@ def container_of(
     return TaskContainer(task_name(task), request)
 
 
-def container_spec(task: AssignedTask, node: NodeFacts) -> ContainerSpec:
+def container_spec(task: AssignedTask, node: TemplateNodeInfo) -> ContainerSpec:
     """Return the task's container spec with its placeholders filled in.
 
     Errors:  Unsupported for tasks without a container, TemplateError.
@@ -94,7 +94,7 @@ def container_spec(task: AssignedTask, node: NodeFacts) -> ContainerSpec:
     return expand_container(spec, template_context(task, node), Budget(is_stored=True))
 
 
-def template_context(task: AssignedTask, node: NodeFacts) -> TemplateContext:
+def template_context(task: AssignedTask, node: TemplateNodeInfo) -> TemplateContext:
     """Return the values of this task's placeholders."""
     return TemplateContext(
         service_id=task.ServiceID,
@@ -112,8 +112,8 @@ def template_context(task: AssignedTask, node: NodeFacts) -> TemplateContext:
 
 def http_port(task: AssignedTask) -> int:
     """Return the port to which the gateway or a proxy sends a task's requests; 0 for none."""
-    text = task.ServiceLabels.get(PORT_LABEL) or task.ServiceLabels.get(READY_PORT_LABEL, "")
-    digits = re.search("[0-9]{1,5}", text)  # the label may have quotes, or end with `/tcp`
+    label = task.ServiceLabels.get(PORT_LABEL) or task.ServiceLabels.get(READY_PORT_LABEL, "")
+    digits = re.search("[0-9]{1,5}", label)  # the label may have quotes, or end with `/tcp`
     return int(digits[0]) if digits else 0
 
 
@@ -135,7 +135,7 @@ def _labels(task: AssignedTask, spec: ContainerSpec) -> dict[str, str]:
         "service.id": task.ServiceID,
         "service.name": task.ServiceName,
     }
-    return {**spec.Labels, **{LABEL + name: value for name, value in task_labels.items()}}
+    return {**spec.Labels, **{LABEL_PREFIX + name: value for name, value in task_labels.items()}}
 
 
 def _host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:
@@ -178,7 +178,7 @@ def _extra_hosts(lines: list[str]) -> list[str]:
 
 
 def _port_bindings(task: AssignedTask) -> dict[str, list[PortBinding] | None]:
-    """Return the ports that are published on the task's own node."""
+    """Return the bindings of the ports that are published in host mode."""
     bindings: dict[str, list[PortBinding] | None] = {}
     for port in task.Ports:
         if port.PublishMode == PublishMode.HOST:
@@ -189,7 +189,7 @@ def _port_bindings(task: AssignedTask) -> dict[str, list[PortBinding] | None]:
 
 
 def _limits(task: AssignedTask) -> dict[str, int | None]:
-    """Return the task's limits as fields of HostConfig. Reservations matter only to managers."""
+    """Return the task's resource limits as HostConfig fields. Reservations are not enforced."""
     resources = task.Spec.Resources
     limits = resources.Limits if resources else None
     if resources is None:
@@ -215,7 +215,7 @@ def _memory_and_swap(resources: ResourceRequirements, swap_bytes: int) -> int:
 
 
 def _resource_env(resources: list[GenericResource]) -> list[str]:
-    """Return variables that name the container's generic resources."""
+    """Return the `DOCKER_RESOURCE_*` environment variables for the assigned generic resources."""
     by_kind: dict[str, list[str]] = {}
     for resource in resources:
         if resource.NamedResourceSpec is not None:
@@ -224,10 +224,13 @@ def _resource_env(resources: list[GenericResource]) -> list[str]:
         elif resource.DiscreteResourceSpec is not None:
             discrete = resource.DiscreteResourceSpec
             by_kind.setdefault(discrete.Kind, []).append(str(discrete.Value))
-    return [f"{_RESOURCE}{kind.upper()}={','.join(values)}" for kind, values in by_kind.items()]
+    return [
+        f"{_RESOURCE_ENV_PREFIX}{kind.upper()}={','.join(values)}"
+        for kind, values in by_kind.items()
+    ]
 
 
-def _grace_s(spec: ContainerSpec) -> int | None:
+def _stop_timeout_s(spec: ContainerSpec) -> int | None:
     """Return the grace period in seconds, rounded up; None for the engine's default."""
     if spec.StopGracePeriod is None:
         return None
@@ -235,7 +238,7 @@ def _grace_s(spec: ContainerSpec) -> int | None:
 
 
 def _is_predefined(network: ClusterNetwork) -> bool:
-    return network.Spec.Labels.get(PREDEFINED) == "true"
+    return network.Spec.Labels.get(PREDEFINED_LABEL) == "true"
 
 
 def _network_mode(task: AssignedTask, networks: Mapping[str, ClusterNetwork]) -> str:
@@ -263,7 +266,7 @@ def _networking_config(
     endpoints: dict[str, EndpointSettings | None] = {}
     for attachment in task.Networks:
         network = networks[attachment.NetworkID]
-        # Aliases belong to the service's address; the managers send them.
+        # No aliases here: they resolve to the service's VIP, and arrive with overlay updates.
         endpoints[network.ID] = EndpointSettings(
             IPAMConfig=_ipam_config(attachment.Addresses), DriverOpts=attachment.DriverOpts or None
         )
@@ -271,7 +274,7 @@ def _networking_config(
 
 
 def _ipam_config(addresses: list[str]) -> EndpointIPAMConfig | None:
-    """Return the managers' addresses without their prefix length."""
+    """Return the addresses that the managers allocated, without their prefix lengths."""
     ips = [address.partition("/")[0] for address in addresses]
     ipv4 = [ip for ip in ips if ":" not in ip]
     ipv6 = [ip for ip in ips if ":" in ip]

@@ -11,18 +11,18 @@ from api.types.services import Service
 
 
 class StoredFile(Struct, frozen=True):
-    """A stored file: its version, and the newest version that the installed release reads.
+    """A file in the data root, with its format version and the newest supported version.
 
-    `written` is None if the file cannot be read now.
+    `version` is None if the file cannot be read. `max_supported` refers to the installed release.
     """
 
     name: str
-    written: int | None
-    readable: int
+    version: int | None
+    max_supported: int
 
 
 class ManagerVersion(Struct, frozen=True):
-    """A manager as the cluster sees it; `version` is "" without a response."""
+    """A manager's version and Raft status; `version` is "" if the manager did not respond."""
 
     hostname: str
     version: str
@@ -33,9 +33,10 @@ class ManagerVersion(Struct, frozen=True):
 
 
 class NodeUpgrade(Struct, frozen=True, kw_only=True):
-    """The node; `running` is its daemon's version, "" without a response.
+    """The node to upgrade.
 
-    `installed` is the version that would start.
+    `installed` is the version that would start. `running` is the version of the running daemon, or
+    "" if no daemon responds.
     """
 
     installed: str
@@ -58,7 +59,7 @@ class ClusterUpgrade(Struct, frozen=True):
 class UpgradeFinding(Struct, frozen=True):
     """One line of the report; a blocker is a reason not to restart yet.
 
-    is_downtime: the blocker lasts only as long as the restart.
+    `is_downtime` marks a blocker that only causes downtime, which `--allow-downtime` overrides.
     """
 
     text: str
@@ -77,20 +78,20 @@ def check_node(node: NodeUpgrade) -> Iterator[UpgradeFinding]:
 
 
 def _check_file(file: StoredFile) -> UpgradeFinding:
-    if file.written is None:
+    if file.version is None:
         return UpgradeFinding(f"{file.name} cannot be read now.", is_blocker=True)
-    if file.written > file.readable:
+    if file.version > file.max_supported:
         return UpgradeFinding(
-            f"{file.name} has version {file.written}; the installed Skep reads up to "
-            f"{file.readable}, and will not start: install a newer one.",
+            f"{file.name} has version {file.version}; the installed Skep reads up to "
+            f"{file.max_supported}, and will not start: install a newer one.",
             is_blocker=True,
         )
-    if file.written < file.readable:
+    if file.version < file.max_supported:
         return UpgradeFinding(
-            f"{file.name} is converted from version {file.written} to {file.readable}: an older "
-            "Skep cannot open it afterwards."
+            f"{file.name} is converted from version {file.version} to {file.max_supported}: "
+            "an older Skep cannot open it afterwards."
         )
-    return UpgradeFinding(f"{file.name} does not change (version {file.written}).")
+    return UpgradeFinding(f"{file.name} does not change (version {file.version}).")
 
 
 def _check_containers(node: NodeUpgrade) -> UpgradeFinding:
@@ -105,7 +106,7 @@ def _check_containers(node: NodeUpgrade) -> UpgradeFinding:
 def check_tls(
     running: str, *, had_tls: bool, is_verified_by_default: bool
 ) -> Iterator[UpgradeFinding]:
-    """Yield the changes for clients of a TCP port with TLS, after release 0.1.0."""
+    """Yield the changes in TLS behaviour for TCP clients when upgrading from release 0.1.0."""
     if running != FIRST_READERS[1]:
         return
     if is_verified_by_default:
@@ -122,7 +123,7 @@ def check_tls(
 
 
 def check_file_modes(running: str, services: Iterable[Service]) -> Iterator[UpgradeFinding]:
-    """Name the services with a secret or config of mode 0, which meant 0444 before 0.3.0."""
+    """Warn about services with a secret or config of mode 0, which meant 0444 before 0.3.0."""
     if running not in (FIRST_READERS[1], FIRST_READERS[2]):
         return
     names = [service.Spec.Name for service in services if _has_file_of_mode_zero(service)]
@@ -145,7 +146,7 @@ def _has_file_of_mode_zero(service: Service) -> bool:
 
 
 def check_unavailable_manager(*, is_locked: bool, is_older: bool) -> UpgradeFinding:
-    """Return the finding for a manager that cannot show the cluster's state."""
+    """Return the finding for a manager that is locked or down, so the cluster cannot be checked."""
     reason = "is locked (docker swarm unlock)" if is_locked else "does not serve (docker info)"
     if is_older:
         return UpgradeFinding(
@@ -156,13 +157,13 @@ def check_unavailable_manager(*, is_locked: bool, is_older: bool) -> UpgradeFind
     return UpgradeFinding(f"This manager {reason}, so the cluster was not checked.")
 
 
-def schema_read_by(version: str) -> int:
-    """Return the newest schema that a release reads; the first one for an unknown release."""
+def max_schema_of_release(version: str) -> int:
+    """Return the newest cluster schema that a release supports; 1 for an unknown release."""
     return next((schema for schema, first in FIRST_READERS.items() if first == version), 1)
 
 
 def check_cluster(cluster: ClusterUpgrade) -> Iterator[UpgradeFinding]:
-    """Yield whether the cluster can spare this manager, and the effects on the cluster's state."""
+    """Yield the effects of restarting this manager on the quorum and on the cluster's schema."""
     local = next((manager for manager in cluster.managers if manager.is_local), None)
     others = [manager for manager in cluster.managers if not manager.is_local]
     if local is not None and others:
@@ -199,27 +200,27 @@ def _check_quorum(others: Sequence[ManagerVersion]) -> UpgradeFinding:
 
 
 def _check_schema(cluster: ClusterUpgrade, others: Sequence[ManagerVersion]) -> UpgradeFinding:
-    written, installed = cluster.schema, cluster.installed_schema
-    if written > installed:
+    current, installed = cluster.schema, cluster.installed_schema
+    if current > installed:
         return UpgradeFinding(
-            f"The cluster's state has schema {written}; the installed Skep reads up to "
+            f"The cluster's state has schema {current}; the installed Skep reads up to "
             f"{installed}, and its manager will not start: install a newer one.",
             is_blocker=True,
         )
-    if written == installed:
+    if current == installed:
         return UpgradeFinding(
-            f"The cluster's state stays at schema {written}: "
-            f"managers need {_describe_release(written)}."
+            f"The cluster's state stays at schema {current}: "
+            f"managers need {_describe_release(current)}."
         )
-    readable = min([installed, *(manager.schema for manager in others)])
-    if readable > written:
+    next_schema = min([installed, *(manager.schema for manager in others)])
+    if next_schema > current:
         return UpgradeFinding(
-            f"With this restart the cluster's state goes from schema {written} to {readable}. "
-            f"There is no way back: managers then need {_describe_release(readable)}."
+            f"With this restart the cluster's state goes from schema {current} to {next_schema}. "
+            f"There is no way back: managers then need {_describe_release(next_schema)}."
         )
-    behind = [manager for manager in others if manager.schema <= written]
+    behind = [manager for manager in others if manager.schema <= current]
     return UpgradeFinding(
-        f"The cluster's state stays at schema {written} until {_format_managers(behind)} can "
+        f"The cluster's state stays at schema {current} until {_format_managers(behind)} can "
         "read a newer one. Until then, this manager can return to its old version."
     )
 

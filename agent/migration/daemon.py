@@ -48,13 +48,13 @@ class DaemonClient:
             response.read()
 
     def stream(self, target: str) -> Iterator[bytes]:
-        """Yield the bytes of a response."""
+        """Send a GET request, and yield the response body in chunks."""
         with self._request("GET", target) as response:
             while chunk := response.read(_CHUNK_BYTES):
                 yield chunk
 
     def upload(self, method: str, target: str, chunks: Iterator[bytes]) -> bytes:
-        """Send bytes as they arrive; return the response."""
+        """Stream a tar archive as the request body; return the response body."""
         with self._request(
             method, target, chunks, {"Content-Type": "application/x-tar"}
         ) as response:
@@ -74,7 +74,7 @@ class DaemonClient:
         )
 
     def states(self) -> dict[str, str]:
-        """Return the state of each container, under its name and under its id."""
+        """Return a map from each container's name and id to its state."""
         return {
             ref.removeprefix("/"): container["State"]
             for container in self.get("/containers/json?all=1")
@@ -109,5 +109,5 @@ class DaemonClient:
 
 
 def with_query(target: str, /, **values: object) -> str:
-    """Return a target with its query."""
+    """Return the request target with these query parameters appended."""
     return f"{target}?{urlencode(values, doseq=True, quote_via=quote)}"

@@ -1,4 +1,4 @@
-"""Transfer images: the old daemon's `save` streams into the new one's `load`."""
+"""Transfer images by piping `docker save` on the old daemon into `docker load` on the new one."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from agent.migration.env import MigrationEnv
 
 
 def group_by_base_layer(old: DaemonClient, images: Sequence[ImageMove]) -> list[list[ImageMove]]:
-    """Group named images by their lowest layer: one archive has each shared layer only once."""
+    """Group tagged images by base layer, so that shared layers are transferred only once."""
     groups: dict[str, list[ImageMove]] = {}
     for image in images:
         layers = []
         if image.names:
-            with suppress(DaemonError):  # Its transfer reports the reason.
+            with suppress(DaemonError):  # The transfer fails later, and reports the error.
                 layers = old.get(f"/images/{image.image_id}/json")["RootFS"].get("Layers")
         groups.setdefault(layers[0] if layers else image.image_id, []).append(image)
     return list(groups.values())
@@ -41,8 +41,8 @@ def copy_images(env: MigrationEnv, images: Sequence[ImageMove]) -> None:
         env.journal.record_image(image.image_id, env.new.get(f"/images/{ref}/json")["Id"])
 
 
-def image_for(env: MigrationEnv, container: Json) -> str:
-    """Return a container's image: by id if its tag now refers to another image."""
+def resolve_image(env: MigrationEnv, container: Json) -> str:
+    """Return a container's image reference, or the image id if the tag now names another image."""
     name: str = container["Config"]["Image"]
     old_id: str = container["Image"]
     new_id = env.journal.current.images.get(old_id, old_id)

@@ -17,7 +17,7 @@ from process.atomic_files import replace_file
 
 
 class JournalFile:
-    """A journal whose changes are on disk when their call returns."""
+    """The journal on disk. Each change is written atomically and durably."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

@@ -16,7 +16,7 @@ from api.errors import SkepError
 
 
 def move(env: MigrationEnv, old: Inventory, plan: MigrationPlan) -> int:
-    """Run all steps, also after one has failed; return the number of failures."""
+    """Run all steps, continuing after failures; return the number of failed steps."""
     steps = list(_build_steps(env, old, plan))
     failures = 0
     for number, (label, step) in enumerate(steps, 1):

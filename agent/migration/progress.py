@@ -9,18 +9,18 @@ _CLEAR_LINE = "\r\x1b[K"
 
 
 class ProgressPrinter:
-    """Prints progress: a counter that updates in place on a terminal, rare lines elsewhere."""
+    """Prints progress: a live counter on a terminal, otherwise one line every 5 seconds."""
 
     def __init__(self) -> None:
         self._is_terminal = sys.stdout.isatty()
         self._last_write_s = time.monotonic()
 
     def print_line(self, line: str) -> None:
-        """Print a permanent line."""
+        """Print a line that the progress counter does not overwrite."""
         self._write(f"{line}\n")
 
     def show_bytes(self, label: str, done_bytes: int) -> None:
-        """Show how many bytes of a running transfer are done."""
+        """Show the number of bytes transferred so far."""
         interval_s, end = (0.2, "") if self._is_terminal else (5.0, "\n")
         if time.monotonic() - self._last_write_s >= interval_s:
             self._write(f"  {label[:50]}: {done_bytes / 1e6:,.0f} MB{end}")

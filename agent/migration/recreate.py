@@ -7,14 +7,14 @@ from agent.core.migration.inventory import Inventory, Json, name_of
 from agent.core.migration.requests import container_request
 from agent.migration.daemon import with_query
 from agent.migration.env import MigrationEnv
-from agent.migration.images import image_for
+from agent.migration.images import resolve_image
 
 _MAX_LISTED_PATHS = 5
 
 
 def create_replacement(env: MigrationEnv, old: Inventory, container: Json) -> str:
     """Return the id of a new container with the same image, settings and files."""
-    request = {**container_request(container, old), "Image": image_for(env, container)}
+    request = {**container_request(container, old), "Image": resolve_image(env, container)}
     new_id: str = env.new.post(with_query("/containers/create", name=name_of(container)), request)[
         "Id"
     ]
@@ -35,12 +35,12 @@ def _copy_changed_files(env: MigrationEnv, container: Json, new_id: str) -> None
             ", …" if deleted[_MAX_LISTED_PATHS:] else ""
         )
         env.progress.print_line(
-            f"note: files that {name_of(container)} had deleted are back: {listing}"
+            f"note: files that {name_of(container)} had deleted exist again: {listing}"
         )
 
 
 def _mount_points(env: MigrationEnv, container: Json) -> list[str]:
-    """Return the targets of all mounts with links resolved, as in /var/run/docker.sock."""
+    """Return the targets of all mounts, with symlinks such as /var/run resolved."""
     targets = [mount["Destination"] for mount in container.get("Mounts") or []]
     paths = []
     for target in (*targets, *(container["HostConfig"].get("Tmpfs") or ())):

@@ -1,4 +1,4 @@
-"""Save a swarm's objects to a file, and create them unchanged on another swarm by its API."""
+"""`skep migrate --save-swarm` and `--load-swarm`: copy a swarm's objects through a file."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from agent.core.migration.swarm import (
     SavedSwarm,
     attachments_of,
     completed_jobs,
+    find_lost_settings,
     has_node_settings,
     hostname_of,
-    lost_settings,
     node_spec,
     overlay_request,
     service_spec,
@@ -37,7 +37,7 @@ _EXISTS = "exists already, and is left as it is"
 def read_swarm(old: DaemonClient) -> SavedSwarm:
     """Return the objects of a manager's swarm. Errors: DaemonError, Unavailable."""
     services, secrets = old.get("/services"), old.get("/secrets")
-    # The list of networks lacks the ids that the swarm has for `host` and `bridge`.
+    # GET /networks omits the swarm-scoped ids of `host` and `bridge`, so take them from services.
     ids = {
         attachment["Target"]
         for service in services
@@ -56,16 +56,16 @@ def read_swarm(old: DaemonClient) -> SavedSwarm:
 
 
 def save_swarm(old: DaemonClient, file: Path) -> list[str]:
-    """Write a file that only its owner can read; return remarks. Errors: DaemonError, OSError."""
+    """Save the swarm to a file of mode 0600; return notes. Errors: DaemonError, OSError."""
     saved = read_swarm(old)
     replace_file(file, msgspec.json.format(msgspec.json.encode(saved)) + b"\n")
-    remarks = [
+    notes = [
         f"secret {name} cannot be read here: get its content before you leave the swarm"
         for name in saved.unread_secrets
     ]
     if saved.secret_data:
-        remarks.append(f"{file} holds secrets in plain text: delete it afterwards")
-    return remarks
+        notes.append(f"{file} holds secrets in plain text: delete it afterwards")
+    return notes
 
 
 def load_swarm(
@@ -73,7 +73,8 @@ def load_swarm(
 ) -> int:
     """Create the objects that the swarm lacks, and report each; return the number of failures.
 
-    Errors:  InvalidArgument for another file; DaemonError if the daemon is no manager; OSError.
+    Errors:  InvalidArgument for an invalid file; DaemonError if the daemon is not a manager;
+             OSError.
     """
     try:
         saved = msgspec.json.decode(file.read_bytes(), type=SavedSwarm)
@@ -92,12 +93,12 @@ def load_swarm(
 
 
 def _read_secret_data(old: DaemonClient, secrets: list[Json]) -> dict[str, str]:
-    """Return the secrets of this node's tasks, from their tmpfs: the API never returns one."""
+    """Read secrets from the tmpfs mounts of this node's tasks; the API never returns their data."""
     containers = Path(old.get("/info")["DockerRootDir"]) / "containers"
     data = {}
-    # A task has the result of a template, not the template.
+    # Skip templated secrets: a task's file holds the expanded text, not the template.
     for secret in (candidate for candidate in secrets if not candidate["Spec"].get("Templating")):
-        with suppress(OSError):  # The task has ended, or this is not root.
+        with suppress(OSError):  # The task has ended, or we are not running as root.
             for file in containers.glob(f"*/mounts/secrets/{secret['ID']}"):
                 data[secret["Spec"]["Name"]] = base64.b64encode(file.read_bytes()).decode()
     return data
@@ -114,10 +115,10 @@ def _build_steps(
         elif network["Name"] not in PREDEFINED:
             yield f"network {network['Name']}", partial(_create_network, new, network)
     for spec in (config["Spec"] for config in saved.configs):
-        yield f"config {spec['Name']}", partial(_create_content, new, "config", spec)
+        yield f"config {spec['Name']}", partial(_create_secret_or_config, new, "config", spec)
     for spec in (secret["Spec"] for secret in saved.secrets):
         with_data = {**spec, "Data": saved.secret_data.get(spec["Name"], "")}
-        yield f"secret {spec['Name']}", partial(_create_content, new, "secret", with_data)
+        yield f"secret {spec['Name']}", partial(_create_secret_or_config, new, "secret", with_data)
     for spec in (service["Spec"] for service in saved.services):
         is_done = spec["Name"] in saved.completed_jobs and not rerun_jobs
         step = _skip_job if is_done else partial(_create_service, new, spec, saved)
@@ -133,7 +134,7 @@ def _fetch_ids(new: DaemonClient, kind: str) -> dict[str, str]:
         }
         return {**{name: name for name in PREDEFINED}, **swarm_scoped}
     if kind == "node":
-        # Of two nodes with one name, the one that is ready counts.
+        # If two nodes have the same hostname, prefer the ready node.
         items.sort(key=lambda node: node["Status"]["State"] == "ready")
         return {hostname_of(node): node["ID"] for node in items}
     return {item["Spec"]["Name"]: item["ID"] for item in items}
@@ -150,11 +151,11 @@ def _update_node(new: DaemonClient, old: Json) -> str:
 
 
 def _compare_ingress(new: DaemonClient, old: Json) -> str:
-    present = next((network for network in new.get("/networks") if network.get("Ingress")), None)
-    if present is None:
+    existing = next((network for network in new.get("/networks") if network.get("Ingress")), None)
+    if existing is None:
         new.post("/networks/create", {**overlay_request(old), "Ingress": True})
         return "created"
-    lost = lost_settings({**overlay_request(old), "Name": ""}, present)
+    lost = find_lost_settings({**overlay_request(old), "Name": ""}, existing)
     hint = f", without {', '.join(lost)}; remove it and repeat this to get them" if lost else ""
     return f"the swarm has its own{hint}"
 
@@ -166,7 +167,7 @@ def _create_network(new: DaemonClient, network: Json) -> str:
     return "created"
 
 
-def _create_content(new: DaemonClient, kind: str, spec: Json) -> str:
+def _create_secret_or_config(new: DaemonClient, kind: str, spec: Json) -> str:
     if spec["Name"] in _fetch_ids(new, kind):
         return _EXISTS
     if not spec.get("Data") and not spec.get("Driver"):
@@ -192,10 +193,12 @@ def _create_service(new: DaemonClient, old: Json, saved: SavedSwarm) -> str:
     stored = new.get(f"/services/{created['ID']}")["Spec"]
     # The swarm stores an id for the networks `host` and `bridge`.
     lost = [
-        setting for setting in lost_settings(spec, stored) if ".Networks.Target=" not in setting
+        setting
+        for setting in find_lost_settings(spec, stored)
+        if ".Networks.Target=" not in setting
     ]
     ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
-    remarks = [
+    notes = [
         *(created.get("Warnings") or ()),
         *([f"without {', '.join(lost)}"] if lost else ()),
         *(
@@ -204,4 +207,4 @@ def _create_service(new: DaemonClient, old: Json, saved: SavedSwarm) -> str:
             if not port.get("PublishedPort")
         ),
     ]
-    return "; ".join(("created", *remarks))
+    return "; ".join(("created", *notes))

@@ -1,4 +1,4 @@
-"""Move a group of containers: afterwards all of them run on the new daemon, or all on the old.
+"""Switch a group of containers over to the new daemon, all or nothing.
 
     stop the old ones, copy volumes, create replacements ── error, interruption ──► roll back
     commit: restart policies of the old ones become "no" ┐ interruption ──────────► complete
@@ -32,9 +32,9 @@ _MAX_CONCURRENT_STOPS = 16
 
 def switch_over(env: MigrationEnv, old: Inventory, group: Group, volumes: Sequence[Json]) -> None:
     """Move the containers with these volumes. After any exception, call `finish_switchover`."""
-    if taken := env.new.states().keys() & set(map(name_of, group)):
-        raise Conflict(f"a container {min(taken)} was created on Skep meanwhile")
-    members = tuple(_record_state(env.old.get(f"/containers/{item['Id']}/json")) for item in group)
+    if conflicts := env.new.states().keys() & set(map(name_of, group)):
+        raise Conflict(f"a container {min(conflicts)} was created on Skep meanwhile")
+    members = tuple(_capture_state(env.old.get(f"/containers/{item['Id']}/json")) for item in group)
     switch = Switchover(members=members, volumes=tuple(map(name_of, volumes)))
     env.journal.record_switch(switch)
     _stop(env.old, members)
@@ -82,7 +82,7 @@ def finish_switchover(env: MigrationEnv) -> None:
     )
 
 
-def _record_state(container: Json) -> MovedContainer:
+def _capture_state(container: Json) -> MovedContainer:
     return MovedContainer(
         name=name_of(container),
         old_id=container["Id"],
@@ -102,7 +102,7 @@ def _stop(old: DaemonClient, members: Sequence[MovedContainer]) -> None:
 def _start_replacement(env: MigrationEnv, member: MovedContainer) -> None:
     if env.old.states().get(member.name) == "running":
         raise DaemonError(f"{member.name} was started on Docker meanwhile")
-    _set_policy(env.old, member, {"Name": "no"})
+    _set_restart_policy(env.old, member, {"Name": "no"})
     if member.was_running and env.new.states().get(member.name) == "created":
         _start(env.new, member.new_id, member)
 
@@ -111,7 +111,7 @@ def _discard_replacements(env: MigrationEnv, switch: Switchover) -> None:
     """Remove the replacements. Copied volumes stay until the next attempt replaces them."""
     states = env.new.states()
     for member in reversed(switch.members):
-        # Without its id, only a container that never ran can be assumed to be the replacement.
+        # If the new id was not recorded, match by name, but only a container that never ran.
         if member.new_id in states or states.get(member.name) == "created":
             env.new.delete(f"/containers/{member.name}?force=1")
     for name in switch.volumes & env.journal.current.volumes.keys():
@@ -119,14 +119,15 @@ def _discard_replacements(env: MigrationEnv, switch: Switchover) -> None:
 
 
 def _restore(env: MigrationEnv, member: MovedContainer) -> None:
-    _set_policy(env.old, member, member.restart_policy)
+    _set_restart_policy(env.old, member, member.restart_policy)
     if member.was_running:
-        # A stop of the interrupted run may still be in progress, and would stop it after the start.
+        # A stop request of the interrupted run may still be in progress. Wait for it, or it would
+        # stop the container again after the start below.
         env.old.post(f"/containers/{member.old_id}/stop")
         _start(env.old, member.old_id, member)
 
 
-def _set_policy(old: DaemonClient, member: MovedContainer, policy: Json) -> None:
+def _set_restart_policy(old: DaemonClient, member: MovedContainer, policy: Json) -> None:
     if member.restart_policy:
         old.post(f"/containers/{member.old_id}/update", {"RestartPolicy": policy})
 
@@ -149,7 +150,7 @@ def _wait_healthy(new: DaemonClient, member: MovedContainer) -> None:
         if not state["Running"] and state["ExitCode"] == 0:
             return
         if not state["Running"] and not has_retried:
-            # It may need an earlier container of its group, which is healthy only now.
+            # Retry once: it may depend on a container of its group that was not yet healthy.
             has_retried = True
             new.post(f"/containers/{member.new_id}/start")
             time.sleep(_MIN_UPTIME_S)

@@ -1,4 +1,4 @@
-"""Copy volumes from directory to directory: Docker's archives lose holes and attributes."""
+"""Copy volumes with `cp`, since Docker's archive API loses sparse files and extended attributes."""
 
 from __future__ import annotations
 
@@ -33,29 +33,29 @@ def copy_volume(env: MigrationEnv, old: Inventory, volume: Json) -> None:
             _run(env, name, "cp", "--archive", "--reflink=auto", source, target)
             _run(env, name, "sync", "--file-system", target)
         except BaseException:
-            # Half a copy may have filled the disk that the old containers need.
+            # A partial copy may have filled the disk that the old containers need.
             env.new.delete(f"/volumes/{name}")
             raise
     env.journal.record_volume(name, last_start(old, name))
 
 
 def _run(env: MigrationEnv, name: str, *command: str) -> None:
-    """Run a command that dies with this process, and show how much it has written."""
+    """Run a command, and show how many bytes it has written. It is killed if this process dies."""
     with subprocess.Popen(
         ["setpriv", "--pdeathsig", "SIGKILL", "--", *command], stderr=subprocess.PIPE
     ) as process:
         try:
             while True:
                 with suppress(subprocess.TimeoutExpired):
-                    _, errors = process.communicate(timeout=_POLL_S)
+                    _, stderr = process.communicate(timeout=_POLL_S)
                     break
                 if written := _written_bytes(process.pid):
                     env.progress.show_bytes(f"volume {name}", written)
         finally:
             process.kill()
     if process.returncode:
-        reason = errors.decode(errors="replace").partition("\n")[0]
-        raise Internal(reason or f"{command[0]} ended with {process.returncode}")
+        reason = stderr.decode(errors="replace").partition("\n")[0]
+        raise Internal(reason or f"{command[0]} exited with code {process.returncode}")
 
 
 def _written_bytes(pid: int) -> int:

@@ -13,7 +13,7 @@ _POLL_S = 2.0
 
 
 class ConnectionCounter:
-    """Counts this node's connections to the services that heartbeat replies name."""
+    """Counts this node's connections to the services listed in heartbeat replies."""
 
     def __init__(self, plane: OverlayPlane, clock: Clock) -> None:
         self._plane = plane
@@ -33,7 +33,7 @@ class ConnectionCounter:
         return reply.period_s
 
     async def count(self) -> None:
-        """Read the counts regularly while there are services to count for."""
+        """Poll the connection counts while there are services to monitor, until cancelled."""
         while True:
             self._services_changed.clear()
             self._counts = await self._plane.count_connections(self._services)

@@ -1,4 +1,4 @@
-"""Report the state of the node's HTTP gateway: its draining tasks, counts and problems."""
+"""Report the node's HTTP gateway to the managers: draining tasks, request counts and problems."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _REPAIR_S = 2.0
 
 
 class Confirmations:
-    """Confirms overlay updates, together with the tasks that still have requests from this node."""
+    """Acknowledges overlay updates, and lists the draining tasks that have in-flight requests."""
 
     def __init__(self, plane: OverlayPlane, clock: Clock) -> None:
         self._plane = plane
@@ -28,22 +28,22 @@ class Confirmations:
         self._sequence = 0
         self._draining: frozenset[str] = frozenset()
         self._is_draining = asyncio.Event()
-        # An earlier list must not overtake a later one.
+        # Serializes confirmations, so that a stale list of draining tasks never arrives last.
         self._lock = asyncio.Lock()
 
     async def confirm(self, dispatcher: DispatcherClient, session_id: str, sequence: int) -> None:
-        """Confirm the updates up to this one. Errors: the dispatcher's."""
+        """Confirm the updates up to this sequence number. Errors: SkepError if the RPC fails."""
         async with self._lock:
             self._sequence = sequence
             await self._send(dispatcher, session_id, await self._plane.draining())
 
     async def reset(self) -> None:
-        """Forget the last confirmation, before a new stream restarts the sequence numbers."""
+        """Stop repeating the last confirmation, because a new stream restarts the sequence."""
         async with self._lock:
             self._is_draining.clear()
 
     async def follow_draining(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        """Confirm the last update again whenever tasks have finished their requests."""
+        """Repeat the last confirmation whenever the set of draining tasks changes."""
         while True:
             await self._is_draining.wait()
             await self._clock.sleep(_DRAIN_POLL_S)
@@ -65,7 +65,7 @@ class Confirmations:
 
 
 class GatewayWatch:
-    """Reports and repairs the gateway. Without one, its loops only wait for the next update."""
+    """Reports on and repairs the gateway. Its loops are idle while this node has no gateway."""
 
     def __init__(self, plane: OverlayPlane, clock: Clock) -> None:
         self._plane = plane
@@ -73,22 +73,22 @@ class GatewayWatch:
         self._updated = asyncio.Event()
         self._has_gateway = asyncio.Event()
 
-    def note_update(self) -> None:
+    def record_update(self) -> None:
         """Record that an update was applied, which may have started a gateway."""
         self._updated.set()
 
     async def report(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        """Send the first report of a session, and then each changed one."""
-        sent: GatewayReport | None = None
+        """Send a report at the start of a session, and again whenever it changes."""
+        last_sent: GatewayReport | None = None
         self._updated.clear()
         await self._updated.wait()
         while True:
             self._updated.clear()
             current = await self._plane.gateway_report()
             report = current or GatewayReport()
-            if report != sent and await _send_report(dispatcher, session_id, report):
-                sent = report
-            if current is None and report == sent:
+            if report != last_sent and await _send_report(dispatcher, session_id, report):
+                last_sent = report
+            if current is None and report == last_sent:
                 self._has_gateway.clear()
                 await self._updated.wait()
             else:
@@ -96,7 +96,7 @@ class GatewayWatch:
                 await self._clock.sleep(_REPORT_S)
 
     async def repair(self) -> None:
-        """Retry the gateway's failed steps periodically."""
+        """Periodically retry the gateway operations that have failed."""
         while True:
             await self._has_gateway.wait()
             await self._clock.sleep(_REPAIR_S)
@@ -110,7 +110,7 @@ async def _send_report(
     try:
         await dispatcher.report_gateway(session_id, report)
     except Unsupported:
-        log.debug("gateway.report_not_supported")  # the leader is of an earlier release
+        log.debug("gateway.report_not_supported")  # the leader runs an older release
     except SkepError as error:
         log.debug("gateway.report_failed", error=error.message)
         return False

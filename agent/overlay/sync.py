@@ -27,30 +27,30 @@ log = structlog.get_logger(__name__)
 _DROP_INTERVAL_S = 2.0
 _RESYNC_BACKOFF = Backoff(first_s=2.0, longest_s=60.0)
 _RELEASE_INTERVAL_S = 0.5
-# Unanswered TCP flows are deleted soon after their target was retired; datagram flows move to
-# another target after 15 to 30 times this interval.
+# A retired target is a task that no longer gets new connections. Its unanswered TCP flows
+# (conntrack entries) are deleted at the next poll; its UDP flows are moved to another target after
+# 15 to 30 polls.
 _FLOW_POLL_S = 1.0
 _POLLS_PER_FLOW_AGING = 14
 _KEY_POLL_S = 60.0
-# How long a task's shutdown waits for nodes that do not confirm it. This must exceed the time until
-# a node with a broken connection returns or counts as down.
+# How long a task's shutdown waits for all nodes to confirm the update that retires it ("settle").
+# Must exceed the time in which a disconnected node either reconnects or is marked as down.
 _SETTLE_TIMEOUT_S = 5.0
 _DRAIN_RETRY_S = 0.5
 _DRAIN_ATTEMPTS = 30
 
 
 class NoManagers(Unavailable):
-    """Managers assign addresses on the cluster's networks, and none is reachable."""
+    """No manager is reachable to allocate an address on an overlay network."""
 
     def __init__(self) -> None:
         super().__init__("no manager is reachable to assign an address on the network")
 
 
 class OverlaySync:
-    """The overlay networks of this node.
+    """Applies the managers' overlay updates on this node, and attaches containers to networks.
 
-    `node_id` and `address`, the address of this node's tunnels, are functions, since both may
-    change.
+    `node_id` and `address` (the node's VXLAN endpoint) are callables because both may change.
     """
 
     def __init__(
@@ -86,11 +86,12 @@ class OverlaySync:
         """Return whether a service has an HTTP route on any network of this node."""
         return self._plane.has_route(service_id)
 
-    async def settle(self, task_id: str = "", *, serves_http: bool = False) -> None:
-        """Wait until all nodes know that a task gets no new connections, and it has drained.
+    async def wait_for_drain(self, task_id: str = "", *, serves_http: bool = False) -> None:
+        """Wait until all nodes have removed a task from load balancing, and it has drained.
 
-        Call it when the managers want the task to stop; they limit the time. Without managers it
-        returns immediately, but a task with HTTP requests waits some seconds for the next leader.
+        Call it before stopping a task; the managers enforce the timeout. Without a session it
+        returns immediately, unless the task serves HTTP: then it retries for some seconds, in case
+        a new leader is elected.
         """
         failures = 0
         while failures < (_DRAIN_ATTEMPTS if serves_http else 1):
@@ -109,7 +110,9 @@ class OverlaySync:
             return None
         dispatcher, session_id = self._session
         try:
-            response = await dispatcher.settle_overlays(session_id, _SETTLE_TIMEOUT_S, task_id)
+            response = await dispatcher.wait_overlays_settled(
+                session_id, _SETTLE_TIMEOUT_S, task_id
+            )
         except SkepError as error:
             log.info("overlay.not_settled", reason=error.message)
             return None
@@ -155,10 +158,12 @@ class OverlaySync:
 
     @asynccontextmanager
     async def hold(self, networks: Sequence[ClusterNetwork]) -> AsyncIterator[None]:
-        """Keep a task's networks on this node until its container is on them. Errors: SkepError.
+        """Create a task's networks, and protect them from removal during the block.
 
-        The node drops a network after its last container. The update that brings it back travels
-        on another stream than the next task, and may arrive later.
+        A node removes a network once its last container has left. The update that announces it
+        again is sent on a different stream than the next task's assignment, and may arrive later.
+
+        Errors:  SkepError.
         """
         ids = Counter(network.ID for network in networks)
         self._held += ids
@@ -168,7 +173,7 @@ class OverlaySync:
                     network.ID not in self._announced
                     and network.ID not in self._plane.network_ids()
                 ):
-                    self._to_drop.add(network.ID)  # unless that update arrives
+                    self._to_drop.add(network.ID)  # cancelled if the update arrives
                 await self._plane.put(network, self._address())
             yield
         finally:
@@ -206,12 +211,12 @@ class OverlaySync:
             except SkepError as error:
                 log.warning("overlay.not_applied", network=network.network_id, error=error.message)
                 succeeded = False
-        # After a daemon start, keys come after the peers, so that the kernel's existing state stays
-        # in use.
+        # Set the keys after the peers, so that existing XFRM state stays in use after a daemon
+        # restart.
         if update.keys is not None:
             succeeded = await self._set_keys(update.keys) and succeeded
         await self._plane.apply_routes(update)
-        self._gateway.note_update()
+        self._gateway.record_update()
         return succeeded
 
     async def _set_keys(self, keys: Sequence[OverlayKey]) -> bool:
@@ -251,7 +256,8 @@ class OverlaySync:
     ) -> bool:
         """Apply updates until the stream ends; return False if a full resync is needed.
 
-        A resync follows some time after a failure, whose cause may have passed by then.
+        After a failed update, the resync is delayed by `resync_after_s`, so that a transient error
+        can clear.
         """
         await self._confirmations.reset()
         inbox = _UpdateInbox()
@@ -268,10 +274,10 @@ class OverlaySync:
             await receiver
             return True
         finally:
-            helpers = [future for future in (receiver, resync) if future is not None]
-            for helper in helpers:
-                helper.cancel()
-            await asyncio.gather(*helpers, return_exceptions=True)
+            background_tasks = [future for future in (receiver, resync) if future is not None]
+            for background_task in background_tasks:
+                background_task.cancel()
+            await asyncio.gather(*background_tasks, return_exceptions=True)
 
     async def _close_later(self, inbox: _UpdateInbox, after_s: float) -> None:
         await self._clock.sleep(after_s)
@@ -290,7 +296,7 @@ class OverlaySync:
     async def _release_unused_addresses(
         self, dispatcher: DispatcherClient, session_id: str
     ) -> None:
-        # A reservation in progress is not on the list yet.
+        # Wait for pending attach calls: their addresses are not listed yet, and would be released.
         await self._no_attach_pending.wait()
         self._release_needed.clear()
         try:
@@ -320,7 +326,7 @@ class OverlaySync:
         while True:
             await self._clock.sleep(_DROP_INTERVAL_S)
             for network_id in sorted(self._to_drop):
-                # Dropping an earlier one takes time, in which a task may have arrived for this one.
+                # Check again: a task may have claimed this network while another was being removed.
                 if network_id not in self._to_drop or network_id in self._held:
                     continue
                 try:
@@ -331,7 +337,7 @@ class OverlaySync:
 
 
 class _UpdateInbox:
-    """Pending updates; all that arrive while another is being applied are merged into one."""
+    """Buffers updates, coalescing all that arrive while an earlier update is being applied."""
 
     def __init__(self) -> None:
         self._pending: OverlayUpdate | None = None
@@ -339,7 +345,7 @@ class _UpdateInbox:
         self._changed = Notifier()
 
     async def receive(self, updates: AsyncIterator[OverlayUpdate]) -> None:
-        """Receive updates until they end. Errors: those of the stream."""
+        """Receive updates until the stream ends; its errors propagate."""
         try:
             async for update in updates:
                 pending = self._pending
@@ -354,7 +360,7 @@ class _UpdateInbox:
         self._changed.notify()
 
     async def next(self) -> OverlayUpdate | None:
-        """Return the next update, once there is one; None at the end."""
+        """Wait for the next update; return None once the inbox is closed and empty."""
         while self._pending is None and not self._is_closed:
             await self._changed.wait()
         update, self._pending = self._pending, None

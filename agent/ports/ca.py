@@ -11,7 +11,7 @@ from pki.tokens import JoinToken
 
 @dataclass(frozen=True, slots=True)
 class CertificateResponse:
-    """A certificate that is not verified yet: its PEM chain, and the trusted roots."""
+    """The CA's response, not yet verified: the certificate chain and the trusted roots, in PEM."""
 
     chain: bytes
     roots: bytes
@@ -20,21 +20,21 @@ class CertificateResponse:
 class CaClient(Protocol):
     """Requests certificates from a manager's CA.
 
-    All calls raise Unavailable without a response, or the error with which the CA refused.
+    All calls raise Unavailable if the manager does not respond, or the error that the CA returns.
     """
 
-    async def admit(
-        self, address: str, token: JoinToken, request: bytes, availability: str
+    async def issue_with_token(
+        self, address: str, token: JoinToken, csr: bytes, availability: str
     ) -> CertificateResponse:
-        """Request a joining node's first certificate for a signing request.
+        """Request a joining node's first certificate, authenticating with the join token.
 
         Errors:  FingerprintMismatch, InvalidJoinToken, BadCertificate if this machine's clock is
                  wrong.
         """
         ...
 
-    async def issue(
-        self, address: str, credentials: Credentials, request: bytes
+    async def renew(
+        self, address: str, credentials: Credentials, csr: bytes
     ) -> CertificateResponse:
-        """Request a renewed certificate for the node that has these credentials."""
+        """Request a renewed certificate, authenticating with the node's current credentials."""
         ...

@@ -9,13 +9,13 @@ from pki.keyring import KeyFile
 
 
 class NodeCertificateStore(Protocol):
-    """The certificate on disk. While a local manager has keys, node.key is encrypted.
+    """The node's certificate and key on disk. On a manager, node.key is encrypted.
 
-    All calls raise Internal for a disk failure, BadCertificate or UnusableKey for damage.
+    All calls raise Internal for a disk failure, BadCertificate or UnusableKey for corrupt files.
     """
 
     async def read_public(self) -> tuple[bytes, bytes] | None:
-        """Return roots and chain in PEM, which need no key; None if there are none."""
+        """Return the trusted roots and the chain in PEM; None if there is no certificate."""
         ...
 
     async def load(self, passphrase: bytes | None) -> Credentials:

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Protocol
 
 from api.types.nodes import NodeRole, TLSInfo
 
-if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs none of it
+if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
     from pki.channels import Credentials
 
 
-# Returns the managers' current addresses, the best first.
+# Returns the managers' current addresses, in order of preference.
 ManagerAddresses = Callable[[], Sequence[str]]
 
 
@@ -67,7 +67,7 @@ class Certificates(Protocol):
         ...
 
     def request_renewal(self) -> None:
-        """Renew the certificate now, as the managers request."""
+        """Trigger an immediate renewal, for example after a role change or a CA rotation."""
         ...
 
     async def update_roots(self, roots: bytes) -> None:
@@ -78,6 +78,6 @@ class Certificates(Protocol):
         """Wait for the next change of certificate, key or trusted roots."""
         ...
 
-    async def release(self, forget_manager: Callable[[], Awaitable[None]]) -> None:
-        """Store the key unencrypted; then call `forget_manager` to delete the manager's keys."""
+    async def decrypt_key(self, delete_manager_keys: Callable[[], Awaitable[None]]) -> None:
+        """Store the node's key unencrypted, and then call `delete_manager_keys`."""
         ...

@@ -1,4 +1,4 @@
-"""Client of the leader's dispatcher."""
+"""Interface to the leader's dispatcher: session, heartbeats, assignments, overlays and logs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from api.types.nodes import NodeAvailability, NodeDescription, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, Settled
 from api.types.tasks import TaskStatus
 
-if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs none of it
+if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
     from pki.channels import Credentials
 
 
@@ -40,7 +40,7 @@ class LeaderRedirect:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SessionMessage:
-    """The node's session state, as the managers see it. Every message is complete."""
+    """The node's session state, as the managers see it. Each message holds the full state."""
 
     session_id: str
     heartbeat_s: float
@@ -55,10 +55,10 @@ class SessionMessage:
 class LogSubscriptionMessage:
     """Opens or closes a subscription to logs of this node's tasks.
 
-    `positions` holds, by task, how far the subscriber has already read.
+    `positions` maps each task id to the position up to which the subscriber has already read.
     """
 
-    reading_id: str
+    subscription_id: str
     options: LogOptions
     task_ids: tuple[str, ...] = ()
     is_close: bool = False
@@ -77,7 +77,7 @@ class PublishLogsMessage:
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatReply:
-    """When the next heartbeat is due, and the services whose connections to count."""
+    """The period until the next heartbeat, and the services whose connections to count."""
 
     period_s: float
     counted_services: tuple[str, ...] = ()
@@ -87,14 +87,14 @@ class SessionClosed(Unavailable):
     """The manager accepted the session but sent nothing, or closed a stream without an error."""
 
     def __init__(self) -> None:
-        super().__init__("the manager sends nothing")
+        super().__init__("the manager closed the session or sent no message")
 
 
 class DispatcherClient(Protocol):
     """A connection to one manager's dispatcher.
 
-    All calls raise Unavailable without a response, NotFound if the session or node no longer
-    exists, Forbidden and Unauthenticated if the node has no access.
+    All calls raise Unavailable if the manager does not respond, NotFound if the session or node no
+    longer exists, and Forbidden or Unauthenticated if the node is denied access.
     """
 
     def session(
@@ -106,19 +106,19 @@ class DispatcherClient(Protocol):
     async def heartbeat(
         self, session_id: str, timeout_s: float, connections: ConnectionCounts | None = None
     ) -> HeartbeatReply:
-        """Send a heartbeat with the counted connections, None if this node does not count."""
+        """Send a heartbeat with the node's connection counts; None if it collects no counts."""
         ...
 
     async def pause(self, session_id: str, timeout_s: float) -> None:
-        """Announce that this agent stops and will return, while the node's tasks continue."""
+        """Announce that this agent is temporarily unavailable, while its tasks keep running."""
         ...
 
     def assignments(self, session_id: str) -> AsyncIterator[AssignmentsMessage]:
-        """Yield the node's assignments: first all of them, then changes."""
+        """Yield the node's assignments: a full set first, then incremental changes."""
         ...
 
     def overlays(self, session_id: str) -> AsyncIterator[OverlayUpdate]:
-        """Yield the state of the node's overlay networks: first all of it, then changes."""
+        """Yield the node's overlay networks: the full state first, then incremental changes."""
         ...
 
     async def confirm_overlays(
@@ -126,7 +126,8 @@ class DispatcherClient(Protocol):
     ) -> None:
         """Confirm that this node has applied the overlay updates up to this sequence number.
 
-        `draining` are the tasks that are no longer targets, but still serve its gateway's requests.
+        `draining` lists the tasks that were removed from load balancing, but still have in-flight
+        requests from this node's HTTP gateway.
         """
         ...
 
@@ -134,7 +135,9 @@ class DispatcherClient(Protocol):
         """Send the report of this node's gateway. Errors: Unsupported from an older manager."""
         ...
 
-    async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:
+    async def wait_overlays_settled(
+        self, session_id: str, limit_s: float, task_id: str = ""
+    ) -> Settled:
         """Wait until all nodes have applied the current state, and the task has drained."""
         ...
 
@@ -156,7 +159,7 @@ class DispatcherClient(Protocol):
     async def keep_attachments(
         self, session_id: str, attachments: Collection[tuple[str, str]]
     ) -> None:
-        """Release all containers' addresses except these: (container's id, network's id)."""
+        """Release the addresses of all attachments except these (container id, network id)."""
         ...
 
     async def renew_keys(self, session_id: str) -> None:
@@ -172,11 +175,11 @@ class DispatcherClient(Protocol):
         ...
 
     async def publish_logs(
-        self, session_id: str, reading_id: str, messages: AsyncIterator[PublishLogsMessage]
+        self, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
     ) -> None:
         """Send the logs of a subscription, with backpressure.
 
-        Errors:  NotFound if the subscriber is gone.
+        Errors:  NotFound if the subscriber has disconnected.
         """
         ...
 
@@ -186,8 +189,8 @@ class DispatcherClient(Protocol):
 
 
 class Dispatchers(Protocol):
-    """Connects to managers."""
+    """Factory of dispatcher clients."""
 
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
-        """Return the dispatcher at host:port; the connection opens with its first use."""
+        """Return a client of the dispatcher at host:port; it connects on first use."""
         ...

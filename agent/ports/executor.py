@@ -1,4 +1,4 @@
-"""Runs the containers of tasks on the engine."""
+"""Interface through which the agent runs the containers of tasks on the engine."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from agent.core.task_files import PlacedFile
+from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from api.types.cluster_networks import PortConfig
 
 
 @dataclass(frozen=True, slots=True)
 class ExitStatus:
-    """A container's exit code; `error` is the engine's own message, usually ""."""
+    """A container's exit code, and the engine's error message, if any."""
 
     code: int
     error: str = ""
@@ -21,7 +21,7 @@ class ExitStatus:
 
 @dataclass(frozen=True, slots=True)
 class RunningContainer:
-    """A container's process and its ports on the host."""
+    """A container's pid, and the ports that it publishes on the host."""
 
     pid: int
     ports: tuple[PortConfig, ...] = ()
@@ -38,16 +38,16 @@ class Executor(Protocol):
         """Return the id of the container with this name; None if there is none."""
         ...
 
-    async def create(self, container: TaskContainer, files: Sequence[PlacedFile]) -> str:
+    async def create(self, container: TaskContainer, files: Sequence[TaskFileMount]) -> str:
         """Create the container with these files; return its id."""
         ...
 
     async def start(self, container_id: str) -> None:
-        """Start the container unless it runs."""
+        """Start the container; do nothing if it is already running."""
         ...
 
     def inspect(self, container_id: str) -> RunningContainer:
-        """Return the container's pid, 0 unless it runs, and its published ports."""
+        """Return the container's pid (0 if it is not running) and its published ports."""
         ...
 
     async def wait_healthy(self, container_id: str) -> bool:
@@ -62,12 +62,13 @@ class Executor(Protocol):
     ) -> None:
         """Wait until the container listens on these TCP ports, exits, or the timeout expires.
 
-        Without ports, wait for any that it exposes. Returns immediately if it has a health check.
+        If `ports` is empty, any exposed port suffices. Returns immediately if the container has a
+        health check.
         """
         ...
 
     async def wait_unhealthy(self, container_id: str) -> None:
-        """Wait until the container becomes unhealthy, possibly for ever."""
+        """Wait until the container becomes unhealthy, which may never happen."""
         ...
 
     async def wait_exit(self, container_id: str) -> ExitStatus:
@@ -77,8 +78,8 @@ class Executor(Protocol):
     async def wait_drained(self, container_id: str) -> None:
         """Wait briefly until pending connections are accepted and short requests are done.
 
-        For a container that receives no new connections, before it is stopped. Does nothing if it
-        has exited.
+        Call it after the container was removed from load balancing, and before stopping it. Does
+        nothing if the container has exited.
         """
         ...
 
@@ -87,5 +88,5 @@ class Executor(Protocol):
         ...
 
     async def remove(self, container_id: str) -> None:
-        """Remove the container and its anonymous volumes, running or not, if it exists."""
+        """Force-remove the container and its anonymous volumes; a missing container is ignored."""
         ...

@@ -12,7 +12,7 @@ from api.errors import Unavailable
 Header = tuple[bytes, bytes]
 
 
-class ManagerGone(Unavailable):
+class ManagerConnectionLost(Unavailable):
     """The local manager exited before its response was complete; the outcome is unknown."""
 
     def __init__(self) -> None:
@@ -24,9 +24,10 @@ class ManagerGone(Unavailable):
 
 @dataclass(frozen=True, slots=True)
 class ManagerRequest:
-    """A request: target with version and query, as in the request line; end-to-end headers.
+    """An HTTP request to the local manager.
 
-    `body` is complete, or an iterator of chunks, sent chunked unless the length is known.
+    `target` is the path with API version and query, and `headers` are end-to-end headers. An
+    iterator `body` is sent with chunked encoding, unless the headers include its length.
     """
 
     method: bytes
@@ -36,7 +37,7 @@ class ManagerRequest:
 
 
 class ResponseStream(Protocol):
-    """A response whose head has arrived."""
+    """A response whose status and headers have been received, and whose body may be pending."""
 
     @property
     def status(self) -> int:
@@ -49,11 +50,11 @@ class ResponseStream(Protocol):
         ...
 
     def buffered_body(self) -> bytes | None:
-        """Return the body if all of it arrived with the head."""
+        """Return the body if it has already been received in full, otherwise None."""
         ...
 
     def iter_chunks(self) -> AsyncIterator[bytes]:
-        """Yield the body as it arrives, with backpressure. Errors: ManagerGone."""
+        """Yield the body as it arrives, with backpressure. Errors: ManagerConnectionLost."""
         ...
 
 
@@ -63,7 +64,7 @@ class LocalManagerClient(Protocol):
     def send(self, request: ManagerRequest) -> AbstractAsyncContextManager[ResponseStream]:
         """Send a request and return its response; leaving the context early aborts it.
 
-        Errors:  ManagerNotReady if no manager listens, ManagerGone.
+        Errors:  ManagerNotReady if no manager listens, ManagerConnectionLost.
         """
         ...
 
@@ -88,6 +89,6 @@ async def fetch(
             async for chunk in response.iter_chunks():
                 buffer += chunk
                 if len(buffer) > limit_bytes:
-                    raise Unavailable(f"the manager's answer is larger than {limit_bytes} bytes")
+                    raise Unavailable(f"the manager's response is larger than {limit_bytes} bytes")
             body = bytes(buffer)
         return ManagerResponse(response.status, body, response.headers)

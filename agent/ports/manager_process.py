@@ -1,4 +1,4 @@
-"""The local manager as a process."""
+"""Interface for launching and stopping the local manager process."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ from api.errors import SkepError
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ManagerArguments:
-    """How to start a manager.
+    """The arguments with which a manager is started.
 
-    `init` is the JSON for a new cluster, `join` lists managers of a cluster to join. Without both,
-    the manager continues from its directory; with `force_new_cluster`, as the only manager.
+    `init` is the JSON input that creates a new cluster, and `join` lists managers of a cluster to
+    join. If neither is set, the manager resumes from `state_dir`; with `force_new_cluster`, it
+    resumes as the only manager.
     """
 
     state_dir: Path
@@ -53,7 +54,7 @@ class ManagerProcess(Protocol):
     """A started manager."""
 
     async def wait_ready(self) -> ManagerReady:
-        """Wait until the manager serves. Errors: ManagerFailed if it exits first."""
+        """Wait until the manager accepts requests. Errors: ManagerFailed if it exits first."""
         ...
 
     async def wait_exit(self) -> ManagerExit:

@@ -1,4 +1,4 @@
-"""Storage of a node's state in its swarm."""
+"""Interface to the storage of a node's swarm membership."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from agent.core.node_state import SavedNodeState
 
 
 class NodeFile(Protocol):
-    """The swarm's directory, and node.json in it."""
+    """The node's swarm state directory, which contains node.json."""
 
     @property
     def directory(self) -> Path:
@@ -21,20 +21,20 @@ class NodeFile(Protocol):
         ...
 
     async def save(self, state: SavedNodeState) -> None:
-        """Replace the stored state; it is durable afterwards. Errors: Internal."""
+        """Replace the stored state durably. Errors: Internal."""
         ...
 
     async def claim(self) -> None:
         """Delete leftover state before an init or a join.
 
-        Errors:  Internal; Conflict if the directory has other files.
+        Errors:  Internal; Conflict if the directory contains unknown files.
         """
         ...
 
     async def clear(self) -> None:
         """Delete the state, certificates, keys and the manager's log. Errors: Internal.
 
-        Other files stay.
+        Unknown files are kept.
         """
         ...
 

@@ -1,4 +1,8 @@
-"""Port to the engine's overlay networks."""
+"""Interface to the data plane of the engine's overlay networks.
+
+A target is a task that a service's load balancer forwards to. A retired target gets no new
+connections, but keeps its established ones. Flows are conntrack entries.
+"""
 
 from __future__ import annotations
 
@@ -19,20 +23,20 @@ class OverlayPlane(Protocol):
         ...
 
     def attachments(self) -> set[tuple[str, str]]:
-        """Return (container's id, network's id) for containers other than tasks."""
+        """Return the (container id, network id) pairs of standalone containers."""
         ...
 
     async def put(self, network: ClusterNetwork, node_address: str) -> None:
-        """Create or update an overlay network; ignore others.
+        """Create or update an overlay network; ignore networks of other drivers.
 
-        `node_address` is the address of this node's tunnels.
+        `node_address` is this node's VXLAN tunnel endpoint (VTEP) address.
         """
         ...
 
     async def drop(self, network_id: str) -> bool:
-        """Remove a network; return False while containers are on it.
+        """Remove a network; return False if containers are still attached to it.
 
-        Removing the ingress network ends the publishing of service ports on this node.
+        When the ingress network is removed, this node stops publishing service ports.
         """
         ...
 
@@ -43,12 +47,12 @@ class OverlayPlane(Protocol):
     async def age_flows(self) -> None:
         """Delete flows to targets that were already retired or removed at the previous call.
 
-        For retired targets: UDP flows and unanswered TCP flows. For removed targets: all flows.
+        A retired target loses its UDP flows and unanswered TCP flows; a removed target loses all.
         """
         ...
 
     async def is_rekeying_due(self) -> bool:
-        """Return whether this node's key has encrypted too many packets."""
+        """Return whether this node's IPsec key has reached its packet limit."""
         ...
 
     async def set_keys(self, keys: Sequence[OverlayKey]) -> None:
@@ -60,11 +64,11 @@ class OverlayPlane(Protocol):
         ...
 
     async def prepare_routes(self, update: OverlayUpdate, node_id: str) -> None:
-        """Give the HTTP gateway the urgent part of an update, before its networks are applied."""
+        """Apply the route changes that must reach the HTTP gateway before the network changes."""
         ...
 
     async def apply_routes(self, update: OverlayUpdate) -> None:
-        """Give the HTTP gateway an update, after its networks are applied."""
+        """Apply the remaining route changes to the HTTP gateway, after the network changes."""
         ...
 
     def has_route(self, service_id: str) -> bool:
@@ -72,21 +76,21 @@ class OverlayPlane(Protocol):
         ...
 
     async def draining(self) -> frozenset[str]:
-        """Return the tasks that are no longer targets, but still serve the gateway's requests."""
+        """Return the former targets that still have in-flight requests from the HTTP gateway."""
         ...
 
     async def gateway_report(self) -> GatewayReport | None:
-        """Return the gateway's counts and problems; None while this node needs no gateway."""
+        """Return the gateway's request counts and problems; None if this node needs no gateway."""
         ...
 
     async def repair_gateway(self) -> None:
-        """Retry the gateway's failed steps. Call it every few seconds."""
+        """Retry the gateway operations that have failed. Call it every few seconds."""
         ...
 
     async def count_connections(self, services: Collection[str]) -> ConnectionCounts | None:
         """Return the connections opened on this node to tasks of these services.
 
         Counting starts with the first call and covers these services only. Returns None if the
-        kernel cannot count. Call it every few seconds.
+        kernel lacks the required support. Call it every few seconds.
         """
         ...

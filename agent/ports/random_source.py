@@ -1,4 +1,4 @@
-"""A port for random numbers, so that tests can control them."""
+"""The type of a random number source, which is injected so that tests can control it."""
 
 from __future__ import annotations
 

@@ -1,18 +1,18 @@
-"""The secrets and configs of tasks, as files that are in memory and never on disk."""
+"""Interface to the storage of tasks' secret and config files, which are never written to disk."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Protocol
 
-from agent.core.task_files import PlacedFile, TaskFile
+from agent.core.task_files import TaskFile, TaskFileMount
 
 
 class TaskFiles(Protocol):
-    """The files of each task."""
+    """Stores the secret and config files of each task in memory."""
 
-    async def place(self, task_id: str, files: Sequence[TaskFile]) -> list[PlacedFile]:
-        """Write a task's files, replacing older ones; return [] for none. Errors: Internal."""
+    async def write(self, task_id: str, files: Sequence[TaskFile]) -> list[TaskFileMount]:
+        """Write a task's files, replacing existing ones; return their mounts. Errors: Internal."""
         ...
 
     async def remove(self, task_id: str) -> None:
@@ -20,5 +20,5 @@ class TaskFiles(Protocol):
         ...
 
     async def tasks(self) -> set[str]:
-        """Return the tasks that have files."""
+        """Return the ids of the tasks that have files."""
         ...

@@ -23,7 +23,7 @@ class TaskLogReader(Protocol):
     def read(
         self, container_id: str, options: LogOptions, context: str
     ) -> AsyncIterator[ContainerLogChunk]:
-        """Yield whole frames, or text of a container with a terminal, until the log ends.
+        """Yield whole multiplexed frames, or raw text for a TTY container, until the log ends.
 
         A followed log ends when the container exits. `context` is `key=value,...`, and prefixes
         each line if details are requested.

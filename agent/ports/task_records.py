@@ -1,4 +1,4 @@
-"""Tasks stored on a node, so that it can run them without its managers."""
+"""Interface to the node's task database, which lets tasks resume while managers are unreachable."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ class StoredRecords:
 
 
 class TaskRecords(Protocol):
-    """The task store. Completed writes survive a kill. Records never include secrets.
+    """The task store. Completed writes survive a process crash. Records never include secrets.
 
-    All calls raise Internal.
+    All calls raise Internal on failure.
     """
 
     async def load(self) -> StoredRecords:
@@ -48,7 +48,7 @@ class TaskRecords(Protocol):
         ...
 
     async def probe_disk(self) -> None:
-        """Test the disk: write as much as a small task needs, and delete it again."""
+        """Check that the disk is writable by writing and deleting a small file."""
         ...
 
     async def close(self) -> None:

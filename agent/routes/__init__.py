@@ -1,1 +1,1 @@
-"""The daemon's routes, except the engine's."""
+"""HTTP routes that the agent adds to the engine's: swarm, networks, metrics, manager proxy."""

@@ -31,11 +31,14 @@ def needs_pinning(method: str, path: str, version: tuple[int, int]) -> bool:
 
 
 async def pin_image(body: bytes, auth: str, find_digest: FindDigest) -> tuple[bytes, list[str]]:
-    """Return a spec with a pinned image; or unchanged, with a warning if the registry failed."""
+    """Return the spec with its image pinned by digest, and warnings.
+
+    If the registry cannot be queried, the spec is returned unchanged, with a warning.
+    """
     try:
         spec: ServiceSpec = _decode_spec(body)
     except SkepError:
-        return body, []  # the manager refuses it
+        return body, []  # the manager rejects the invalid spec
     container = spec.TaskTemplate.ContainerSpec
     if container is None or not container.Image or "@" in container.Image:
         return body, []

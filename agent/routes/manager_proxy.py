@@ -1,6 +1,7 @@
-"""Forward requests to the local manager, and its responses to clients.
+"""Reverse proxy that forwards swarm API requests to the local manager.
 
-Both pass unchanged, except for the services of old clients: see `image_pinning`.
+Requests and responses pass through unchanged, except that the daemon pins the service images of
+old clients: see `image_pinning`.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ from api.http.hijack import connection_of
 from api.versions import format_version, version_of
 
 PREFIXES = ("swarm", "nodes", "services", "tasks", "secrets", "configs", "cluster")
-# Prefixes whose requests all go to the manager, and whose responses are short, except for logs.
+# Prefixes eligible for the fast path (`ManagerShortcut`): the manager serves all of their requests,
+# and their responses are short, except for logs.
 SHORTCUT_PREFIXES = ("nodes", "services", "tasks", "secrets", "configs")
 _METHODS = ["GET", "POST", "PUT", "DELETE"]
 # Smaller bodies are read completely, and sent together with their request.
@@ -32,7 +34,7 @@ _SMALL_BODY_BYTES = 256 << 10
 # Headers that the daemon itself adds to every response.
 _OWN_HEADERS = frozenset({b"api-version", b"docker-experimental", b"ostype", b"server", b"date"})
 _STATUSES_WITHOUT_BODY = frozenset({204, 304})
-_SAFE = "/:@!$&'()*+,;=~"
+_SAFE_PATH_CHARACTERS = "/:@!$&'()*+,;=~"
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,8 +58,8 @@ router = APIRouter()
 async def relay(request: Request, env: Annotated[ManagerProxyEnv, Depends(_from_app)]) -> Response:
     """Forward a request to the local manager.
 
-    Errors:  the reason why this node has none: NotManager, WorkerNode, SwarmLocked,
-             ManagerNotReady, ...
+    Errors:  NotManager, WorkerNode, SwarmLocked, ManagerNotReady and others if the local manager is
+             unavailable.
     """
     return await relay_to_manager(env, request)
 
@@ -120,7 +122,7 @@ async def _build_request(
 
 
 def _build_target(request: Request) -> bytes:
-    path = quote(request.scope["path"], safe=_SAFE)
+    path = quote(request.scope["path"], safe=_SAFE_PATH_CHARACTERS)
     query: bytes = request.scope["query_string"]
     target = f"/v{format_version(version_of(request))}{path}".encode()
     return target + b"?" + query if query else target
@@ -140,12 +142,14 @@ async def _request_body(request: Request) -> bytes | AsyncIterator[bytes]:
 
 
 def _response_headers(response: ResponseStream) -> list[Header]:
-    return [pair for pair in response.headers if pair[0] not in _OWN_HEADERS]
+    return [(name, value) for name, value in response.headers if name not in _OWN_HEADERS]
 
 
 def _render_headers(response: ResponseStream, content: bytes) -> bytes:
     """Return the headers of a complete response, which may have arrived in chunks."""
-    headers = [pair for pair in _response_headers(response) if pair[0] != b"content-length"]
+    headers = [
+        (name, value) for name, value in _response_headers(response) if name != b"content-length"
+    ]
     if response.status not in _STATUSES_WITHOUT_BODY:
         headers.append((b"content-length", str(len(content)).encode()))
     return b"".join(b"%b: %b\r\n" % (canonical_name(name), value) for name, value in headers)

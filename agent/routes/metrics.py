@@ -1,4 +1,4 @@
-"""Read-only pages over TCP: metrics for Prometheus, and the configuration for Traefik."""
+"""Read-only endpoints on `--metrics-addr`: Prometheus metrics, and Traefik's HTTP provider."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _PROMETHEUS = b"text/plain; version=0.0.4; charset=utf-8"
 
 @dataclass(frozen=True, slots=True)
 class NodeMetrics:
-    """An ASGI application with two pages, `/metrics` and `/traefik`."""
+    """An ASGI application that serves `/metrics` and `/traefik`."""
 
     data_root: Path
     counts: Callable[[], ObjectCounts]
@@ -51,7 +51,7 @@ class NodeMetrics:
     async def _fetch_traefik_config(self, query: bytes) -> tuple[int, bytes, bytes]:
         """Return the manager's response. After an error, Traefik keeps its last configuration."""
         if not has_control(self.membership.status):
-            return _UNAVAILABLE, _PLAIN, b"this node is not a running manager: ask a manager\n"
+            return _UNAVAILABLE, _PLAIN, b"this node is not a running manager: query a manager\n"
         network = dict(parse_qsl(query.decode("latin-1"))).get("network", "")
         target = f"/cluster/traefik?{urlencode({'network': network})}".encode()
         try:
@@ -71,7 +71,7 @@ class NodeMetrics:
         return await asyncio.to_thread(collector.render) + await self._fetch_manager_metrics()
 
     async def _fetch_manager_metrics(self) -> bytes:
-        """Return the local manager's metrics; b"" without a response."""
+        """Return the local manager's metrics; b"" if it is unavailable."""
         if not has_control(self.membership.status):
             return b""
         try:

@@ -1,4 +1,4 @@
-"""Networks over HTTP: the node's own and, on a manager, the cluster's."""
+"""The `/networks` routes: local networks and, on a manager, swarm-scoped networks."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ router = APIRouter()
 
 _LISTS_CONTAINERS_BEFORE = 1, 28
 _ENABLE_IPV4_SINCE = 1, 48
-_WITH_STATUS = 1, 52
+_STATUS_SINCE = 1, 52
 
 
 async def _from_app(request: Request) -> NodeNetworks:
@@ -72,22 +72,22 @@ async def prune_networks(env: Networks, engine: Containers, query: Form) -> Json
 
 @router.get("/skep/networks/differences")
 async def get_differences(env: Networks) -> JsonResponse:
-    """Compare the node's overlay networks with the managers' description."""
+    """Compare the node's overlay networks with the state that the managers sent."""
     return JsonResponse(await diagnose(env.overlay))
 
 
 @router.get("/networks/{ref:path}")
 async def get_network(ref: str, env: Networks, query: Query, request: Request) -> JsonResponse:
-    """Show a network with its containers on this node; its status only from API 1.52 on."""
+    """Inspect a network, with its containers on this node. `Status` requires API 1.52."""
     scope, is_verbose = query.text("scope"), query.boolean("verbose")
     inspected = await inspect_any(env, ref, scope=scope, is_verbose=is_verbose)
-    has_status = version_of(request) >= _WITH_STATUS
+    has_status = version_of(request) >= _STATUS_SINCE
     return JsonResponse(inspected if has_status else replace(inspected, Status=UNSET))
 
 
 @router.delete("/networks/{ref:path}")
 async def remove_network(ref: str, env: Networks) -> EmptyResponse:
-    """Remove a network: 403 when predefined or in use."""
+    """Remove a network; respond with 403 if it is predefined or in use."""
     await remove_any(env, ref)
     return EmptyResponse()
 

@@ -32,11 +32,11 @@ class NodeCollector(Collector):
     def collect(self) -> Iterator[Metric]:
         """Yield the metrics of the disk, the process, the containers and the certificate."""
         disk = os.statvfs(self.data_root)
-        for name, text, blocks in (
+        for name, description, blocks in (
             ("skep_disk_size_bytes", "Size of the data root's disk.", disk.f_blocks),
             ("skep_disk_free_bytes", "Free space on the data root's disk.", disk.f_bavail),
         ):
-            gauge = GaugeMetricFamily(name, text, labels=["path"])
+            gauge = GaugeMetricFamily(name, description, labels=["path"])
             gauge.add_metric([str(self.data_root)], blocks * disk.f_frsize)
             yield gauge
         yield from _collect_process()

@@ -1,4 +1,4 @@
-"""The node's membership of a swarm over HTTP."""
+"""Routes that change the node's swarm membership: init, join, leave, unlock and restore."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ log = structlog.get_logger(__name__)
 
 router = APIRouter()
 
-_ADDED_TO_INIT = {"DefaultAddrPool": (1, 39), "SubnetSize": (1, 39), "DataPathPort": (1, 40)}
+_INIT_FIELDS_SINCE = {"DefaultAddrPool": (1, 39), "SubnetSize": (1, 39), "DataPathPort": (1, 40)}
 
 
 async def _from_app(request: Request) -> SwarmEnv:
@@ -40,7 +40,7 @@ async def init_swarm(
 ) -> JsonResponse:
     """Create a swarm with this node as its manager; return the node's id."""
     swarm_request, warnings = without_newer_fields(
-        swarm_request, version_of(request), _ADDED_TO_INIT
+        swarm_request, version_of(request), _INIT_FIELDS_SINCE
     )
     for warning in warnings:
         log.warning("swarm.option_ignored", reason=warning)

@@ -1,4 +1,4 @@
-"""The key `builder` of daemon.json: garbage collection, entitlements and limits of builds."""
+"""The `builder` key of daemon.json: garbage collection, entitlements and build resource limits."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class EntitlementsOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True
 
 
 class BuilderOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
-    """The key's values, with Docker's names, except for our own limits."""
+    """The value of the `builder` key. The step and build limits are Skep extensions."""
 
     gc: GcOption = GcOption()
     entitlements: EntitlementsOption = EntitlementsOption()

@@ -77,10 +77,10 @@ class DaemonConfig:
 def read_config(
     file: Path | None, flags: Mapping[str, Any], *, must_exist: bool = False
 ) -> DaemonConfig:
-    """Merge file and flags: flags win, key by key.
+    """Read the configuration file, and override its keys with the flags.
 
-    Without `file`, the default one is read. A missing file counts as empty, with a warning if it
-    was named.
+    If `file` is None, the default file is read. A missing file is treated as empty, with a warning
+    if it was given explicitly.
     Errors:  InvalidConfiguration.
     """
     path = file or DEFAULT_FILE
@@ -92,7 +92,7 @@ def read_config(
 
 
 def read_file(file: Path, *, must_exist: bool = False) -> dict[str, Any]:
-    """Return the file's keys and values. Errors: InvalidConfiguration naming file and keys."""
+    """Parse a configuration file. Errors: InvalidConfiguration, which names the file and key."""
     try:
         keys = decode(file.read_bytes())
     except FileNotFoundError as error:
@@ -113,12 +113,12 @@ def read_file(file: Path, *, must_exist: bool = False) -> dict[str, Any]:
 def make_config(
     keys: Mapping[str, Any],
     file: Path = DEFAULT_FILE,
-    origin_of: Callable[[Path], Origin] = lambda _: Origin(),
+    get_origin: Callable[[Path], Origin] = lambda _: Origin(),
 ) -> DaemonConfig:
     """Build the configuration from these keys; empty values mean the defaults.
 
-    A value with which an earlier release started gets a warning, never an error.
-    origin_of: returns the origin of a data root.
+    A value that an earlier release accepted causes at most a warning, never an error.
+    `get_origin` returns the legacy defaults that apply to a data root; see `agent.startup.origin`.
     Errors:  InvalidConfiguration.
     """
     nonempty = {key: value for key, value in keys.items() if not _is_empty(key, value)}
@@ -132,7 +132,7 @@ def make_config(
     try:
         settings = build_settings(options)
         addresses = tuple(map(parse_address, or_default(options.hosts, [DEFAULT_HOST])))
-        origin = origin_of(settings.data_root)
+        origin = get_origin(settings.data_root)
         tls, tls_warning = choose_tls(options, origin)
         has_tcp = not all(isinstance(address, UnixAddress) for address in addresses)
         is_anonymous = options.tlsverify is UNSET and tls is not None and not tls.verify
@@ -145,7 +145,8 @@ def make_config(
                 tls=tls,
                 allow_plain_tcp=or_default(options.allow_plain_tcp, default=False),
             ),
-            # After one start with other settings, a lost file no longer opens the port.
+            # Once the daemon has started with other TLS settings, drop the legacy behaviour: a CA
+            # file that goes missing later does not open the port to anonymous clients.
             origin=msgspec.structs.replace(origin, allows_anonymous_tls=is_anonymous),
             pidfile=Path(options.pidfile) if options.pidfile else None,
             log_level=check_choice("log-level", or_default(options.log_level, "info"), LOG_LEVELS),

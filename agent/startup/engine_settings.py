@@ -28,7 +28,7 @@ _MINIMUM_MTU = 68
 
 
 class InvalidConfiguration(InvalidArgument):
-    """File or flags cannot be used; the message names the file and the key."""
+    """The configuration file or a flag is invalid; the message names the file and the key."""
 
 
 def or_default(value: Any, default: Any) -> Any:
@@ -48,7 +48,7 @@ def build_settings(options: DaemonOptions) -> Settings:
         value = getattr(options, name)
         if value is not UNSET:
             values[name] = tuple(value) if isinstance(value, list) else value
-    for name, (target, convert) in _CONVERTED.items():
+    for name, (target, convert) in _CONVERTERS.items():
         value = getattr(options, name)
         if value is not UNSET:
             values[target or name] = convert(value)
@@ -69,11 +69,11 @@ def _parse_absolute(text: str) -> Path:
     return path
 
 
-def _parse_directories(texts: Iterable[str]) -> tuple[Path, ...]:
-    for text in texts:
-        if not Path(text).is_absolute():
-            raise InvalidConfiguration(f"cdi-spec-dirs: not an absolute path: {text}")
-    return tuple(map(Path, texts))
+def _parse_directories(paths: Iterable[str]) -> tuple[Path, ...]:
+    for path in paths:
+        if not Path(path).is_absolute():
+            raise InvalidConfiguration(f"cdi-spec-dirs: not an absolute path: {path}")
+    return tuple(map(Path, paths))
 
 
 def _parse_runtimes(options: Mapping[str, Any]) -> dict[str, RuntimeBinary]:
@@ -109,8 +109,8 @@ def _identity(value: Any) -> Any:
     return value
 
 
-# By option: the setting's name ("" if it is the same), and the function that converts the value.
-_CONVERTED: dict[str, tuple[str, Callable[[Any], Any]]] = {
+# Maps each option to its setting's name ("" if it is the same) and to the converter of its value.
+_CONVERTERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "builder": ("", builder_settings),
     "data_root": ("", _parse_absolute),
     "exec_root": ("", _parse_absolute),
@@ -163,10 +163,10 @@ def _check_addresses(settings: Settings) -> None:
         _check_address("dns", ipaddress.ip_address, server)
 
 
-def _check_address(key: str, read: Callable[[str], object], text: str) -> None:
+def _check_address(key: str, parse: Callable[[str], object], text: str) -> None:
     try:
         if text:
-            read(text)
+            parse(text)
     except ValueError as error:
         raise InvalidConfiguration(f"{key}: {error}") from error
 

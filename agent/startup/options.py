@@ -26,7 +26,7 @@ class RuntimeOption(
 
 
 class ProxyOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
-    """Proxies for requests to registries; they win over the environment's."""
+    """Proxies for requests to registries; they override the proxy environment variables."""
 
     http_proxy: str = ""
     https_proxy: str = ""
@@ -34,10 +34,10 @@ class ProxyOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rena
 
 
 class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
-    """The options in file and flags; UNSET where neither has one.
+    """The options from the configuration file and the flags; UNSET if given in neither.
 
-    Names are Docker's, except for allow-plain-tcp, firewall-table, log-format,
-    monitor-cgroup, monitor-path.
+    The names are dockerd's, except for allow-plain-tcp, firewall-table, log-format, monitor-cgroup
+    and monitor-path.
     """
 
     hosts: list[str] | UnsetType = UNSET

@@ -1,6 +1,7 @@
 """Compatibility defaults for settings that releases 0.1.0 and 0.2.0 interpreted differently.
 
-The first start after an upgrade detects the release from the data root, and records the result.
+A data root's "origin" is the set of legacy behaviours that it inherits from the release that
+created it. The first startup after an upgrade detects that release, and writes origin.json.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ def read_origin(data_root: Path) -> Origin:
         for root in roots:
             with suppress(FileNotFoundError):
                 return msgspec.json.decode((root / _FILE).read_bytes(), type=Origin)
-        if any((root / "build").exists() for root in roots):  # 0.2.0 creates it at each start
+        if any((root / "build").exists() for root in roots):  # 0.2.0 always creates this directory
             return _STRICT
         return Origin(allows_anonymous_tls=any((root / "engine-id").exists() for root in roots))
     except (OSError, msgspec.MsgspecError):
@@ -49,7 +50,7 @@ def read_origin(data_root: Path) -> Origin:
 
 
 def write_origin(data_root: Path, origin: Origin) -> None:
-    """Record the origin. A full disk does not stop the daemon; the next start is then strict."""
+    """Write origin.json. A write error is only logged; the next startup uses strict defaults."""
     path, content = data_root / _FILE, msgspec.json.encode(origin)
     try:
         if not path.exists() or path.read_bytes() != content:

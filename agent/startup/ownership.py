@@ -1,4 +1,4 @@
-"""Make sure that a data root has a single daemon, and write its pid file."""
+"""Lock the data root so that only one daemon uses it, and write the daemon's pid file."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from pathlib import Path
 from types import TracebackType
 
 from agent.core.claim import (
-    DATA_MARK,
-    EXEC_MARK,
-    LOCK,
+    DATA_ROOT_MARKER,
+    EXEC_ROOT_MARKER,
+    LOCK_FILE,
     REMAPPED_ROOT_NAME,
     ForeignDirectory,
     find_foreign_entries,
@@ -29,7 +29,7 @@ class DataRootInUse(SkepError):
 
 
 class NotAPidFile(SkepError):
-    """The configured pid file has other content."""
+    """The configured pid file exists, but does not contain a pid."""
 
 
 class DataRootInaccessible(SkepError):
@@ -46,7 +46,7 @@ class RemappedRoot:
 
 
 class DataRoot:
-    """Locks a daemon's directories for its lifetime; the kernel releases the lock with the process.
+    """Locks a daemon's directories with flock(2), which is released when the process exits.
 
     With remapped ids, the data root and its subdirectory belong to root. The containers' root user
     may traverse them, but neither list nor change them (CVE-2021-21284).
@@ -70,7 +70,7 @@ class DataRoot:
             self._lock = self._acquire_lock()
             self._claim_exec_root()
             self._set_permissions()
-            _mark(self._remapped.path if self._remapped else self._data_root)
+            _create_marker(self._remapped.path if self._remapped else self._data_root)
         except OSError as error:
             self._unlock()
             raise SkepError(f"cannot use {error.filename}: {error.strerror}") from error
@@ -84,7 +84,7 @@ class DataRoot:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        """Release the lock. The file stays: another daemon could already hold its lock."""
+        """Release the lock, but keep the lock file: another daemon may already have locked it."""
         self._unlock()
 
     def _unlock(self) -> None:
@@ -94,15 +94,15 @@ class DataRoot:
 
     def _refuse_foreign(self) -> None:
         remapped = self._remapped
-        if remapped is None or not (remapped.path / DATA_MARK).exists():
-            _check_foreign("data-root", self._data_root, DATA_MARK)
-        _check_foreign("exec-root", self._exec_root, EXEC_MARK)
+        if remapped is None or not (remapped.path / DATA_ROOT_MARKER).exists():
+            _check_foreign("data-root", self._data_root, DATA_ROOT_MARKER)
+        _check_foreign("exec-root", self._exec_root, EXEC_ROOT_MARKER)
 
     def _acquire_lock(self) -> int:
         self._data_root.mkdir(mode=_DATA_ROOT_MODE, parents=True, exist_ok=True)
         self._exec_root.mkdir(parents=True, exist_ok=True)
         self._exec_root.chmod(_EXEC_ROOT_MODE)
-        path = self._data_root / LOCK
+        path = self._data_root / LOCK_FILE
         lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -134,55 +134,60 @@ class DataRoot:
         Errors:  DataRootInUse if containers of another data root still run there.
         """
         data_root = self._remapped.path if self._remapped else self._data_root
-        marker = self._exec_root / EXEC_MARK
-        before = marker.read_text().strip() if marker.exists() else ""
-        running = self._exec_root / "containers"
-        if before not in {"", str(data_root)} and running.is_dir() and any(running.iterdir()):
+        marker_file = self._exec_root / EXEC_ROOT_MARKER
+        previous_data_root = marker_file.read_text().strip() if marker_file.exists() else ""
+        containers_dir = self._exec_root / "containers"
+        if (
+            previous_data_root not in {"", str(data_root)}
+            and containers_dir.is_dir()
+            and any(containers_dir.iterdir())
+        ):
             raise DataRootInUse(
-                f"containers of the data root {before} run in {self._exec_root}: start the daemon "
-                "as before (data-root, userns-remap) and stop them, or choose another --exec-root"
+                f"containers of the data root {previous_data_root} run in {self._exec_root}: "
+                "start the daemon as before (data-root, userns-remap) and stop them, "
+                "or choose another --exec-root"
             )
-        marker.write_text(f"{data_root}\n")
+        marker_file.write_text(f"{data_root}\n")
 
 
-def _check_foreign(key: str, directory: Path, mark: str) -> None:
-    """Refuse a directory that is neither empty nor marked. Errors: ForeignDirectory."""
-    foreign = find_foreign_entries(_list_entries(directory, mark), mark)
+def _check_foreign(key: str, directory: Path, marker: str) -> None:
+    """Reject a directory that is not empty and has no marker file. Errors: ForeignDirectory."""
+    foreign = find_foreign_entries(_list_entries(directory, marker), marker)
     if foreign:
-        raise ForeignDirectory(key, str(directory), mark, foreign)
+        raise ForeignDirectory(key, str(directory), marker, foreign)
 
 
-def _list_entries(directory: Path, mark: str) -> list[str]:
+def _list_entries(directory: Path, marker: str) -> list[str]:
     """Return the names in a directory, except sockets and our own remapped roots."""
     try:
         with os.scandir(directory) as entries:
-            return [entry.name for entry in entries if not _is_ignored(entry, mark)]
+            return [entry.name for entry in entries if not _is_ignored(entry, marker)]
     except FileNotFoundError:
         return []
 
 
-def _is_ignored(entry: os.DirEntry[str], mark: str) -> bool:
+def _is_ignored(entry: os.DirEntry[str], marker: str) -> bool:
     if entry.is_dir(follow_symlinks=False):
-        is_remapped_root = mark == DATA_MARK and REMAPPED_ROOT_NAME.fullmatch(entry.name)
-        return bool(is_remapped_root) and not find_foreign_entries(os.listdir(entry.path), mark)
+        is_remapped_root = marker == DATA_ROOT_MARKER and REMAPPED_ROOT_NAME.fullmatch(entry.name)
+        return bool(is_remapped_root) and not find_foreign_entries(os.listdir(entry.path), marker)
     # A socket of systemd or another program holds no data, and is never replaced while in use.
     return stat.S_ISSOCK(entry.stat(follow_symlinks=False).st_mode)
 
 
-def _mark(data_root: Path) -> None:
-    """Create the database file first: it marks the directory even if the start is interrupted."""
-    os.close(os.open(data_root / DATA_MARK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
+def _create_marker(data_root: Path) -> None:
+    """Create the database file early, so that it marks the directory even if startup fails."""
+    os.close(os.open(data_root / DATA_ROOT_MARKER, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
 
 
 def _check_traversable(directory: Path, remapped: RemappedRoot) -> None:
     info = directory.stat()
     if info.st_uid == remapped.uid:
-        needed = stat.S_IXUSR
+        required_bit = stat.S_IXUSR
     elif info.st_gid == remapped.gid:
-        needed = stat.S_IXGRP
+        required_bit = stat.S_IXGRP
     else:
-        needed = stat.S_IXOTH
-    if not info.st_mode & needed:
+        required_bit = stat.S_IXOTH
+    if not info.st_mode & required_bit:
         raise DataRootInaccessible(
             f"a subdirectory in your data-root path ({directory}) restricts access to the remapped "
             f"root uid/gid {remapped.uid}:{remapped.gid}; please fix by allowing 'o+x' permissions"
@@ -190,7 +195,7 @@ def _check_traversable(directory: Path, remapped: RemappedRoot) -> None:
 
 
 class PidFile:
-    """A file with the daemon's process id while it runs; None for no file."""
+    """Writes the daemon's pid file, and removes it on exit. Does nothing if the path is None."""
 
     def __init__(self, path: Path | None) -> None:
         self._path = path
@@ -202,7 +207,7 @@ class PidFile:
         holder = _find_running_daemon(self._path)
         if holder is not None:
             raise DataRootInUse(
-                f"process {holder} named in {self._path} is a daemon that still runs"
+                f"process {holder} named in {self._path} is a daemon that is still running"
             )
         try:
             self._path.parent.mkdir(parents=True, exist_ok=True)
@@ -222,9 +227,9 @@ class PidFile:
 
 
 def _find_running_daemon(path: Path) -> int | None:
-    """Return the process in a pid file, if it is an engine other than this process.
+    """Return the pid in a pid file if it belongs to another running Skep or Docker daemon.
 
-    Errors:  NotAPidFile if the file has other content.
+    Errors:  NotAPidFile if the file does not contain a pid.
     """
     try:
         text = path.read_bytes()[:_MAX_PID_BYTES].strip()

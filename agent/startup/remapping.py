@@ -54,7 +54,9 @@ def apply_userns_remap(settings: Settings) -> Settings:
         )
     if account.name == DEFAULT_USER:
         _ensure_ranges(account)
-    maps = IdMaps(_map_of(account, _SUBUID, "subuid"), _map_of(account, _SUBGID, "subgid"))
+    maps = IdMaps(
+        _read_id_map(account, _SUBUID, "subuid"), _read_id_map(account, _SUBGID, "subgid")
+    )
     root = "{}.{}".format(*maps.root)
     log.info("daemon.ids_remapped", user=account.name, root=root)
     return replace(settings, id_maps=maps, data_root=settings.data_root / root)
@@ -63,7 +65,7 @@ def apply_userns_remap(settings: Settings) -> Settings:
 def parse_subordinate_ids(text: str, account: str, uid: int) -> list[tuple[int, int]]:
     """Return a user's ranges (first id, count) from a file like /etc/subuid.
 
-    Lines with the user's id precede lines with the name.
+    Entries for the numeric uid take precedence over entries for the user name.
     Errors:  ValueError with the line.
     """
     by_name: dict[str, list[tuple[int, int]]] = {}
@@ -77,7 +79,7 @@ def parse_subordinate_ids(text: str, account: str, uid: int) -> list[tuple[int, 
             raise ValueError(f"not of the form user:first:count: {line!r}")
         first, count = int(columns[1]), int(columns[2])
         if not 0 < count <= _MAX_ID or first + count - 1 > _MAX_ID:
-            raise ValueError(f"no range of ids: {line!r}")
+            raise ValueError(f"invalid id range: {line!r}")
         by_name.setdefault(columns[0], []).append((first, count))
     return by_name.get(str(uid)) or by_name.get(account, [])
 
@@ -140,7 +142,7 @@ def _ensure_ranges(account: _Account) -> None:
 
 
 def find_free_range(text: str) -> int:
-    """Return the start of 65,536 ids above all ranges in a file like /etc/subuid.
+    """Return the first id above all ranges in a file like /etc/subuid.
 
     Errors:  ValueError.
     """
@@ -152,7 +154,7 @@ def find_free_range(text: str) -> int:
     return first
 
 
-def _map_of(account: _Account, file: Path, kind: str) -> IdMap:
+def _read_id_map(account: _Account, file: Path, kind: str) -> IdMap:
     try:
         ranges = parse_subordinate_ids(_read(file), account.name, account.uid)
     except ValueError as error:
@@ -182,7 +184,7 @@ def _has_user_namespaces() -> bool:
 
 
 def _run(*command: str) -> None:
-    """Run a tool of the host's user database. Errors: CannotRemap with its message."""
+    """Run `useradd` or `usermod`. Errors: CannotRemap with the tool's error output."""
     subject = f"the user {DEFAULT_USER} for userns-remap"
     try:
         result = subprocess.run(

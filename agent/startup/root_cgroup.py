@@ -1,7 +1,8 @@
 """Leave the root cgroup when the daemon itself runs in a container, so that limits work.
 
 In cgroup v2, a cgroup with processes cannot enable controllers for its children. Only the host's
-root cgroup is exempt; the root that a container sees is not, and has a file `cgroup.type`.
+root cgroup is exempt. The root of a container's cgroup namespace is not; it can be recognized by
+its `cgroup.type` file.
 
 Source:  cgroup-v2.rst, "No Internal Process Constraint".
 """

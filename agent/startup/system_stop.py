@@ -8,13 +8,13 @@ from asyncio.subprocess import DEVNULL, PIPE
 from pathlib import Path
 
 # If this file exists in the exec root, the containers stop with the daemon.
-MARK = "stop-containers"
+STOP_MARKER = "stop-containers"
 _TIMEOUT_S = 5.0
 
 
 async def should_stop_containers(exec_root: Path) -> bool:
     """Return whether containers must stop too, because the daemon will not come back."""
-    return (exec_root / MARK).exists() or await _is_system_stopping()
+    return (exec_root / STOP_MARKER).exists() or await _is_system_stopping()
 
 
 async def _is_system_stopping() -> bool:

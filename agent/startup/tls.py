@@ -1,4 +1,4 @@
-"""Choose the TLS of the daemon's TCP addresses from its options."""
+"""Choose the TLS settings of the daemon's TCP listeners (`--tls`, `--tlsverify`)."""
 
 from __future__ import annotations
 
@@ -18,8 +18,9 @@ DEFAULT_CERTIFICATES = Path("/etc/skep")
 def choose_tls(options: DaemonOptions, origin: Origin) -> tuple[TlsFiles | None, str]:
     """Return the TLS files, None for plain TCP, and a warning or "".
 
-    Either value of `tlsverify` means TLS, and clients need a certificate unless it is false.
-    Release 0.1.0 needed fewer files, so two combinations start without them.
+    Setting `tlsverify` to either value enables TLS, and clients need a certificate unless it is
+    false. For compatibility with release 0.1.0, two configurations start despite a missing file:
+    `tlsverify=false` without a certificate, and `tls` without a CA file.
     """
     if options.tlsverify is UNSET and options.tls is not True:
         return None, ""
@@ -35,7 +36,7 @@ def choose_tls(options: DaemonOptions, origin: Origin) -> tuple[TlsFiles | None,
         problem = f"tls: there is no CA file {files.ca} to verify clients"
         if origin.allows_anonymous_tls:
             return replace(files, verify=False), (
-                f"{problem}, so whoever reaches the TCP port is root on this machine, as with "
+                f"{problem}, so any client of the TCP port has root access, as with "
                 'Skep 0.1.0: set tlscacert, or "tlsverify": false'
             )
         return replace(files, ca=None), (
@@ -46,7 +47,7 @@ def choose_tls(options: DaemonOptions, origin: Origin) -> tuple[TlsFiles | None,
 
 
 def _is_missing(path: Path | None) -> bool:
-    """Return whether a file does not exist; an unreadable one is an error later."""
+    """Return whether a file does not exist. Other errors are reported when the file is loaded."""
     try:
         os.lstat(path or "")
     except OSError as error:

@@ -1,4 +1,4 @@
-"""The ways in which a swarm node starts."""
+"""The start modes of a swarm node: create a swarm, join one, or resume after a restart."""
 
 from __future__ import annotations
 
@@ -7,19 +7,19 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class CreateSwarm:
-    """Create the swarm; `init_json` is the manager's input."""
+    """Create a new swarm; `init_json` is passed to the manager on stdin."""
 
     init_json: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class JoinSwarm:
-    """Join the swarm that the node's state names."""
+    """Join a swarm with the addresses and token in the node's saved state."""
 
 
 @dataclass(frozen=True, slots=True)
 class ResumeSwarm:
-    """Continue an earlier membership; `force_new_cluster` makes its manager the only one."""
+    """Resume an existing membership; with `force_new_cluster`, as the only manager."""
 
     force_new_cluster: bool = False
 

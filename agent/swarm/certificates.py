@@ -1,8 +1,8 @@
-"""The node's certificate: obtained with a token, renewed in time, stored on disk.
+"""Manage the node's TLS certificate: obtain it with a join token, renew it, and store it on disk.
 
-Changes are written to disk before they take effect. While the local manager has keys, the private
-key is encrypted with one of them, so that nobody can impersonate the node with a locked manager's
-disk.
+Changes are written to disk before they take effect. On a manager, the private key is encrypted with
+a key from the manager's keyring, so that the disk of a locked manager (autolock) cannot be used to
+impersonate the node.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ T = TypeVar("T")
 _ROLES = {CertificateRole.MANAGER: NodeRole.MANAGER, CertificateRole.WORKER: NodeRole.WORKER}
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _BACKOFF = Backoff(first_s=0.5, longest_s=30.0)
-# The wall clock may jump, so check it regularly instead of sleeping until a time.
+# The wall clock may jump, so poll it instead of sleeping until the renewal time.
 _POLL_S = 30.0
 # How often to check whether the manager has created the keys that encrypt the node's key.
 _ENCRYPT_RETRY_S = 2.0
@@ -126,7 +126,7 @@ class NodeCertificates:
             await self._load()
         except (BadCertificate, UnusableKey) as cause:
             raise Internal(
-                f"this node's certificate is damaged ({cause.message}): let the node leave the "
+                f"this node's certificate is damaged ({cause.message}): leave the "
                 "swarm (docker swarm leave --force) and join again"
             ) from cause
 
@@ -141,15 +141,16 @@ class NodeCertificates:
     async def join(self, remotes: Sequence[str], token: str, availability: str) -> None:
         """Obtain the node's first certificate from one of these managers.
 
-        Key and request survive a crash, so that a repeated join creates the same node.
+        The key and the CSR are stored on disk, so that a join retried after a crash yields the same
+        node id.
         Errors:  MalformedJoinToken, InvalidJoinToken, FingerprintMismatch; Unavailable without a
                  response.
         """
-        pinned = parse_join_token(token)
-        key, request = await self._store.load_or_create_join_csr()
+        join_token = parse_join_token(token)
+        key, csr = await self._store.load_or_create_join_csr()
 
         async def call_ca(address: str) -> CertificateResponse:
-            return await self._ca.admit(address, pinned, request, availability)
+            return await self._ca.issue_with_token(address, join_token, csr, availability)
 
         await self._install(await _try_addresses(remotes, call_ca), key)
         log.info("certificate.issued", node_id=self.node_id, role=self.role)
@@ -161,13 +162,13 @@ class NodeCertificates:
             group.create_task(self._encryption_loop(), name="certificate.seal")
 
     def request_renewal(self) -> None:
-        """Renew the certificate now, as the managers request."""
+        """Trigger an immediate renewal, for example after a role change or a CA rotation."""
         self._renewal_requested.set()
 
     async def update_roots(self, roots: bytes) -> None:
-        """Replace the trusted roots, in PEM, the signing one last.
+        """Replace the trusted roots with a PEM bundle whose last root is the current signer.
 
-        If another root signed the node's certificate, it is renewed.
+        If a different root signed the node's certificate, a renewal is triggered.
         """
         if self._public is None or not roots:
             return
@@ -186,15 +187,15 @@ class NodeCertificates:
         """Wait for the next change of certificate, key or trusted roots."""
         await self._changed.wait()
 
-    async def release(self, forget_manager: Callable[[], Awaitable[None]]) -> None:
-        """Store the key unencrypted; then call `forget_manager` to delete the manager's keys."""
+    async def decrypt_key(self, delete_manager_keys: Callable[[], Awaitable[None]]) -> None:
+        """Store the node's key unencrypted, and then call `delete_manager_keys`."""
         async with self._write_lock:
             if self._public is not None and await self._store.is_key_encrypted():
                 if self._passphrase is None:
                     log.warning("certificate.locked", node_id=self.node_id)
                 else:
                     await self._store.change_passphrase(self._passphrase, None)
-            await forget_manager()
+            await delete_manager_keys()
             self._passphrase = None
         self._changed.notify()
 
@@ -228,7 +229,7 @@ class NodeCertificates:
             else:
                 failures = 0
                 log.info("certificate.renewed", node_id=self.node_id, role=self.role)
-                # If clocks differ, a new certificate may already be due for renewal.
+                # With clock skew, the new certificate may already be due; avoid a busy loop.
                 await self._wait_for_poll()
 
     async def _wait_until_due(self) -> None:
@@ -236,7 +237,7 @@ class NodeCertificates:
             await self._wait_for_poll()
 
     async def _wait_for_poll(self) -> None:
-        """Wait for a while, or until a renewal is requested."""
+        """Wait for one poll interval, or until a renewal is requested."""
         await wait_first(self._renewal_requested.wait(), self._clock.sleep(_POLL_S))
 
     def _is_due(self) -> bool:
@@ -247,16 +248,16 @@ class NodeCertificates:
     async def _renew(self, managers: ManagerAddresses) -> None:
         credentials = self._credentials
         assert credentials is not None
-        private = new_key()
-        request = new_csr(private)
+        private_key = new_key()
+        csr = new_csr(private_key)
 
         async def call_ca(address: str) -> CertificateResponse:
-            return await self._ca.issue(address, credentials, request)
+            return await self._ca.renew(address, credentials, csr)
 
-        await self._install(await _try_addresses(managers(), call_ca), key_to_pem(private))
+        await self._install(await _try_addresses(managers(), call_ca), key_to_pem(private_key))
 
     async def _install(self, issued: CertificateResponse, key: bytes) -> None:
-        """Check a certificate, store it, and use it. Errors: BadCertificate."""
+        """Verify an issued certificate, store it, and start using it. Errors: BadCertificate."""
         leaf = load_certificate(issued.chain)
         if leaf.public_key() != key_from_pem(key).public_key():
             raise BadCertificate("the received certificate is for another key")
@@ -280,18 +281,18 @@ class NodeCertificates:
         while True:
             credentials, passphrase = self._credentials, self._passphrase
             try:
-                is_settled = await self._reconcile_encryption()
+                is_reconciled = await self._reconcile_encryption()
             except SkepError as error:
                 log.debug("certificate.not_settled", error=error.message)
-                is_settled = False
-            if not is_settled:
+                is_reconciled = False
+            if not is_reconciled:
                 await self._clock.sleep(_ENCRYPT_RETRY_S)
                 continue
             while self._credentials is credentials and self._passphrase is passphrase:
                 await self.changed()
 
     async def _reconcile_encryption(self) -> bool:
-        """Encrypt or load the key as a manager needs; return False if that must be retried."""
+        """On a manager, encrypt the key or load the encrypted key; return False to be retried."""
         if self.role is not NodeRole.MANAGER:
             return True
         if self._credentials is not None and await self._store.is_key_encrypted():
@@ -343,7 +344,10 @@ def _parse_public(roots: bytes, chain: bytes, jitter: float) -> _PublicCertifica
 
 
 async def _try_addresses(addresses: Sequence[str], call_ca: Callable[[str], Awaitable[T]]) -> T:
-    """Return the first successful response. Errors: the first refusal, else Unavailable."""
+    """Call the CA at each address in turn, and return the first successful response.
+
+    Errors:  the first error that a CA returned; Unavailable if no manager responded.
+    """
     failure: SkepError | None = None
     for address in addresses:
         try:
@@ -351,4 +355,4 @@ async def _try_addresses(addresses: Sequence[str], call_ca: Callable[[str], Awai
         except SkepError as error:
             if failure is None or isinstance(failure, Unavailable):
                 failure = error
-    raise failure or Unavailable("no manager's address is known")
+    raise failure or Unavailable("no manager address is known")

@@ -35,7 +35,7 @@ class SwarmMembership:
     async def wait_for_status(self) -> None:
         """Wait until the node's status is known, shortly after a daemon start.
 
-        An earlier response could describe a manager as a worker, or a locked one as unlocked.
+        Until then, the status could report a manager as a worker, or a locked manager as unlocked.
         """
         if self.node is not None:
             await self.node.wait_for_status()
@@ -46,14 +46,14 @@ class SwarmEnv:
     """The dependencies of the swarm operations.
 
     host_interfaces:     returns the machine's current interfaces and addresses.
-    source_towards:      returns the local address that reaches managers (host:port), or "".
+    find_source_address: returns the local address that routes to managers (host:port), or "".
     describe:            returns the node's description.
     new_node:            creates a node from a saved state.
     remove_tasks:        removes the containers of the node with this id (of all nodes for ""),
                          and the swarm's other resources; failures are logged.
     join_timeout_s:      how long a client waits for a join.
-    manager_timeout_s:   how long it waits for a new swarm, or for the local manager's response.
-    recovery_timeout_s:  how long it waits until a manager has read a backup or its Raft log.
+    manager_timeout_s:   how long a client waits for a new swarm, or for the local manager.
+    recovery_timeout_s:  how long a client waits until a manager has read a backup or its Raft log.
     """
 
     membership: SwarmMembership
@@ -61,7 +61,7 @@ class SwarmEnv:
     manager: LocalManagerClient
     clock: Clock
     host_interfaces: Callable[[], Awaitable[HostInterfaces]]
-    source_towards: Callable[[Sequence[str]], Awaitable[str]]
+    find_source_address: Callable[[Sequence[str]], Awaitable[str]]
     describe: Callable[[], Awaitable[NodeDescription]]
     new_node: Callable[[SavedNodeState], Awaitable[SwarmNode]]
     remove_tasks: Callable[[str], Awaitable[None]]

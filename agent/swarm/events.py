@@ -21,10 +21,10 @@ class _ClusterEvent(msgspec.Struct):
 
 
 async def follow_events(manager: LocalManagerClient, publish: Publish) -> None:
-    """Publish the local manager's events until they end. Errors: those of the request."""
+    """Republish the local manager's events until the stream ends. Errors: SkepError."""
     async with manager.send(ManagerRequest(b"GET", b"/cluster/events")) as response:
         if response.status != 200:
-            raise Internal(f"the manager sends no events: status {response.status}")
+            raise Internal(f"cannot subscribe to the manager's events: status {response.status}")
         async for line in _iter_lines(response):
             if line:
                 event = msgspec.json.decode(line, type=_ClusterEvent)

@@ -31,7 +31,7 @@ class SwarmView:
         return ping_header(self.membership.status)
 
     async def info(self) -> SwarmInfo:
-        """Return the node's swarm status; the local manager adds the cluster's part."""
+        """Return the node's swarm status, with cluster details from the local manager, if any."""
         await self.membership.wait_for_status()
         status = self.membership.status
         node = self.membership.node

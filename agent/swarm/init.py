@@ -1,4 +1,4 @@
-"""Create a swarm on this machine, or force a new cluster from the local manager's state."""
+"""`docker swarm init`: create a swarm, or recover from a lost quorum with `--force-new-cluster`."""
 
 from __future__ import annotations
 
@@ -45,12 +45,12 @@ async def init(
 ) -> str:
     """Create a swarm, wait until its only manager serves, and return the node's id.
 
-    Errors:  AlreadyInSwarm, BadAddress and others; the manager's refusal of the spec; the manager's
-             failure; InitTimedOut. A failed init leaves no state behind.
+    Errors:  AlreadyInSwarm, BadAddress and others; ManagerFailed if the manager rejects the spec or
+             exits; InitTimedOut. A failed init leaves no state behind.
     """
     async with env.membership.lock:
-        old = env.membership.node
-        if old is not None and not request.ForceNewCluster:
+        current_node = env.membership.node
+        if current_node is not None and not request.ForceNewCluster:
             raise AlreadyInSwarm
         addresses = choose_addresses(
             await env.host_interfaces(),
@@ -58,8 +58,8 @@ async def init(
             request.AdvertiseAddr,
             request.DataPathAddr,
         )
-        if old is not None:
-            return await _force_new_cluster(env, old, addresses)
+        if current_node is not None:
+            return await _force_new_cluster(env, current_node, addresses)
         init_input = ManagerInitInput(
             Request=request,
             Description=await env.describe(),
@@ -88,13 +88,15 @@ async def _wait_ready(node: SwarmNode, timeout_s: float) -> None:
         raise InitTimedOut(timeout_s, node.not_ready_reason) from error
 
 
-async def _force_new_cluster(env: SwarmEnv, old: SwarmNode, addresses: NodeAddresses) -> str:
-    """Make the local manager the only one. After a failure, its state is unchanged."""
-    if not old.status.is_manager:
+async def _force_new_cluster(
+    env: SwarmEnv, current_node: SwarmNode, addresses: NodeAddresses
+) -> str:
+    """Restart the local manager as the only manager. On failure, resume the previous state."""
+    if not current_node.status.is_manager:
         raise NotManager
-    await old.stop()
+    await current_node.stop()
     state: SavedNodeState = msgspec.structs.replace(
-        initial_state(addresses), data_path=addresses.data_path or old.state.data_path
+        initial_state(addresses), data_path=addresses.data_path or current_node.state.data_path
     )
     node = await env.new_node(state)
     env.membership.node = node
@@ -103,7 +105,7 @@ async def _force_new_cluster(env: SwarmEnv, old: SwarmNode, addresses: NodeAddre
         await _wait_ready(node, env.recovery_timeout_s)
     except SkepError:
         await node.stop()
-        env.membership.node = await env.new_node(old.state)
+        env.membership.node = await env.new_node(current_node.state)
         env.membership.node.start(ResumeSwarm())
         raise
     return node.node_id

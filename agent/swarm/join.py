@@ -1,4 +1,4 @@
-"""Join an existing swarm with the role that the token grants."""
+"""`docker swarm join`: join an existing swarm with the role that the token grants."""
 
 from __future__ import annotations
 
@@ -16,10 +16,11 @@ from api.types.swarm import SwarmJoinRequest
 
 
 async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
-    """Join; return once this node is a member and, if it is a manager, serves.
+    """Join a swarm; return once this node is a member and its manager, if any, is ready.
 
-    Errors:  AlreadyInSwarm, BadAddress and others, InvalidArgument, and the managers' refusals:
-             these leave no state behind. JoinTimedOut: the join continues in the background.
+    Errors:  AlreadyInSwarm, BadAddress, InvalidArgument, or a rejection by the managers, all of
+             which leave no state behind; JoinTimedOut, after which the join continues in the
+             background.
     """
     async with env.membership.lock:
         if env.membership.node is not None:
@@ -31,7 +32,7 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
         if not advertise and not host_interfaces.default_advertise:
             # Of several addresses, the one that routes to the managers is the most likely to be
             # reachable from them.
-            advertise = await env.source_towards(remotes)
+            advertise = await env.find_source_address(remotes)
         addresses = choose_addresses(
             host_interfaces, request.ListenAddr, advertise, request.DataPathAddr
         )

@@ -1,4 +1,4 @@
-"""Leave the swarm, and remove all traces of it from this machine."""
+"""`docker swarm leave`: leave the swarm, and remove its tasks and state from this machine."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from api.swarm_errors import CutOffManagerLeaves, LeaveLocked, NotInSwarm
 
 log = structlog.get_logger(__name__)
 
-# The manager's own timeout is shorter.
+# Longer than the manager's own timeout for removing itself from the Raft cluster.
 _REMOVAL_TIMEOUT_S = 10.0
 
 
 async def leave(env: SwarmEnv, *, force: bool) -> None:
-    """Leave; return once node, manager, their files and the node's tasks are removed.
+    """Leave the swarm; return once the node and manager have stopped and their state is deleted.
 
-    Errors:  NotInSwarm. Without `force`: LeaveLocked, or the manager's refusal.
+    Errors:  NotInSwarm. Without `force`: LeaveLocked, or the manager's error if it may not leave.
     """
     async with env.membership.lock:
         node = env.membership.node
@@ -41,7 +41,7 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
             await _request_removal(env, node)
         node_id = node.node_id
         await node.stop()
-        # Remove the tasks first: after a crash, the node can then still leave again.
+        # Remove the tasks first: after a crash, the node is then still a member and can retry.
         if node_id:
             await env.remove_tasks(node_id)
         await discard_node(env, node)
@@ -55,7 +55,7 @@ async def discard_node(env: SwarmEnv, node: SwarmNode) -> None:
 
 
 async def _check_may_leave(env: SwarmEnv, node: SwarmNode) -> None:
-    """Let the manager check the effect on the quorum; only it knows the other managers."""
+    """Raise an error if leaving requires `--force`. The local manager checks the quorum."""
     status = node.status
     if status.manager is ManagerPhase.LOCKED:
         raise LeaveLocked
@@ -91,6 +91,6 @@ class ManagerErrorResponse(SkepError):
         try:
             message = str(msgspec.json.decode(body)["message"])
         except (msgspec.MsgspecError, KeyError, TypeError):
-            raise Internal(f"the manager answered {status}: {body[:200]!r}") from None
+            raise Internal(f"the manager responded with status {status}: {body[:200]!r}") from None
         super().__init__(message)
         self.http = status  # type: ignore[misc] # the manager reports the status per instance

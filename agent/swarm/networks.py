@@ -1,4 +1,7 @@
-"""Networks for this node's clients: the node's own and, on a manager, the cluster's."""
+"""Network operations that span the engine's local networks and the swarm-scoped networks.
+
+Swarm-scoped networks are managed through the local manager, and so only on a manager node.
+"""
 
 from __future__ import annotations
 
@@ -40,12 +43,12 @@ T = TypeVar("T")
 _NETWORKS = list[Network]
 _OVERLAY = "overlay"
 _FIRST_ERROR_STATUS = 300
-# Creating a node's own network must not wait for managers without a leader.
+# Short, so that creating a local network does not block while the managers have no leader.
 _NAME_CHECK_TIMEOUT_S = 1.0
 
 
 class ManagerRefused(SkepError):
-    """The local manager refused the request; status and message are its own."""
+    """An error response of the local manager, with its HTTP status and message."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
@@ -53,7 +56,7 @@ class ManagerRefused(SkepError):
 
 
 class ScopeDowngrade(Forbidden):
-    """An overlay network always belongs to the cluster."""
+    """An overlay network was requested with local scope, but is always swarm-scoped."""
 
     def __init__(self) -> None:
         super().__init__("cannot downgrade network scope for overlay networks")
@@ -71,7 +74,7 @@ class NodeNetworks:
 
 
 async def list_all(env: NodeNetworks, filters: Filters) -> list[Network]:
-    """Return the matching networks of node and cluster. Errors: InvalidFilter."""
+    """Return the local and swarm-scoped networks that match the filters. Errors: InvalidFilter."""
     local = await list_networks(env.engine, filters)
     if not has_control(env.status()):
         return local
@@ -118,10 +121,10 @@ async def inspect_any(env: NodeNetworks, ref: str, *, scope: str, is_verbose: bo
 
 
 async def create_any(env: NodeNetworks, request: NetworkCreateRequest) -> NetworkCreateResponse:
-    """Create a network of this node or, for overlays, of the cluster.
+    """Create a local network, or a swarm-scoped network through the local manager.
 
-    Errors:  those of engine and manager; the reason why this node has no manager; ScopeDowngrade;
-             NetworkExists, also if the other kind of network has the name.
+    Errors:  any error of the engine or manager; NotManager and others without a local manager;
+             ScopeDowngrade; NetworkExists, also if a network of the other scope has the name.
     """
     if request.ConfigOnly or (request.Driver != _OVERLAY and request.Scope != SWARM):
         if await _has_cluster_name(env, request.Name):
@@ -143,7 +146,7 @@ async def create_any(env: NodeNetworks, request: NetworkCreateRequest) -> Networ
 
 
 async def remove_any(env: NodeNetworks, ref: str) -> None:
-    """Remove a network of this node or of the cluster. Errors: as `create_any`."""
+    """Remove a local or swarm-scoped network. Errors: as `create_any`."""
     local = _find_local(env, ref)
     if local is not None:
         await remove(env.engine, local.id)
@@ -156,7 +159,7 @@ async def remove_any(env: NodeNetworks, ref: str) -> None:
 
 
 async def prune_all(env: NodeNetworks, filters: Filters, in_use: set[str]) -> NetworkPruneResponse:
-    """Remove the unused networks of node and cluster.
+    """Remove unused local and swarm-scoped networks.
 
     Errors:  InvalidFilter, InvalidArgument (until), Internal.
     """
@@ -190,7 +193,7 @@ async def _has_cluster_name(env: NodeNetworks, name: str) -> bool:
 
 
 def _find_local(env: NodeNetworks, ref: str) -> NetworkRecord | None:
-    """Return one of the node's own networks; the manager serves the cluster's."""
+    """Return the local-scoped network with this name or id; None if there is none."""
     try:
         record = env.engine.store.get(ref)
     except NoSuchNetwork:

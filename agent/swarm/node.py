@@ -38,7 +38,7 @@ from process.clock import Clock
 from process.error_groups import first_error
 from process.notifier import Notifier
 
-if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs none of it
+if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
     from pki.channels import Credentials
 
 log = structlog.get_logger(__name__)
@@ -66,7 +66,7 @@ class NodeEnv:
 
 
 class SwarmNode:
-    """A node in its swarm, from `start` to `stop`."""
+    """Runs a swarm member's certificate renewal, session, task worker and local manager."""
 
     def __init__(self, env: NodeEnv, state: SavedNodeState) -> None:
         self._env = env
@@ -89,12 +89,12 @@ class SwarmNode:
         self._task.add_done_callback(self._on_task_done)
 
     async def pause(self) -> None:
-        """Inform the managers that this agent stops, while its tasks continue."""
+        """Notify the managers that this agent is shutting down while its tasks keep running."""
         if self._session is not None:
             await self._session.pause()
 
     async def stop(self) -> None:
-        """Stop the session and the manager; the files stay."""
+        """Stop the session and the manager, but keep their files."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait({self._task})
@@ -113,7 +113,7 @@ class SwarmNode:
 
     @property
     def problem(self) -> str:
-        """Why the node has had no session yet, or accepts no tasks despite one; "" otherwise."""
+        """Why the node has no session yet, or why it accepts no tasks; otherwise ""."""
         if self._session_error and not self._has_session:
             return f"no session with a manager: {self._session_error}"
         return self._env.worker.problem
@@ -130,7 +130,7 @@ class SwarmNode:
 
     @property
     def data_path_address(self) -> str:
-        """The address of this node's tunnels for overlay networks."""
+        """The address of this node's VXLAN tunnel endpoint."""
         return self.state.data_path or split_host_port(self.state.advertise, 0)[0]
 
     async def wait_for_status(self) -> None:
@@ -142,10 +142,9 @@ class SwarmNode:
             self._status_deadline_s = 0.0
 
     async def wait_ready(self) -> None:
-        """Wait until the managers know this node and, if it is a manager, it serves.
+        """Wait until the node has a session and its manager, if any, is serving or locked.
 
-        A locked manager counts as ready.
-        Errors:  the reason if the node can never become ready.
+        Errors:  the error that stopped the node before it became ready.
         """
         await self._changed.wait_for(self._is_ready_or_stopped)
         if self._task is not None and self._task.done():
@@ -163,7 +162,7 @@ class SwarmNode:
                 + self.state.advertise
             )
         else:
-            fallback = self.problem or "no manager has answered yet"
+            fallback = self.problem or "no manager has responded yet"
         return status.error or fallback
 
     async def wait_until(self, condition: Callable[[SwarmStatus], bool]) -> None:
@@ -190,8 +189,8 @@ class SwarmNode:
         phase = self._supervisor.status.phase
         if phase is ManagerPhase.LOCKED:
             return True
-        serves = phase is ManagerPhase.SERVING or not self.status.is_manager
-        return self._has_session and serves
+        is_manager_ready = phase is ManagerPhase.SERVING or not self.status.is_manager
+        return self._has_session and is_manager_ready
 
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
         error = None if task.cancelled() else task.exception()
@@ -280,13 +279,13 @@ class SwarmNode:
                 clock=self._env.clock,
                 random=self._env.random,
                 credentials=self._credentials,
-                credentials_changed=self._until_credentials_change,
-                register=self._build_registration,
+                credentials_changed=self._wait_for_new_credentials,
+                build_request=self._build_registration,
                 on_message=self._on_session_message,
-                on_loss=self._on_loss,
+                on_loss=self._on_session_lost,
                 loops=self._session_loops,
                 send_heartbeat=self._env.overlays.connections.send_heartbeat,
-                route=self._dial_address,
+                dial_address=self._dial_address,
             ),
             peers,
         )
@@ -333,7 +332,7 @@ class SwarmNode:
             await self._save(msgspec.structs.replace(self.state, managers=managers))
         self._changed.notify()
 
-    def _on_loss(self, error: SkepError) -> None:
+    def _on_session_lost(self, error: SkepError) -> None:
         self._session_error = error.message
         self._membership_error = error.message if isinstance(error, RemovedFromSwarm) else ""
         self._changed.notify()
@@ -343,7 +342,7 @@ class SwarmNode:
         assert credentials is not None
         return credentials
 
-    async def _until_credentials_change(self, before: Credentials) -> None:
+    async def _wait_for_new_credentials(self, before: Credentials) -> None:
         while self._env.certificates.credentials in (before, None):
             await self._env.certificates.changed()
 
@@ -354,11 +353,12 @@ class SwarmNode:
         return [peer.address for peer in peers]
 
     def _dial_address(self, address: str) -> str:
-        """Return the address to dial for a manager: a local one for this node's own."""
+        """Return the address to dial for a manager; this node's own manager is dialled locally."""
         # A worker may advertise the same address as a manager behind the same NAT.
         if address != self.state.advertise or not self.status.is_manager:
             return address
-        # An address that the machine had at `init` or `join` may be gone since.
+        # The machine may have lost the address that it had at `init` or `join`, so fall back to
+        # the listen address after a session error.
         is_direct = split_host_port(address, 0) == (
             self.state.local,
             split_host_port(self.state.listen, 0)[1],

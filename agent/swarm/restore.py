@@ -1,4 +1,4 @@
-"""Create a swarm from a backup."""
+"""`skep cluster restore`: create a swarm from a backup."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ class RestoreRequest(Struct, frozen=True, kw_only=True):
 async def restore(env: SwarmEnv, request: RestoreRequest) -> str:
     """Restore a swarm, wait until its only manager serves, and return the node's id.
 
-    Errors:  AlreadyInSwarm; the manager's refusal of the backup. A failure leaves no state behind.
+    Errors:  AlreadyInSwarm; ManagerFailed for an invalid backup. A failure leaves no state behind.
     """
     if not request.Path.startswith("/"):
         raise InvalidArgument("the backup's path must be absolute")
-    addresses = SwarmInitRequest(
+    init_request = SwarmInitRequest(
         AdvertiseAddr=request.AdvertiseAddr,
         ListenAddr=request.ListenAddr,
         DataPathAddr=request.DataPathAddr,
     )
-    return await init(env, addresses, backup=request.Path, backup_key=request.Key)
+    return await init(env, init_request, backup=request.Path, backup_key=request.Key)

@@ -14,7 +14,8 @@ log = structlog.get_logger(__name__)
 async def resume(env: SwarmEnv) -> None:
     """Rejoin the swarm, if the node was in one. Returns before the node is ready, and never fails.
 
-    `docker info` shows why a state cannot be read. An interrupted init or leave is cleaned up.
+    If the saved state is unreadable, `docker info` shows the error. Files left by an interrupted
+    init or leave are deleted.
     """
     async with env.membership.lock:
         try:

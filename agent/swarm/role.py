@@ -1,4 +1,4 @@
-"""Run the local manager for as long as the node's certificate has the manager's role."""
+"""Promotion and demotion: run the local manager while the certificate has the manager role."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ FirstReady = asyncio.Future[ManagerReady]
 
 
 class RoleReconciler:
-    """Starts and stops the manager; `join_addresses` returns other managers, the best first."""
+    """Starts and stops the manager. `join_addresses` returns other managers, preferred first."""
 
     def __init__(
         self,
@@ -38,22 +38,26 @@ class RoleReconciler:
     async def run(self, arguments: ManagerArguments, first_ready: FirstReady | None = None) -> None:
         """Follow the certificate's role until cancelled.
 
-        With `first_ready`, a manager starts immediately and reports its outcome there; its failure
-        ends this call.
+        If `first_ready` is given, a manager is started immediately, and the future receives its
+        startup result. If that startup fails, this call raises the error.
         """
-        resume = replace(arguments, init=b"", join=(), force_new_cluster=False)
+        resume_arguments = replace(arguments, init=b"", join=(), force_new_cluster=False)
         if first_ready is not None:
             await self._run_as_manager(arguments, first_ready)
         elif self._certificates.role is NodeRole.MANAGER:
             has_log = await self._file.has_manager()
             await self._run_as_manager(
-                resume if has_log else replace(resume, join=tuple(self._join_addresses()))
+                resume_arguments
+                if has_log
+                else replace(resume_arguments, join=tuple(self._join_addresses()))
             )
         while True:
-            # Do this even if the node was promoted again while its manager stopped: the cluster has
-            # removed that member, and accepts none with its log.
+            # Delete the manager's state even if the node was promoted again while its manager was
+            # stopping: the cluster has removed that Raft member, and would reject its log.
             await self._run_as_worker()
-            await self._run_as_manager(replace(resume, join=tuple(self._join_addresses())))
+            await self._run_as_manager(
+                replace(resume_arguments, join=tuple(self._join_addresses()))
+            )
 
     async def _run_as_manager(
         self, arguments: ManagerArguments, first_ready: FirstReady | None = None
@@ -73,7 +77,7 @@ class RoleReconciler:
         """
         if await self._file.has_manager():
             log.info("manager.demoted")
-        await self._certificates.release(self._file.clear_manager)
+        await self._certificates.decrypt_key(self._file.clear_manager)
         await self._wait_for_role(NodeRole.MANAGER)
         log.info("manager.promoted")
 

@@ -28,7 +28,7 @@ from process.backoff import Backoff
 from process.clock import Clock
 from process.tasks import wait_first
 
-if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs none of it
+if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
     from pki.channels import Credentials
 
 log = structlog.get_logger(__name__)
@@ -38,7 +38,7 @@ _BACKOFF = Backoff(first_s=0.1, longest_s=8.0)
 _MAX_REDIRECTS = 3
 # The fraction of the period by which heartbeats may be early, so that nodes do not synchronize.
 _JITTER = 0.2
-# Periods to wait for the response to a heartbeat; after that, the session has expired.
+# The heartbeat timeout, in heartbeat periods. By then the manager has expired the session.
 _HEARTBEAT_TIMEOUT_PERIODS = 3
 _DESCRIPTION_CHECK_S = 20.0
 _FIRST_MESSAGE_TIMEOUT_S = 5.0
@@ -59,13 +59,13 @@ async def _send_plain_heartbeat(
 class SessionEnv:
     """The environment of a session.
 
-    register:             returns the registration, given the id of the session to resume.
+    build_request:        returns the session request, given the id of the session to resume.
     credentials_changed:  waits until the given credentials are outdated.
     on_message:           receives each session message.
     on_loss:              receives the reason why a session was lost.
     loops:                returns the coroutines that run for as long as the session.
     send_heartbeat:       sends a heartbeat, with a timeout; returns the seconds until the next.
-    route:                returns the address to dial for a manager's advertised address.
+    dial_address:         returns the address to dial for a manager's advertised address.
     """
 
     dispatchers: Dispatchers
@@ -73,14 +73,14 @@ class SessionEnv:
     random: RandomSource
     credentials: Callable[[], Credentials]
     credentials_changed: Callable[[Credentials], Awaitable[None]]
-    register: Callable[[str], Awaitable[SessionRequest]]
+    build_request: Callable[[str], Awaitable[SessionRequest]]
     on_message: Callable[[SessionMessage], Awaitable[None]]
     on_loss: Callable[[SkepError], None]
     loops: Callable[[DispatcherClient, str], Sequence[Coroutine[Any, Any, None]]] = _no_loops
     send_heartbeat: Callable[[DispatcherClient, str, float], Awaitable[float]] = (
         _send_plain_heartbeat
     )
-    route: Callable[[str], str] = str
+    dial_address: Callable[[str], str] = str
 
 
 class RemovedFromSwarm(Forbidden):
@@ -94,7 +94,7 @@ class RemovedFromSwarm(Forbidden):
 
 
 class ManagerSession:
-    """Keeps the node registered while `run` runs; `peers` are the known managers."""
+    """Keeps the node registered with the leader; `peers` are the known managers."""
 
     def __init__(self, env: SessionEnv, peers: ManagerPeers) -> None:
         self._env = env
@@ -104,7 +104,7 @@ class ManagerSession:
         self._dispatcher: DispatcherClient | None = None
 
     async def pause(self) -> None:
-        """Inform the managers that this agent stops and will return, if there is a session."""
+        """Notify the managers that this agent is restarting; do nothing without a session."""
         if self._dispatcher is None:
             return
         try:
@@ -113,7 +113,7 @@ class ManagerSession:
             log.info("session.not_paused", error=error.message)
 
     async def run(self) -> None:
-        """Keep the session until cancelled."""
+        """Maintain the session, reconnecting with back-off, until cancelled."""
         leader = ""
         redirects = 0
         tried: list[str] = []
@@ -131,7 +131,7 @@ class ManagerSession:
                 await self._back_off()
                 continue
             if redirect is None:
-                # The session is restarted on purpose; the same manager still leads.
+                # The session is restarted on purpose; the same manager is still the leader.
                 leader, redirects = address, 0
             elif redirect.address and redirects < _MAX_REDIRECTS:
                 self.peers = self.peers.with_address(redirect.node_id, redirect.address)
@@ -144,12 +144,12 @@ class ManagerSession:
     async def _connect(self, address: str) -> LeaderRedirect | None:
         """Run a session with this manager until it ends.
 
-        Returns a redirect if another manager leads, None to restart the session immediately.
+        Returns a redirect if another manager is the leader, or None to reconnect immediately.
 
         Errors:  SkepError if the session failed.
         """
         credentials = self._env.credentials()
-        dispatcher = self._env.dispatchers.connect(self._env.route(address), credentials)
+        dispatcher = self._env.dispatchers.connect(self._env.dial_address(address), credentials)
         try:
             return await self._run_session(dispatcher, address, credentials)
         finally:
@@ -158,7 +158,7 @@ class ManagerSession:
     async def _run_session(
         self, dispatcher: DispatcherClient, address: str, credentials: Credentials
     ) -> LeaderRedirect | None:
-        registration = await self._env.register(self._session_id)
+        registration = await self._env.build_request(self._session_id)
         messages = dispatcher.session(registration)
         try:
             async with asyncio.timeout(_FIRST_MESSAGE_TIMEOUT_S):
@@ -208,7 +208,7 @@ class ManagerSession:
     async def _wait_for_new_description(self, registration: SessionRequest) -> None:
         while True:
             await self._env.clock.sleep(_DESCRIPTION_CHECK_S)
-            if (await self._env.register("")).description != registration.description:
+            if (await self._env.build_request("")).description != registration.description:
                 return
 
     def _record_failure(self, address: str, error: SkepError) -> None:

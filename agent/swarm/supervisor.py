@@ -28,15 +28,15 @@ _BACKOFF = Backoff(first_s=0.1, longest_s=30.0)
 # The back-off starts over after a manager has run for this long.
 _BACKOFF_RESET_NS = 10_000_000_000
 _REMOVED = (
-    "this node's manager was removed from the cluster; for a new one demote the node and promote "
-    "it again (docker node demote, docker node promote), or let it leave the swarm (docker swarm "
+    "this node's manager was removed from the cluster; to start a new one, demote the node and "
+    "promote it again (docker node demote, docker node promote), or leave the swarm (docker swarm "
     "leave --force) and join again"
 )
 
 
 @dataclass(frozen=True, slots=True)
 class SupervisorStatus:
-    """The manager's state; `error` is the reason for its last exit, until another one serves."""
+    """The manager's phase. `error` is its last exit reason, until a restart succeeds."""
 
     phase: ManagerPhase = ManagerPhase.ABSENT
     error: str = ""
@@ -67,26 +67,26 @@ class Supervisor:
     ) -> None:
         """Keep a manager running until cancelled, and then wait until it exits.
 
-        `first_ready` receives the first manager's ManagerReady or ManagerFailed; after a failure
-        there is no second attempt. The arguments that create or join a cluster are dropped once a
-        manager has served. A manager that the cluster removed is not restarted: the status shows
-        this until the caller cancels, on a demotion or a leave.
+        `first_ready` receives the result of the first startup, which is not retried if it fails.
+        The arguments that create or join a cluster are dropped after the first successful startup.
+        A manager that was removed from the cluster is not restarted: the status reports the removal
+        until the caller cancels this call, on a demotion or a leave.
         """
         try:
             await self._run(arguments, first_ready)
         except _Removed:
-            self._set(ManagerPhase.ABSENT, _REMOVED)
+            self._set_status(ManagerPhase.ABSENT, _REMOVED)
             log.error("manager.removed")  # noqa: TRY400 - a traceback would add nothing
             await asyncio.Event().wait()
         finally:
-            self._set(ManagerPhase.ABSENT, "")
+            self._set_status(ManagerPhase.ABSENT, "")
 
     async def _run(
         self, arguments: ManagerArguments, first_ready: asyncio.Future[ManagerReady] | None
     ) -> None:
         failures = 0
         while True:
-            self._set(ManagerPhase.STARTING, self.status.error)
+            self._set_status(ManagerPhase.STARTING, self.status.error)
             started_ns = self._clock.now_ns()
             has_served, error = await self._run_one(arguments, first_ready)
             if (
@@ -102,13 +102,13 @@ class Supervisor:
             failures += 1
             wait_s = _BACKOFF.wait_s(failures, self._random())
             log.warning("manager.ended", error=error, again_in_s=round(wait_s, 1))
-            self._set(ManagerPhase.STARTING, error)
+            self._set_status(ManagerPhase.STARTING, error)
             await self._clock.sleep(wait_s)
 
     def on_unlocked(self) -> None:
         """Record that a locked manager received its key."""
         if self.status.phase is ManagerPhase.LOCKED:
-            self._set(ManagerPhase.SERVING, "")
+            self._set_status(ManagerPhase.SERVING, "")
 
     async def _run_one(
         self, arguments: ManagerArguments, first_ready: asyncio.Future[ManagerReady] | None
@@ -119,10 +119,10 @@ class Supervisor:
             child = await self._launcher.launch(arguments)
             ready = await child.wait_ready()
             log.info("manager.ready", node_id=ready.node_id, locked=ready.locked)
-            if ready.locked:  # It has not read its state yet, so the last error may still hold.
-                self._set(ManagerPhase.LOCKED, self.status.error)
+            if ready.locked:  # It has not read its state yet, so keep the last error.
+                self._set_status(ManagerPhase.LOCKED, self.status.error)
             else:
-                self._set(ManagerPhase.SERVING, "")
+                self._set_status(ManagerPhase.SERVING, "")
             if first_ready is not None and not first_ready.done():
                 first_ready.set_result(ready)
             return True, _exit_reason(await child.wait_exit())
@@ -134,19 +134,19 @@ class Supervisor:
             if child is not None:
                 await child.stop()
 
-    def _set(self, phase: ManagerPhase, error: str) -> None:
+    def _set_status(self, phase: ManagerPhase, error: str) -> None:
         status = SupervisorStatus(phase, error)
         if status != self.status:
             self.status = status
             self._on_change()
 
 
-def _exit_reason(exit_: ManagerExit) -> str:
+def _exit_reason(manager_exit: ManagerExit) -> str:
     """Return the reason for a restart. Errors: _Removed if there must be none."""
-    if exit_.code == REMOVED_CODE:
+    if manager_exit.code == REMOVED_CODE:
         raise _Removed
     return (
-        f"the manager ended: {exit_.reason}"
-        if exit_.reason
-        else (f"the manager ended with {exit_.code}")
+        f"the manager ended: {manager_exit.reason}"
+        if manager_exit.reason
+        else (f"the manager ended with {manager_exit.code}")
     )

@@ -1,4 +1,4 @@
-"""Pass the unlock key to a locked manager."""
+"""`docker swarm unlock`: pass the unlock key to a locked manager."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ _QUORUM_TIMEOUT_S = 3.0
 
 
 async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
-    """Unlock the manager; return once it serves.
+    """Unlock the local manager, and wait briefly until the node is ready.
 
-    Errors:  SwarmNotLocked; the reason why there is no manager to unlock; InvalidUnlockKey.
+    Errors:  SwarmNotLocked; NotManager and others without a local manager; InvalidUnlockKey.
     """
     async with env.membership.lock:
         node = env.membership.node
@@ -40,13 +40,13 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
                 )
         except TimeoutError as error:
             raise Unavailable(
-                f"the local manager did not answer within {env.recovery_timeout_s:g} s: restart "
+                f"the local manager did not respond within {env.recovery_timeout_s:g} s: restart "
                 "the daemon, and unlock the swarm again"
             ) from error
         if reply.status >= 400:
             raise ManagerErrorResponse(reply.status, reply.body)
         await node.on_unlocked(request.UnlockKey)
-        # The manager is unlocked, but there is no quorum while others are locked.
+        # A timeout is not an error: there is no quorum while other managers are still locked.
         with suppress(TimeoutError):
             async with asyncio.timeout(_QUORUM_TIMEOUT_S):
                 await node.wait_ready()

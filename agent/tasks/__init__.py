@@ -1,1 +1,1 @@
-"""The tasks of this node: received from the managers, run, and reported."""
+"""Run the tasks that the managers assign to this node, and report their status and logs."""

@@ -24,7 +24,7 @@ from process.tasks import race
 
 log = structlog.get_logger(__name__)
 
-_HTTP_TIMEOUT = "30s"
+_DEFAULT_PORT_TIMEOUT = "30s"
 
 
 class TaskFailed(SkepError):
@@ -32,15 +32,15 @@ class TaskFailed(SkepError):
 
 
 class NonZeroExit(TaskFailed):
-    """The container failed."""
+    """The container exited with a non-zero code, or was stopped because it was unhealthy."""
 
-    def __init__(self, exit_: ExitStatus, cause: str = "") -> None:
-        reason = f": {cause or exit_.error}" if cause or exit_.error else ""
-        super().__init__(f"task: non-zero exit ({exit_.code}){reason}")
-        self.exit_code = exit_.code
+    def __init__(self, exit_status: ExitStatus, cause: str = "") -> None:
+        reason = f": {cause or exit_status.error}" if cause or exit_status.error else ""
+        super().__init__(f"task: non-zero exit ({exit_status.code}){reason}")
+        self.exit_code = exit_status.code
 
 
-class TaskContainerGone(TaskFailed):
+class TaskContainerRemoved(TaskFailed):
     """The container was removed outside of the agent."""
 
     def __init__(self) -> None:
@@ -51,20 +51,20 @@ class TaskContainerGone(TaskFailed):
 class ControllerEnv:
     """The dependencies of controllers; `build_container` and `build_files` translate a task.
 
-    `settle` waits, for a limited time, until all nodes know that the task gets no new connections.
-    `hold_networks` keeps the task's networks on the node while its block runs.
+    `wait_for_drain` waits, with a timeout, until all nodes have removed the task from load
+    balancing. `hold_networks` protects the task's networks from removal during its block.
     """
 
     executor: Executor
     files: TaskFiles
     build_container: Callable[[AssignedTask], TaskContainer]
     build_files: Callable[[AssignedTask], Sequence[TaskFile]]
-    settle: Callable[[AssignedTask], Awaitable[None]]
+    wait_for_drain: Callable[[AssignedTask], Awaitable[None]]
     hold_networks: Callable[[AssignedTask], AbstractAsyncContextManager[None]]
 
 
 class TaskController:
-    """The container of one task."""
+    """Manages the container of one task."""
 
     def __init__(self, env: ControllerEnv, task: AssignedTask) -> None:
         self._env = env
@@ -88,15 +88,15 @@ class TaskController:
             return
         files = self._env.build_files(self._task)
         await self._env.executor.ensure_image(container.request.Image, self._task.RegistryAuth)
-        placed = await self._env.files.place(self._task.ID, files)
+        mounts = await self._env.files.write(self._task.ID, files)
         async with self._env.hold_networks(self._task):
-            await self._env.executor.create(container, placed)
+            await self._env.executor.create(container, mounts)
 
     async def start(self) -> None:
-        """Start the container, and wait until it is healthy or has succeeded.
+        """Start the container, and wait until it is healthy or has exited with code 0.
 
         Without a health check, a running container is healthy.
-        Errors:  SkepError; NonZeroExit if it failed, or was unhealthy and is stopped.
+        Errors:  SkepError; NonZeroExit if the container failed, or was stopped as unhealthy.
         """
         container_id = self._require_container()
         await self._restore_files()
@@ -111,45 +111,47 @@ class TaskController:
         await self._wait_for_ports(container_id)
         self._has_started = True
         if not self._env.executor.inspect(container_id).pid:
-            exit_ = await self._env.executor.wait_exit(container_id)
-            if exit_.code != 0:
-                raise NonZeroExit(exit_)
+            exit_status = await self._env.executor.wait_exit(container_id)
+            if exit_status.code != 0:
+                raise NonZeroExit(exit_status)
 
     async def wait(self, on_unhealthy: Callable[[], Awaitable[None]]) -> None:
-        """Wait until the container has succeeded.
+        """Wait until the container exits; return normally only for exit code 0.
 
-        If it becomes unhealthy, call `on_unhealthy`, keep new connections away, and stop it.
-        Errors:  NonZeroExit; TaskContainerGone.
+        If it becomes unhealthy, call `on_unhealthy`, drain it, and stop it.
+        Errors:  NonZeroExit; TaskContainerRemoved.
         """
         container_id = self._require_container()
         executor = self._env.executor
         cause = ""
         try:
             if not self._has_started and not executor.inspect(container_id).pid:
-                await self._report_earlier_exit(container_id)
+                await self._check_earlier_exit(container_id)
                 return
             async with race(
                 executor.wait_exit(container_id), executor.wait_unhealthy(container_id)
             ) as (
-                exiting,
+                exit_future,
                 _,
             ):
-                if not exiting.done():
+                if not exit_future.done():
                     cause = UNHEALTHY
                     await on_unhealthy()
                     await self._drain(container_id)
                     await executor.stop(container_id)
-                exit_ = await exiting
+                exit_status = await exit_future
         except NotFound as error:
-            raise TaskContainerGone from error
-        if exit_.code != 0 or cause:
-            raise NonZeroExit(exit_, cause)
+            raise TaskContainerRemoved from error
+        if exit_status.code != 0 or cause:
+            raise NonZeroExit(exit_status, cause)
 
     async def _wait_for_ports(self, container_id: str) -> None:
-        """Keep traffic away from an HTTP task, or a rollout's new task, until it listens."""
+        """Delay RUNNING, and thus traffic, until an HTTP task or a rollout's new task listens."""
         labels = self._task.ServiceLabels
         ports = {port} if (port := http_port(self._task)) else set()
-        timeout_ns = duration_ns(labels.get(PORT_TIMEOUT_LABEL, _HTTP_TIMEOUT if ports else ""))
+        timeout_ns = duration_ns(
+            labels.get(PORT_TIMEOUT_LABEL, _DEFAULT_PORT_TIMEOUT if ports else "")
+        )
         if PORT_TIMEOUT_LABEL in labels:
             ports |= {
                 config.TargetPort for config in self._task.Ports if config.Protocol in ("", "tcp")
@@ -157,11 +159,13 @@ class TaskController:
         if timeout_ns:
             await self._env.executor.wait_listening(container_id, ports, timeout_ns / 1e9)
 
-    async def _report_earlier_exit(self, container_id: str) -> None:
+    async def _check_earlier_exit(self, container_id: str) -> None:
         """Raise NonZeroExit if the container failed before this daemon started."""
-        exit_ = await self._env.executor.wait_exit(container_id)
-        if exit_.code != 0:
-            raise NonZeroExit(exit_, ": ".join(filter(None, (exit_.error, NODE_RESTARTED))))
+        exit_status = await self._env.executor.wait_exit(container_id)
+        if exit_status.code != 0:
+            raise NonZeroExit(
+                exit_status, ": ".join(filter(None, (exit_status.error, NODE_RESTARTED)))
+            )
 
     async def shut_down(self) -> int | None:
         """Stop the container, remove its files, and return its exit code.
@@ -188,10 +192,10 @@ class TaskController:
             log.warning("task.files_not_removed", task=task_name(self._task), error=error.message)
 
     async def _drain(self, container_id: str) -> None:
-        """Keep new connections away from a running container before it is stopped."""
+        """Remove a running container from load balancing, and let its connections finish."""
         is_on_networks = any(attachment.Addresses for attachment in self._task.Networks)
         if is_on_networks and self._env.executor.inspect(container_id).pid:
-            await self._env.settle(self._task)
+            await self._env.wait_for_drain(self._task)
             await self._env.executor.wait_drained(container_id)
 
     async def remove(self) -> None:
@@ -204,10 +208,10 @@ class TaskController:
     def _require_container(self) -> str:
         container_id = self.container_id
         if container_id is None:
-            raise TaskContainerGone
+            raise TaskContainerRemoved
         return container_id
 
     async def _restore_files(self) -> None:
         """Write the files again if the machine was rebooted, since they were in memory."""
         if self._task.ID not in await self._env.files.tasks():
-            await self._env.files.place(self._task.ID, self._env.build_files(self._task))
+            await self._env.files.write(self._task.ID, self._env.build_files(self._task))

@@ -1,4 +1,4 @@
-"""Watch the disk that tasks need: while it is full or broken, managers assign no new tasks."""
+"""Monitor the node's disk, so that managers assign no new tasks while it is full or failing."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ _PAUSE_TIMEOUT_S = 3.0
 
 
 class DiskWatch:
-    """Checks the disk after a suspicious failure, and until it works again.
+    """Probes the disk after a task or write has failed, and then repeatedly until it recovers.
 
-    `problem` describes the fault, "" for none.
+    `problem` describes the disk error, and is "" while the disk works.
     """
 
     def __init__(self, records: TaskRecords, clock: Clock) -> None:
@@ -47,27 +47,28 @@ class DiskWatch:
             await self._clock.sleep(_CHECK_INTERVAL_S)
 
     async def pause_while_broken(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        """Wait until the node cannot accept tasks, and announce a pause to the managers.
+        """Wait for a disk failure, and then ask the managers to pause this node.
 
-        A paused node keeps its tasks and gets no others. Returns when the disk works again: the
-        next session makes the node ready.
-        Errors:  the SkepError of the call.
+        A paused node keeps its tasks, but is assigned no new ones. This call returns when the disk
+        has recovered, which restarts the session and makes the node ready again.
+
+        Errors:  SkepError if the RPC fails.
         """
         await self._changed.wait_for(lambda: bool(self.problem))
         await dispatcher.pause(session_id, _PAUSE_TIMEOUT_S)
         await self._changed.wait_for(lambda: not self.problem)
 
     async def _check(self) -> None:
-        before = self.problem
+        previous_problem = self.problem
         try:
             await self._records.probe_disk()
         except SkepError as error:
             self.problem = f"this node takes no new tasks: {error.message}"
         else:
             self.problem = ""
-        if self.problem and not before:
+        if self.problem and not previous_problem:
             log.error("disk.takes_no_tasks", reason=self.problem)
-        elif before and not self.problem:
+        elif previous_problem and not self.problem:
             log.info("disk.takes_tasks_again")
-        if self.problem != before:
+        if self.problem != previous_problem:
             self._changed.notify()

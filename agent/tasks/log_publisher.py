@@ -1,4 +1,4 @@
-"""Publish the logs of this node's tasks to subscribers, through the managers' log broker."""
+"""`docker service logs`: publish the logs of this node's tasks to the managers' log broker."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 
 import structlog
 
-from agent.core.task_to_container import LABEL
+from agent.core.task_to_container import LABEL_PREFIX
 from agent.ports.dispatcher import (
     DispatcherClient,
     LogSubscriptionMessage,
@@ -29,16 +29,19 @@ _QUEUE_SIZE = 4
 
 
 class LogPublisher:
-    """Serves log subscriptions. `runner` looks up a task; `task_changed` signals new states."""
+    """Serves log subscriptions.
+
+    `find_runner` looks up a task by id, and `task_changed` is notified when a task changes state.
+    """
 
     def __init__(
         self,
         logs: TaskLogReader,
-        runner: Callable[[str], TaskRunner | None],
+        find_runner: Callable[[str], TaskRunner | None],
         task_changed: Notifier,
     ) -> None:
         self._logs = logs
-        self._runner = runner
+        self._find_runner = find_runner
         self._task_changed = task_changed
 
     async def run(self, dispatcher: DispatcherClient, session_id: str) -> None:
@@ -47,16 +50,16 @@ class LogPublisher:
         try:
             async for subscription in dispatcher.listen_subscriptions(session_id):
                 if subscription.is_close:
-                    for task in senders.pop(subscription.reading_id, []):
+                    for task in senders.pop(subscription.subscription_id, []):
                         task.cancel()
                     continue
-                send = asyncio.create_task(self._send(dispatcher, session_id, subscription))
+                new_sender = asyncio.create_task(self._send(dispatcher, session_id, subscription))
                 active = [
                     sender
-                    for sender in senders.get(subscription.reading_id, [])
+                    for sender in senders.get(subscription.subscription_id, [])
                     if not sender.done()
                 ]
-                senders[subscription.reading_id] = [*active, send]
+                senders[subscription.subscription_id] = [*active, new_sender]
         finally:
             remaining = [task for tasks in senders.values() for task in tasks]
             for task in remaining:
@@ -71,11 +74,13 @@ class LogPublisher:
         queue: asyncio.Queue[PublishLogsMessage | None] = asyncio.Queue(_QUEUE_SIZE)
         reader = asyncio.create_task(self._read_all(subscription, queue))
         try:
-            await dispatcher.publish_logs(session_id, subscription.reading_id, _iter_queue(queue))
+            await dispatcher.publish_logs(
+                session_id, subscription.subscription_id, _iter_queue(queue)
+            )
         except NotFound:
-            log.debug("logs.nobody_reads", reading_id=subscription.reading_id)
+            log.debug("logs.nobody_reads", reading_id=subscription.subscription_id)
         except SkepError as error:
-            log.info("logs.not_sent", reading_id=subscription.reading_id, error=error.message)
+            log.info("logs.not_sent", reading_id=subscription.subscription_id, error=error.message)
         finally:
             reader.cancel()
             await asyncio.gather(reader, return_exceptions=True)
@@ -97,9 +102,9 @@ class LogPublisher:
     async def _read(
         self, task_id: str, options: LogOptions, queue: asyncio.Queue[PublishLogsMessage | None]
     ) -> None:
-        """Put a task's log into the queue; a task without a container has none."""
+        """Enqueue a task's log; do nothing if the task has no container."""
         try:
-            runner = await self._find_runner(task_id, options)
+            runner = await self._wait_for_runner(task_id, options)
             container_id = runner.container_id if runner is not None else None
             if runner is None or container_id is None:
                 return
@@ -111,14 +116,14 @@ class LogPublisher:
         except SkepError as error:
             await queue.put(PublishLogsMessage(problem=f"task {task_id}: {error.message}"))
 
-    async def _find_runner(self, task_id: str, options: LogOptions) -> TaskRunner | None:
+    async def _wait_for_runner(self, task_id: str, options: LogOptions) -> TaskRunner | None:
         """Return a task's runner; to follow its log, first wait until the task has started."""
         if options.follow:
             await self._task_changed.wait_for(lambda: self._has_started(task_id))
-        return self._runner(task_id)
+        return self._find_runner(task_id)
 
     def _has_started(self, task_id: str) -> bool:
-        runner = self._runner(task_id)
+        runner = self._find_runner(task_id)
         return runner is not None and runner.status.State >= TaskState.RUNNING
 
 
@@ -130,7 +135,6 @@ async def _iter_queue(
 
 
 def _log_context(task: AssignedTask) -> str:
-    """Return the labels by which the docker command identifies a line's task."""
-    return (
-        f"{LABEL}node.id={task.NodeID},{LABEL}service.id={task.ServiceID},{LABEL}task.id={task.ID}"
-    )
+    """Return the labels from which the Docker CLI determines the task of a log line."""
+    ids = {"node": task.NodeID, "service": task.ServiceID, "task": task.ID}
+    return ",".join(f"{LABEL_PREFIX}{kind}.id={id_}" for kind, id_ in ids.items())

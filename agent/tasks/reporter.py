@@ -10,7 +10,7 @@ from api.types.tasks import TaskStatus
 from process.notifier import Notifier
 
 _MAX_BATCH_SIZE = 1000
-# A message may have 4 MiB, and only a status' texts can be long.
+# Keeps a batch below gRPC's limit of 4 MiB. Only the `Err` and `Message` fields can be long.
 _MAX_BATCH_CHARACTERS = 500_000
 
 
@@ -23,21 +23,21 @@ class Reporter:
         self._dequeued = Notifier()
 
     def report(self, task_id: str, status: TaskStatus) -> None:
-        """Queue a status, replacing an unsent one of the same task."""
+        """Enqueue a status, replacing any unsent status of the same task."""
         self._pending[task_id] = status
         self._has_pending.set()
 
     def forget(self, task_id: str) -> None:
-        """Stop reporting a task that the managers no longer know."""
+        """Discard the unsent status of a task that is no longer assigned to this node."""
         self._pending.pop(task_id, None)
         self._dequeued.notify()
 
     async def wait_sent(self, task_id: str) -> None:
-        """Wait until all reports on a task are sent."""
+        """Wait until the task's latest status has been sent or discarded."""
         await self._dequeued.wait_for(lambda: task_id not in self._pending)
 
     async def run(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        """Send reports over this session until it fails. Errors: the SkepError of the call."""
+        """Send status updates until the session fails. Errors: SkepError if an RPC fails."""
         while True:
             await self._has_pending.wait()
             batch = _next_batch(self._pending)

@@ -27,17 +27,17 @@ from process.tasks import race
 
 log = structlog.get_logger(__name__)
 
-# Messages of registries and programs may have any length.
+# Error messages from registries and runtimes can be arbitrarily long, so they are truncated.
 _MAX_ERROR_LENGTH = 4000
 
 _SELF_TERMINATED = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 # Stores and reports a task's status.
-Observe = Callable[[AssignedTask, TaskStatus], Awaitable[None]]
+StatusCallback = Callable[[AssignedTask, TaskStatus], Awaitable[None]]
 
 
 class TaskRunner:
-    """Runs one task from `run` until it is cancelled; `update` changes the desired state."""
+    """Drives one task through its state machine; `update` changes the desired state."""
 
     def __init__(
         self,
@@ -45,13 +45,13 @@ class TaskRunner:
         status: TaskStatus,
         controller: TaskController,
         now: Callable[[], str],
-        observe: Observe,
+        on_status: StatusCallback,
     ) -> None:
         self.task = task
         self.status = status
         self._controller = controller
         self._now = now
-        self._observe = observe
+        self._on_status = on_status
         self._changed = Notifier()
 
     @property
@@ -88,19 +88,19 @@ class TaskRunner:
         await self._fail(SkepError(reason))
 
     async def _perform(self, step: TaskStep) -> tuple[bool, int | None]:
-        """Execute a step; return whether it succeeded, and the container's exit code if known.
+        """Execute a step; return whether it ran to completion, and the exit code if known.
 
         The step is interrupted when the desired state changes to a shutdown.
         """
         if step.call is ControllerCall.TRANSITION:
             return True, None
-        async with race(self._call(step.call), self._until_interrupted(step)) as (work, _):
+        async with race(self._call(step.call), self._wait_for_interruption(step)) as (work, _):
             pass
         if work.cancelled():
             return False, None
         return True, work.result()
 
-    async def _until_interrupted(self, step: TaskStep) -> None:
+    async def _wait_for_interruption(self, step: TaskStep) -> None:
         if step.call is ControllerCall.SHUT_DOWN:
             await asyncio.get_running_loop().create_future()
         await self._changed.wait_for(lambda: intent_of(self.task.DesiredState) is Intent.STOP)
@@ -142,7 +142,7 @@ class TaskRunner:
     async def _report_unhealthy(self) -> None:
         """Report that the container is unhealthy: it still runs, but gets no new connections."""
         self.status = replace(self.status, Timestamp=self._now(), Err=UNHEALTHY)
-        await self._observe(self.task, self.status)
+        await self._on_status(self.task, self.status)
 
     async def _set_status(self, status: TaskStatus, exit_code: int | None) -> None:
         assert status.State > self.status.State, "an observed state only moves forward"
@@ -154,7 +154,7 @@ class TaskRunner:
             ContainerStatus=self._container_status(exit_code),
             PortStatus=self._port_status(status.State),
         )
-        await self._observe(self.task, self.status)
+        await self._on_status(self.task, self.status)
 
     def _container_status(self, exit_code: int | None) -> ContainerStatus | None:
         previous = self.status.ContainerStatus

@@ -17,8 +17,13 @@ from msgspec.structs import replace
 
 from agent.core.assignments import Assignments, AssignmentsMessage
 from agent.core.step import is_terminal
-from agent.core.task_files import TaskFile, files_of
-from agent.core.task_to_container import NodeFacts, TaskContainer, container_of, http_port
+from agent.core.task_files import TaskFile, build_task_files
+from agent.core.task_to_container import (
+    TaskContainer,
+    TemplateNodeInfo,
+    build_task_container,
+    http_port,
+)
 from agent.overlay.sync import OverlaySync
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.executor import Executor
@@ -49,7 +54,7 @@ _REMOVE_BACKOFF = Backoff(first_s=0.5, longest_s=60.0)
 # States that need no write to disk: after a crash, the step is simply repeated.
 _TRANSIENT_STATES = frozenset({TaskState.ACCEPTED, TaskState.PREPARING, TaskState.STARTING})
 
-# States that a full disk may have caused, whatever the error says.
+# States that trigger a disk check: a full disk can cause them without the error mentioning it.
 _FAILURE_STATES = frozenset({TaskState.REJECTED, TaskState.FAILED})
 
 
@@ -57,7 +62,7 @@ _FAILURE_STATES = frozenset({TaskState.REJECTED, TaskState.FAILED})
 class WorkerEnv:
     """The environment of a worker; `node` returns the node's current properties.
 
-    `networks` are the cluster's networks that the node has or its tasks need.
+    `networks` manages the overlay networks on this node.
     """
 
     executor: Executor
@@ -66,12 +71,12 @@ class WorkerEnv:
     logs: TaskLogReader
     clock: Clock
     random: RandomSource
-    node: Callable[[], NodeFacts]
+    node: Callable[[], TemplateNodeInfo]
     networks: OverlaySync
 
 
 class TaskWorker:
-    """Runs the tasks while `run` runs."""
+    """Runs the tasks that are assigned to this node."""
 
     def __init__(self, env: WorkerEnv) -> None:
         self._env = env
@@ -90,9 +95,9 @@ class TaskWorker:
         self._controllers = ControllerEnv(
             executor=env.executor,
             files=env.files,
-            build_container=self._container_of,
-            build_files=self._files_of,
-            settle=self._settle,
+            build_container=self._build_container,
+            build_files=self._build_files,
+            wait_for_drain=self._wait_for_drain,
             hold_networks=self._hold_networks,
         )
 
@@ -118,8 +123,8 @@ class TaskWorker:
     ) -> list[Coroutine[Any, Any, None]]:
         """Return the loops of a session: apply assignments, report statuses, publish logs.
 
-        Each loop raises the SkepError with which its calls fail. The last one returns when the disk
-        works again, which restarts the session.
+        Each loop raises a SkepError if one of its RPCs fails. The last loop returns when the disk
+        has recovered from a failure, which restarts the session.
         """
         is_assigned = asyncio.Event()
         return [
@@ -130,10 +135,10 @@ class TaskWorker:
         ]
 
     async def apply_assignments(self, messages: Sequence[AssignmentsMessage]) -> None:
-        """Apply a complete change of the assignments.
+        """Apply an assignments update that consists of these messages.
 
-        A new task that cannot be stored is rejected, so that another node gets it; all others
-        continue. The next call completes an interrupted one.
+        A new task that cannot be stored is rejected, so that it is rescheduled on another node;
+        existing tasks keep running. If a call is interrupted, the next call completes its work.
         """
         before, after = self._assigned, self._assigned.apply(messages)
         self._assigned = after
@@ -175,15 +180,16 @@ class TaskWorker:
             self._unsaved_tasks.clear()
             self._unsaved_networks.clear()
 
-    async def _settle(self, task: AssignedTask) -> None:
-        """Wait, for a limited time, until all nodes know a task's status, and it has drained."""
+    async def _wait_for_drain(self, task: AssignedTask) -> None:
+        """Report the task's status, and wait with a timeout until all nodes have drained it."""
         if self._env.networks.is_connected:
             await wait_first(
                 self._reporter.wait_sent(task.ID), self._env.clock.sleep(_REPORT_TIMEOUT_S)
             )
-        # A task may be older than its service's label, and a restarted daemon has no routes yet.
+        # Check both: the task may predate its service's HTTP port label, and a restarted daemon has
+        # no routes yet.
         serves_http = self._env.networks.has_route(task.ServiceID) or bool(http_port(task))
-        await self._env.networks.settle(task.ID, serves_http=serves_http)
+        await self._env.networks.wait_for_drain(task.ID, serves_http=serves_http)
 
     async def _put_networks(self, networks: Sequence[ClusterNetwork]) -> None:
         for network in networks:
@@ -208,7 +214,7 @@ class TaskWorker:
             await self._env.records.remove(
                 [*stored.tasks.keys() - tasks.keys()], [*stored.networks.keys() - used]
             )
-        except SkepError as error:  # With a full disk, they stay until the next start.
+        except SkepError as error:  # With a full disk, they are kept until the next startup.
             log.warning("tasks.old_records_kept", error=error.message)
         self._assigned = Assignments(tasks=tasks, networks=networks)
         live = {task_id for task_id in tasks if not is_terminal(stored.tasks[task_id].status.State)}
@@ -221,9 +227,9 @@ class TaskWorker:
     async def _report(
         self, dispatcher: DispatcherClient, session_id: str, is_assigned: asyncio.Event
     ) -> None:
-        """Report tasks, once the managers have sent the assignments.
+        """Start reporting task statuses once the first assignments have been received.
 
-        A cluster restored from a backup does not know some tasks, and refuses their reports.
+        A cluster restored from a backup may not know all stored tasks, and rejects their statuses.
         """
         await is_assigned.wait()
         await self._reporter.run(dispatcher, session_id)
@@ -231,15 +237,15 @@ class TaskWorker:
     async def _receive_assignments(
         self, dispatcher: DispatcherClient, session_id: str, is_assigned: asyncio.Event
     ) -> None:
-        change: list[AssignmentsMessage] = []
+        messages: list[AssignmentsMessage] = []
         await self._is_restored.wait()
         try:
             async for message in dispatcher.assignments(session_id):
-                change.append(message)
+                messages.append(message)
                 if not message.more_follows:
-                    await self.apply_assignments(change)
+                    await self.apply_assignments(messages)
                     is_assigned.set()
-                    change = []
+                    messages = []
         except Unsupported as error:
             log.warning("tasks.not_assigned", reason=error.message)
             await asyncio.get_running_loop().create_future()
@@ -261,7 +267,7 @@ class TaskWorker:
             status,
             TaskController(self._controllers, task),
             lambda: to_api_time(self._env.clock.now_ns()),
-            self._observe,
+            self._on_status,
         )
         self._runners[task.ID] = runner
         return runner
@@ -298,7 +304,7 @@ class TaskWorker:
             else:
                 return
 
-    async def _observe(self, task: AssignedTask, status: TaskStatus) -> None:
+    async def _on_status(self, task: AssignedTask, status: TaskStatus) -> None:
         """Report a task's status, and store it."""
         self._reporter.report(task.ID, status)
         self._task_changed.notify()
@@ -322,23 +328,23 @@ class TaskWorker:
         if records or networks:
             await self._env.records.put(records, networks)
 
-    def _container_of(self, task: AssignedTask) -> TaskContainer:
-        return container_of(task, self._env.node(), self._assigned.networks)
+    def _build_container(self, task: AssignedTask) -> TaskContainer:
+        return build_task_container(task, self._env.node(), self._assigned.networks)
 
     def _hold_networks(self, task: AssignedTask) -> AbstractAsyncContextManager[None]:
         assigned = self._assigned.networks
         ids = (attachment.NetworkID for attachment in task.Networks)
         return self._env.networks.hold([assigned[id_] for id_ in ids if id_ in assigned])
 
-    def _files_of(self, task: AssignedTask) -> Sequence[TaskFile]:
+    def _build_files(self, task: AssignedTask) -> Sequence[TaskFile]:
         assigned = self._assigned
-        return files_of(task, self._env.node(), assigned.secrets, assigned.configs)
+        return build_task_files(task, self._env.node(), assigned.secrets, assigned.configs)
 
 
 async def _run_supervised(runner: TaskRunner) -> None:
-    """Drive a task; an unexpected error ends this task only."""
+    """Run a task; an unexpected exception fails only this task, not the worker."""
     try:
         await runner.run()
-    except Exception as error:  # the supervisor: an error ends one task only
+    except Exception as error:  # must not cancel the other tasks of the task group
         log.exception("task.broke", task_id=runner.task.ID)
         await runner.abort(f"internal error: {type(error).__name__}: {error}")

@@ -105,7 +105,7 @@ class Keys:
 
     def delete_keys_before(self, number: int) -> None:
         """Delete data keys older than this one, which no record on disk uses any more."""
-        ring = self.ring.without_before(number)
+        ring = self.ring.without_keys_before(number)
         if len(ring.data) < len(self.ring.data):
             self._write(ring, self._kek, is_locked=self._is_autolocked)
 

@@ -184,12 +184,12 @@ async def test_join_retry_after_crash_sends_same_csr(harness: CertificateHarness
 
 async def join_with_lost_response(harness: CertificateHarness, node: NodeCertificates) -> None:
     """Join, but lose the managers' response."""
-    admit = harness.ca.admit
-    harness.ca.admit = drop_connection  # type: ignore[assignment,method-assign]
+    issue_with_token = harness.ca.issue_with_token
+    harness.ca.issue_with_token = drop_connection  # type: ignore[assignment,method-assign]
     try:
         await node.join(MANAGERS, harness.ca.token, "")
     finally:
-        harness.ca.admit = admit  # type: ignore[method-assign]
+        harness.ca.issue_with_token = issue_with_token  # type: ignore[method-assign]
 
 
 async def drop_connection(*_: object) -> None:
@@ -317,12 +317,12 @@ async def test_mismatched_certificate_is_rejected(
         case "root":
             harness.ca.root = harness.ca.issuer.new_root()
         case "key":
-            issue, other = harness.ca.issue, harness.ca.requests[0].request
+            issue, other = harness.ca.renew, harness.ca.requests[0].request
 
             async def swapped(address: str, *arguments: object) -> object:
                 return await issue(address, first, other)  # type: ignore[arg-type]
 
-            harness.ca.issue = swapped  # type: ignore[assignment,method-assign]
+            harness.ca.renew = swapped  # type: ignore[assignment,method-assign]
     async with run_renewal(node):
         node.request_renewal()
         await advance_until(harness, lambda: len(harness.ca.requests) > 2)
@@ -463,7 +463,7 @@ async def test_demoted_node_stores_key_unencrypted(harness: CertificateHarness) 
     harness.create_manager_keys(harness.unlock_key)
     async with run_renewal(node):
         await advance_until(harness, lambda: is_key_encrypted(harness))
-        await node.release(harness.remove_manager_keys)
+        await node.decrypt_key(harness.remove_manager_keys)
 
     assert node.credentials == (await harness.restart_node()).credentials
 
@@ -475,7 +475,7 @@ async def test_key_is_encrypted_again_after_second_promotion(harness: Certificat
     harness.create_manager_keys(harness.unlock_key)
     async with run_renewal(node):
         await advance_until(harness, lambda: is_key_encrypted(harness))
-        await node.release(harness.remove_manager_keys)
+        await node.decrypt_key(harness.remove_manager_keys)
         assert not is_key_encrypted(harness)
 
         harness.create_manager_keys(harness.unlock_key)

@@ -36,7 +36,7 @@ class FakeCaClient:
         self.requests: list[IssueRequest] = []
         self.received = asyncio.Event()
 
-    async def admit(
+    async def issue_with_token(
         self, address: str, token: JoinToken, request: bytes, availability: str
     ) -> CertificateResponse:
         """Check the token as the real CA does, and sign."""
@@ -47,7 +47,7 @@ class FakeCaClient:
             raise InvalidJoinToken
         return self._sign(IssueRequest(address, request, token.text(), availability))
 
-    async def issue(
+    async def renew(
         self, address: str, credentials: Credentials, request: bytes
     ) -> CertificateResponse:
         """Sign for the node and the role that the test set."""

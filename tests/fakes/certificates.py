@@ -82,10 +82,10 @@ class FakeCertificates:
         """Wait for the next certificate."""
         await self._changed.wait()
 
-    async def release(self, forget_manager: Callable[[], Awaitable[None]]) -> None:
+    async def decrypt_key(self, delete_manager_keys: Callable[[], Awaitable[None]]) -> None:
         """Count the call, and delete the manager's keys."""
         self.released += 1
-        await forget_manager()
+        await delete_manager_keys()
 
     def install(self, role: NodeRole) -> None:
         """Replace the certificate by one with this role."""

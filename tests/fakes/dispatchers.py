@@ -137,7 +137,9 @@ class FakeManager:
             raise self.report_errors.pop(0)
         self.gateway_reports.append(report)
 
-    async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:
+    async def wait_overlays_settled(
+        self, session_id: str, limit_s: float, task_id: str = ""
+    ) -> Settled:
         """Return the next prepared response; by default, the task may stop."""
         del session_id, limit_s
         self.settled_tasks.append(task_id)
@@ -187,11 +189,11 @@ class FakeManager:
             yield await self.subscriptions.get()
 
     async def publish_logs(
-        self, session_id: str, reading_id: str, messages: AsyncIterator[PublishLogsMessage]
+        self, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
     ) -> None:
         """Record the messages of a subscription, and then None."""
         del session_id
-        published = self.published.setdefault(reading_id, [])
+        published = self.published.setdefault(subscription_id, [])
         async for message in messages:
             published.append(message)
         published.append(None)

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
-from agent.core.task_files import PlacedFile
+from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import ExitStatus, RunningContainer
 from api.errors import NoSuchContainer, SkepError
@@ -17,7 +17,7 @@ class FakeContainer:
     """A container; tests change its state by `finish`, `health`, `listens` and `unhealthy`."""
 
     name: str
-    files: Sequence[PlacedFile] = ()
+    files: Sequence[TaskFileMount] = ()
     started: int = 0
     stops: int = 0
     drained_before_stop: bool = False
@@ -63,7 +63,7 @@ class FakeExecutor:
         """Return the name, which is the id here."""
         return name if name in self.containers else None
 
-    async def create(self, container: TaskContainer, files: Sequence[PlacedFile]) -> str:
+    async def create(self, container: TaskContainer, files: Sequence[TaskFileMount]) -> str:
         """Create a fake container."""
         self.containers[container.name] = FakeContainer(
             container.name, files, is_probed=self.probed

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.core.task_files import PlacedFile, TaskFile
+from agent.core.task_files import TaskFile, TaskFileMount
 
 
 class FakeTaskFiles:
@@ -13,11 +13,11 @@ class FakeTaskFiles:
     def __init__(self) -> None:
         self.placed: dict[str, list[TaskFile]] = {}
 
-    async def place(self, task_id: str, files: Sequence[TaskFile]) -> list[PlacedFile]:
+    async def write(self, task_id: str, files: Sequence[TaskFile]) -> list[TaskFileMount]:
         """Record the files."""
         if files:
             self.placed[task_id] = [*files]
-        return [PlacedFile(f"/tasks/{task_id}/{n}", file.target) for n, file in enumerate(files)]
+        return [TaskFileMount(f"/tasks/{task_id}/{n}", file.target) for n, file in enumerate(files)]
 
     async def remove(self, task_id: str) -> None:
         """Delete the task's files."""

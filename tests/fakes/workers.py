@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.core.task_to_container import NodeFacts
+from agent.core.task_to_container import TemplateNodeInfo
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from process.clock import Clock
 from tests.fakes.executor import FakeExecutor
@@ -24,7 +24,7 @@ def idle_worker(clock: Clock) -> TaskWorker:
             logs=FakeTaskLogs(),
             clock=clock,
             random=lambda: 0.0,
-            node=lambda: NodeFacts("self", "here", "linux", "x86_64"),
+            node=lambda: TemplateNodeInfo("self", "here", "linux", "x86_64"),
             networks=idle_overlays(clock),
         )
     )

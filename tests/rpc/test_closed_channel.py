@@ -16,7 +16,7 @@ from protos.skep.v1.overlay_pb2_grpc import OverlayServicer, add_OverlayServicer
 from tests.authority import Authority
 
 CALLS = {
-    "drain": lambda dispatcher: dispatcher.settle_overlays("session", 30, "task"),
+    "drain": lambda dispatcher: dispatcher.wait_overlays_settled("session", 30, "task"),
     "attach": lambda dispatcher: dispatcher.attach("session", "container", "net", (), ()),
     "release": lambda dispatcher: dispatcher.keep_attachments("session", ()),
 }

@@ -147,7 +147,7 @@ async def test_session_id_of_another_node_is_rejected(harness: Harness) -> None:
         _first(thief.listen_subscriptions(session)),
         thief.update_task_status(session, {harness.task.id: TaskStatus(State=TaskState.FAILED)}),
         thief.confirm_overlays(session, 1 << 40),
-        thief.settle_overlays(session, 1.0),
+        thief.wait_overlays_settled(session, 1.0),
         thief.attach(session, "container", "net", (), ()),
         thief.keep_attachments(session, ()),
         thief.renew_keys(session),

@@ -13,7 +13,8 @@ _ADDED, _DELETED = 1, 2
 def changed_paths(changes: Sequence[Json], mount_points: Collection[str] = ()) -> list[str]:
     """Return the topmost paths that were added or changed and contain no mount.
 
-    Mount points count as added, and a copy of one would rewrite the volume or the host's directory.
+    Docker reports mount points as added. They are skipped, because copying a mount point would
+    overwrite the content of its volume or host directory.
     """
     kinds = {PurePosixPath(change["Path"]): change["Kind"] for change in changes}
     parents = {path.parent for path in kinds}

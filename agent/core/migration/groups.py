@@ -1,4 +1,4 @@
-"""Find the containers that must move together, since they cannot work across two daemons."""
+"""Group the containers that must be migrated together because they depend on each other."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Group = tuple[Json, ...]
 _SharedResource = tuple[str, str]
 
 
-def groups_of(containers: Sequence[Json], old: Inventory) -> list[Group]:
+def group_containers(containers: Sequence[Json], old: Inventory) -> list[Group]:
     """Group containers that share a volume, a namespace, a link or, while running, a network.
 
     Each group is sorted by start time, but a container comes after its dependencies.
@@ -47,11 +47,11 @@ def _shared_resources(container: Json, old: Inventory) -> set[_SharedResource]:
 
 
 def _dependencies(container: Json, old: Inventory) -> list[str]:
-    host = container["HostConfig"]
-    modes = [(host.get(key) or "").partition(":") for key in NAMESPACE_KEYS]
+    host_config = container["HostConfig"]
+    modes = [(host_config.get(key) or "").partition(":") for key in NAMESPACE_KEYS]
     refs = [ref for kind, _, ref in modes if kind == "container"]
     for key in ("Links", "VolumesFrom"):
-        refs += [entry.partition(":")[0] for entry in host.get(key) or []]
+        refs += [entry.partition(":")[0] for entry in host_config.get(key) or []]
     return [old.container_name(ref) for ref in refs]
 
 

@@ -1,4 +1,7 @@
-"""A daemon's objects, as JSON: fields that Skep's types lack must reach the new daemon too."""
+"""The inventory of a daemon's images, networks, volumes and containers.
+
+Objects are kept as raw JSON, so that fields unknown to Skep's API types are migrated too.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,8 @@ NAMESPACE_KEYS = ("NetworkMode", "PidMode", "IpcMode")
 class Inventory:
     """A daemon's objects, with containers as `inspect` shows them.
 
-    `root_ids` is the owner on the host of the containers' root user, "" for root itself.
+    `root_ids` identifies the host user to which root in containers is mapped: `UID.GID` with
+    userns-remap, "rootless" for rootless Docker, and "" without a mapping.
     """
 
     images: Sequence[Json] = ()
@@ -27,11 +31,11 @@ class Inventory:
     root_ids: str = ""
 
     def container_name(self, ref: str) -> str:
-        """Return the name of the container with this name or id; an unknown one as it is."""
+        """Resolve a container's name or id to its name; return an unknown `ref` unchanged."""
         return _resolve_name(self.containers, ref)
 
     def network_name(self, ref: str) -> str:
-        """Return the name of the network with this name or id; an unknown one as it is."""
+        """Resolve a network's name or id to its name; return an unknown `ref` unchanged."""
         return _resolve_name(self.networks, ref)
 
     def users_of(self, volume: str) -> list[Json]:
@@ -40,7 +44,7 @@ class Inventory:
 
 
 def root_ids_of(info: Json) -> str:
-    """Return `Inventory.root_ids` from a daemon's information."""
+    """Return `Inventory.root_ids` from the response of GET /info."""
     options = info.get("SecurityOptions") or []
     if "name=rootless" in options:
         return "rootless"

@@ -21,10 +21,10 @@ class MovedContainer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Switchover(msgspec.Struct, frozen=True, kw_only=True):
-    """The move of one group of containers, with the volumes that are copied for it.
+    """The migration of one group of containers, with the volumes that are copied for it.
 
-    An interrupted switchover is rolled back until it `is_committed`. From then on the replacements
-    may have written data, so it is completed instead.
+    An interrupted switchover is rolled back unless `is_committed` is set. After the commit, the new
+    containers may have written data, so the switchover is completed instead.
     """
 
     members: tuple[MovedContainer, ...]
@@ -33,10 +33,10 @@ class Switchover(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MigrationJournal(msgspec.Struct, frozen=True, kw_only=True):
-    """The progress of all runs from one daemon.
+    """The accumulated progress of all migration runs from one daemon.
 
-    `images` has new ids by old ones; they differ where Docker uses containerd's store. `volumes`
-    has the `last_start` of each copied volume, or None for a copy that must be made again.
+    `images` maps old image ids to new ids, which differ if Docker uses the containerd image store.
+    `volumes` maps each copied volume to its `last_start`, or to None if the copy is incomplete.
     """
 
     images: dict[str, str] = {}
@@ -45,7 +45,7 @@ class MigrationJournal(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def last_start(old: Inventory, volume: str) -> str:
-    """Return when a container last started with the volume: a later start outdates its copy."""
+    """Return the latest start time of a volume's containers; a later start makes a copy stale."""
     return max(
         (container["State"].get("StartedAt", "") for container in old.users_of(volume)), default=""
     )

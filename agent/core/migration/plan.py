@@ -1,11 +1,11 @@
-"""Plan a migration from another daemon: the objects to transfer, and the ones that stay."""
+"""Plan a migration from another daemon: which objects to transfer, and which to skip."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from agent.core.migration.groups import Group, groups_of
+from agent.core.migration.groups import Group, group_containers
 from agent.core.migration.inventory import (
     PREDEFINED,
     Inventory,
@@ -26,7 +26,7 @@ _TASK_LABEL = "com.docker.swarm.task.id"
 
 @dataclass(frozen=True, slots=True)
 class ImageMove:
-    """An image by its id, with its names."""
+    """An image to transfer: its id, its tags, and its size in bytes."""
 
     image_id: str
     names: tuple[str, ...]
@@ -35,13 +35,13 @@ class ImageMove:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MigrationPlan:
-    """The transfers in order, with a line for everything that stays behind or changes."""
+    """The objects to transfer, in order. `notes` describe every skipped or altered object."""
 
     images: tuple[ImageMove, ...] = ()
     networks: tuple[Json, ...] = ()
     volumes: tuple[Json, ...] = ()
     groups: tuple[Group, ...] = ()
-    remarks: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
 
     @property
     def containers(self) -> list[Json]:
@@ -60,7 +60,9 @@ def plan(
     kinds: Collection[str] = KINDS,
     journal: MigrationJournal | None = None,
 ) -> MigrationPlan:
-    """Plan the transfer of all objects that the new daemon lacks. Volumes follow their containers.
+    """Plan the transfer of all objects that the new daemon lacks.
+
+    The volumes of a migrated container are always included, even if `kinds` omits volumes.
 
     Errors:  InvalidArgument if files would get wrong owners.
     """
@@ -70,13 +72,13 @@ def plan(
             "give both the same userns-remap, or use --only images,networks"
         )
     journal = journal or MigrationJournal()
-    remarks: list[str] = []
+    notes: list[str] = []
     blocked = {
         name_of(volume): reason
         for volume in old.volumes
         if (reason := _volume_blocker(volume, old, new, journal))
     }
-    groups = _plan_groups(old, new, blocked, remarks) if "containers" in kinds else ()
+    groups = _plan_groups(old, new, blocked, notes) if "containers" in kinds else ()
     mounted = {name for group in groups for container in group for name in volumes_of(container)}
     volumes = []
     for volume in old.volumes:
@@ -84,26 +86,28 @@ def plan(
         if name not in mounted and "volumes" not in kinds:
             continue
         if name in blocked:
-            remarks.append(f"volume {name}: {blocked[name]}")
+            notes.append(f"volume {name}: {blocked[name]}")
         elif not _needs_copy(name, new, journal):
             continue
         elif name not in mounted and any(map(is_running, old.users_of(name))):
-            remarks.append(f"volume {name} stays: a running container that stays is using it")
+            notes.append(
+                f"volume {name} stays: it is in use by a running container that is not migrated"
+            )
         else:
             volumes.append(volume)
             if _has_volume(new, name):
-                remarks.append(f"volume {name}: the copy of an unfinished run is replaced")
+                notes.append(f"volume {name}: the copy of an unfinished run is replaced")
     return MigrationPlan(
-        images=_plan_images(old, new, journal, remarks) if "images" in kinds else (),
-        networks=_plan_networks(old, new, remarks) if "networks" in kinds else (),
+        images=_plan_images(old, new, journal, notes) if "images" in kinds else (),
+        networks=_plan_networks(old, new, notes) if "networks" in kinds else (),
         volumes=tuple(volumes),
         groups=groups,
-        remarks=tuple(remarks),
+        notes=tuple(notes),
     )
 
 
 def _plan_images(
-    old: Inventory, new: Inventory, journal: MigrationJournal, remarks: list[str]
+    old: Inventory, new: Inventory, journal: MigrationJournal, notes: list[str]
 ) -> tuple[ImageMove, ...]:
     existing = {name: image["Id"] for image in new.images for name in image.get("RepoTags") or []}
     ids = {image["Id"] for image in new.images}
@@ -119,13 +123,13 @@ def _plan_images(
             continue
         if not names and image["Id"] not in used:
             continue
-        taken = [name for name in names if name in existing and existing[name] != new_id]
-        remarks += [f"image {name}: the name will refer to Docker's image" for name in taken]
+        conflicting = [name for name in names if name in existing and existing[name] != new_id]
+        notes += [f"image {name}: the name will refer to Docker's image" for name in conflicting]
         moves.append(ImageMove(image["Id"], names, int(image.get("Size", 0))))
     return tuple(moves)
 
 
-def _plan_networks(old: Inventory, new: Inventory, remarks: list[str]) -> tuple[Json, ...]:
+def _plan_networks(old: Inventory, new: Inventory, notes: list[str]) -> tuple[Json, ...]:
     existing = {network["Name"] for network in new.networks}
     networks = []
     for network in old.networks:
@@ -133,7 +137,7 @@ def _plan_networks(old: Inventory, new: Inventory, remarks: list[str]) -> tuple[
         if name in PREDEFINED or name in existing:
             continue
         if network.get("Scope") == "swarm":
-            remarks.append(f"network {name}: it is the swarm's; see --save-swarm")
+            notes.append(f"network {name}: it is swarm-scoped; see --save-swarm")
             continue
         networks.append(network)
     return tuple(networks)
@@ -162,19 +166,20 @@ def _volume_blocker(volume: Json, old: Inventory, new: Inventory, journal: Migra
 
 
 def _plan_groups(
-    old: Inventory, new: Inventory, blocked: Mapping[str, str], remarks: list[str]
+    old: Inventory, new: Inventory, blocked: Mapping[str, str], notes: list[str]
 ) -> tuple[Group, ...]:
-    taken = {name_of(container) for container in new.containers}
-    # A running container that stays holds its group back; a stopped one does not.
+    existing_names = {name_of(container) for container in new.containers}
+    # A running container that cannot be migrated blocks its whole group; a stopped one does not.
     candidates = [
         container
         for container in old.containers
-        if is_running(container) or not (name_of(container) in taken or _is_task(container))
+        if is_running(container)
+        or not (name_of(container) in existing_names or _is_task(container))
     ]
     groups = []
-    for group in groups_of(candidates, old):
+    for group in group_containers(candidates, old):
         reasons = {
-            name_of(container): _container_blocker(container, old, taken, blocked)
+            name_of(container): _container_blocker(container, old, existing_names, blocked)
             for container in group
         }
         blockers = [
@@ -186,9 +191,9 @@ def _plan_groups(
         moving = []
         for container in group:
             if reason := reasons[name_of(container)] or group_reason:
-                remarks.append(f"container {name_of(container)} stays: {reason}")
+                notes.append(f"container {name_of(container)} stays: {reason}")
             else:
-                remarks += [
+                notes += [
                     f"container {name_of(container)}: {line}"
                     for line in list_differences(container, old)
                 ]
@@ -203,12 +208,12 @@ def _is_task(container: Json) -> bool:
 
 
 def _container_blocker(
-    container: Json, old: Inventory, taken: Collection[str], blocked: Mapping[str, str]
+    container: Json, old: Inventory, existing_names: Collection[str], blocked: Mapping[str, str]
 ) -> str:
     """Return why a container cannot be migrated; "" if it can."""
     if _is_task(container):
         return "it is a task of the swarm; see --save-swarm"
-    if name_of(container) in taken:
+    if name_of(container) in existing_names:
         return "Skep has a container of this name"
     if container["HostConfig"].get("AutoRemove") and is_running(container):
         return "it runs with --rm, so stopping it would delete it"
@@ -216,5 +221,5 @@ def _container_blocker(
         return f"its volume {volumes[0]} stays"
     local = {network["Name"] for network in old.networks if network.get("Scope") != "swarm"}
     if networks := sorted(endpoints_of(container).keys() - local - PREDEFINED):
-        return f"its network {networks[0]} is gone, or the swarm's"
+        return f"its network {networks[0]} no longer exists, or is swarm-scoped"
     return ""

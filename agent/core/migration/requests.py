@@ -12,17 +12,20 @@ _LOG_DRIVERS = frozenset(
 
 
 def keeps_subnets(network: Json) -> bool:
-    """Return whether a network keeps its subnets. A bridge cannot: Docker's still has the route."""
+    """Return whether a network keeps its subnets.
+
+    A bridge network cannot, because the host still routes those subnets to Docker's bridge.
+    """
     return bool(network["Driver"] != "bridge")
 
 
 def list_differences(container: Json, old: Inventory) -> list[str]:
     """Return a line for each setting that the new container will not have."""
-    host = container["HostConfig"]
+    host_config = container["HostConfig"]
     lines = []
-    if (driver := _log_driver(host)) not in _LOG_DRIVERS:
+    if (driver := _log_driver(host_config)) not in _LOG_DRIVERS:
         lines.append(f"logs go to json-file, {driver} is not there")
-    if host.get("StorageOpt"):
+    if host_config.get("StorageOpt"):
         lines.append("its disk has no quota any more")
     fixed = [
         network
@@ -37,7 +40,7 @@ def list_differences(container: Json, old: Inventory) -> list[str]:
         for network, endpoint in endpoints_of(other).items()
         if not _keeps_addresses(network, old)
     }
-    for entry in host.get("ExtraHosts") or ():
+    for entry in host_config.get("ExtraHosts") or ():
         if entry.replace("=", ":").partition(":")[2] in changing:
             lines.append(f"its extra host {entry} names a container whose address changes")
     if not is_running(container) and (code := container["State"].get("ExitCode")):
@@ -66,10 +69,10 @@ def volume_request(volume: Json) -> dict[str, Any]:
 
 def container_request(container: Json, old: Inventory) -> dict[str, Any]:
     """Return the request that creates the container; names replace the ids of other objects."""
-    host = _host_config(container, old)
+    host_config = _host_config(container, old)
     config = dict(container["Config"])
-    shares_network = host["NetworkMode"].startswith("container:")
-    # Otherwise the host name stays, also a generated one: programs name their data by it.
+    shares_network = host_config["NetworkMode"].startswith("container:")
+    # Other containers keep their hostname, even a generated one: applications may key data on it.
     if shares_network:
         config["Hostname"] = ""
         config["ExposedPorts"] = None
@@ -80,48 +83,50 @@ def container_request(container: Json, old: Inventory) -> dict[str, Any]:
         for name, endpoint in endpoints_of(container).items()
         if name not in {"host", "none"}
     }
-    return {**config, "HostConfig": host, "NetworkingConfig": {"EndpointsConfig": endpoints}}
+    return {**config, "HostConfig": host_config, "NetworkingConfig": {"EndpointsConfig": endpoints}}
 
 
 def _host_config(container: Json, old: Inventory) -> dict[str, Any]:
-    host = dict(container["HostConfig"])
-    if _log_driver(host) not in _LOG_DRIVERS:
-        host["LogConfig"] = {"Type": "json-file", "Config": {}}
+    host_config = dict(container["HostConfig"])
+    if _log_driver(host_config) not in _LOG_DRIVERS:
+        host_config["LogConfig"] = {"Type": "json-file", "Config": {}}
     for dropped in ("StorageOpt", "ConsoleSize", "Isolation"):
-        host.pop(dropped, None)
-    if host.get("Runtime") == "io.containerd.runc.v2":
-        host["Runtime"] = "runc"
-    host["NetworkMode"] = _network_mode(container, old)
+        host_config.pop(dropped, None)
+    if host_config.get("Runtime") == "io.containerd.runc.v2":
+        host_config["Runtime"] = "runc"
+    host_config["NetworkMode"] = _network_mode(container, old)
     for key in NAMESPACE_KEYS:
-        kind, _, ref = (host.get(key) or "").partition(":")
+        kind, _, ref = (host_config.get(key) or "").partition(":")
         if kind == "container":
-            host[key] = f"container:{old.container_name(ref)}"
+            host_config[key] = f"container:{old.container_name(ref)}"
     # Inspect shows the link `db:alias` of the container web as `/db:/web/alias`.
-    links = [link.partition(":") for link in host.get("Links") or []]
-    host["Links"] = [f"{ref.lstrip('/')}:{alias.rpartition('/')[2]}" for ref, _, alias in links]
-    return {**host, **_explicit_mounts(container)}
+    links = [link.partition(":") for link in host_config.get("Links") or []]
+    host_config["Links"] = [
+        f"{ref.lstrip('/')}:{alias.rpartition('/')[2]}" for ref, _, alias in links
+    ]
+    return {**host_config, **_explicit_mounts(container)}
 
 
 def _network_mode(container: Json, old: Inventory) -> str:
-    """Return the first network; a container may have left the one that it was created on."""
+    """Return the primary network; the container may have been disconnected from the original."""
     mode = old.network_name(container["HostConfig"].get("NetworkMode") or "default")
     joined = endpoints_of(container)
     return mode if ("bridge" if mode == "default" else mode) in joined else next(iter(joined), mode)
 
 
 def _explicit_mounts(container: Json) -> dict[str, Any]:
-    """Name the source of every mount, also of anonymous volumes and of `--volumes-from`."""
-    host = container["HostConfig"]
+    """Return mount settings with explicit sources, also for anonymous volumes and `VolumesFrom`."""
+    host_config = container["HostConfig"]
     present = {
         mount["Destination"]: mount
         for mount in container.get("Mounts") or []
         if mount.get("Type") in {"volume", "bind"}
     }
     mounts = []
-    for mount in host.get("Mounts") or []:
+    for mount in host_config.get("Mounts") or []:
         name = present.pop(mount["Target"].rstrip("/"), {}).get("Name")
         mounts.append({**mount, "Source": name} if name else mount)
-    binds = [bind for bind in host.get("Binds") or [] if ":" in bind]
+    binds = [bind for bind in host_config.get("Binds") or [] if ":" in bind]
     for bind in binds:
         present.pop(bind.split(":")[1].rstrip("/"), None)
     binds += [
@@ -145,5 +150,5 @@ def _keeps_addresses(network: str, old: Inventory) -> bool:
     )
 
 
-def _log_driver(host: Json) -> str:
-    return str((host.get("LogConfig") or {}).get("Type", ""))
+def _log_driver(host_config: Json) -> str:
+    return str((host_config.get("LogConfig") or {}).get("Type", ""))

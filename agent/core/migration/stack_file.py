@@ -1,7 +1,7 @@
 """Export a swarm's services as a stack file, for `docker stack deploy` on another swarm.
 
-The file is JSON, which is also YAML. Networks, volumes, configs and secrets state their names, so
-that they get no prefix of the new stack, and services find the volumes that were copied.
+The file is JSON, which is valid YAML. Networks, volumes, configs and secrets have an explicit
+`name`, so that they are not prefixed with the stack's name and services find the copied volumes.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from agent.core.migration.stack_service import service_entry, user_labels, witho
 from agent.core.migration.swarm import SavedSwarm, attachments_of
 
 _NAMESPACE = "com.docker.stack.namespace"
-# JSON allows these as they are; YAML 1.1 refuses them, or takes them for line breaks.
+# Characters that JSON allows unescaped, but that YAML 1.1 rejects or treats as line breaks.
 _NOT_YAML = re.compile(r"[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
 
 
-def stack_of(
+def build_stack(
     saved: SavedSwarm, directory: str
 ) -> tuple[dict[str, Any], dict[str, bytes], list[str]]:
-    """Return the file's content, the files that it expects in `directory`, and remarks."""
+    """Return the stack definition, the files that it expects in `directory`, and notes."""
     specs, networks = [service["Spec"] for service in saved.services], saved.networks
     stacks = {(spec.get("Labels") or {}).get(_NAMESPACE, "") for spec in specs}
     stack_name = stacks.pop() if len(stacks) == 1 else ""
@@ -47,7 +47,7 @@ def stack_of(
         "configs": {},
         "secrets": {},
     }
-    files, remarks = {}, []
+    files, notes = {}, []
     for spec in (config["Spec"] for config in saved.configs):
         file = f"config-{spec['Name']}"
         files[file] = base64.b64decode(spec.get("Data") or "")
@@ -63,18 +63,18 @@ def stack_of(
             continue
         if name in mounted:
             stack["secrets"][name] = {"external": True}
-        remarks.append(f"secret {name} cannot be read here: docker secret create {name} FILE")
+        notes.append(f"secret {name} cannot be read here: docker secret create {name} FILE")
     if saved.secret_data:
-        remarks.append(f"{directory} holds secrets in plain text: delete it after the deployment")
+        notes.append(f"{directory} holds secrets in plain text: delete it after the deployment")
     if stack_name:
-        remarks.append(f"the services keep their names when the stack is called {stack_name}")
+        notes.append(f"the services keep their names when the stack is called {stack_name}")
     elif specs:
-        remarks.append("the services' names get the stack's name as a prefix")
-    return _escape_variables(without_unset(stack)), files, remarks
+        notes.append("the services' names get the stack's name as a prefix")
+    return _escape_variables(without_unset(stack)), files, notes
 
 
-def stack_text(stack: Json) -> str:
-    """Return the file's text: JSON that a YAML parser reads the same way."""
+def render_stack(stack: Json) -> str:
+    """Serialize the stack as JSON that a YAML parser reads identically."""
     text = json.dumps(stack, indent=2, ensure_ascii=False)
     return _NOT_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n"
 
@@ -129,7 +129,7 @@ def _config_entry(spec: Json, file: str) -> dict[str, Any]:
 
 
 def _escape_variables(value: Any) -> Any:
-    """Escape `$` in all values, where the docker command would fill in variables."""
+    """Escape `$` in all values to prevent variable interpolation by `docker stack deploy`."""
     if isinstance(value, dict):
         return {key: _escape_variables(item) for key, item in value.items()}
     if isinstance(value, list):

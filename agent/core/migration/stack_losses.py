@@ -8,9 +8,9 @@ from agent.core.migration.inventory import PREDEFINED, Json
 from agent.core.migration.swarm import (
     SavedSwarm,
     attachments_of,
+    flatten_settings,
     has_node_settings,
     hostname_of,
-    settings_of,
 )
 
 _CONTAINER = "TaskTemplate.ContainerSpec."
@@ -38,7 +38,7 @@ _EXPORTED = (
         "Mounts.TmpfsOptions.SizeBytes",
     )),
 )  # fmt: skip
-# A deployment sets these again, or they only count updates.
+# Settings that are safe to omit: a deployment regenerates them, or they are only update counters.
 _DERIVED = (
     "TaskTemplate.Placement.Platforms",
     "TaskTemplate.ForceUpdate",
@@ -49,7 +49,7 @@ _DEFAULTS = frozenset(
 )
 
 
-def stack_losses(saved: SavedSwarm) -> Iterator[str]:
+def list_stack_losses(saved: SavedSwarm) -> Iterator[str]:
     """Yield a line for each difference between the swarm and a deployment of its stack file."""
     specs = [service["Spec"] for service in saved.services]
     for spec in specs:
@@ -69,7 +69,7 @@ def _service_losses(spec: Json) -> Iterator[str]:
     job = (spec.get("Mode") or {}).get("ReplicatedJob") or {}
     defaults = {*_DEFAULTS, ("Mode.ReplicatedJob.MaxConcurrent", job.get("TotalCompletions"))}
     prefixes = tuple(f"{path}." for path in (*_EXPORTED, *_DERIVED))
-    for path, value in settings_of(spec):
+    for path, value in flatten_settings(spec):
         if not f"{path}.".startswith(prefixes) and (path, value) not in defaults:
             effect = ": its tasks will see the whole volume" if path.endswith("Subpath") else ""
             yield f"loses {path.removeprefix(_CONTAINER)}={value}{effect}"
@@ -77,7 +77,7 @@ def _service_losses(spec: Json) -> Iterator[str]:
             yield f"has the constraint {value}, but nodes get new ids"
     for mount in (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Mounts") or ():
         driver = (mount.get("VolumeOptions") or {}).get("DriverConfig")
-        if not mount.get("Source") and any(settings_of(driver)):
+        if not mount.get("Source") and any(flatten_settings(driver)):
             yield f"loses the driver's settings of its volume at {mount['Target']}"
 
 
@@ -92,7 +92,7 @@ def _network_losses(network: Json, used: set[str]) -> Iterator[str]:
         if network.get("EnableIPv6"):
             yield "loses IPv6"
         for pool in (network.get("IPAM") or {}).get("Config") or ():
-            is_first = pool.get("Gateway", ".1").endswith((".1", "::1"))
-            for path, value in settings_of(pool):
-                if path != "Subnet" and not (path == "Gateway" and is_first):
+            is_default_gateway = pool.get("Gateway", ".1").endswith((".1", "::1"))
+            for path, value in flatten_settings(pool):
+                if path != "Subnet" and not (path == "Gateway" and is_default_gateway):
                     yield f"loses {path}={value}"

@@ -1,4 +1,4 @@
-"""A saved swarm, and the requests that create its objects unchanged on another swarm."""
+"""The saved swarm of `--save-swarm`, and the requests that recreate its objects on a new swarm."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _NETWORK_KEYS = ("Name", "Driver", "Internal", "Attachable", "EnableIPv6", "Labe
 class SavedSwarm(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A swarm's objects as its API shows them.
 
-    secret_data:     by name, in base64: the secrets that could be read.
+    secret_data:     maps the name of each readable secret to its base64 content.
     completed_jobs:  the names of jobs that have a completed task.
     """
 
@@ -32,7 +32,7 @@ class SavedSwarm(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
     @property
     def unread_secrets(self) -> list[str]:
-        """The names of the secrets whose data is missing, except those of a driver."""
+        """The names of the secrets whose data is missing, excluding secrets with a driver."""
         specs = (secret["Spec"] for secret in self.secrets)
         return sorted(
             spec["Name"]
@@ -91,7 +91,7 @@ def service_spec(
 ) -> dict[str, Any]:
     """Return a spec that refers to the new swarm's objects, and is otherwise unchanged.
 
-    ids: by kind (`network`, `secret`, `config`, `node`) and name, the new swarm's ids.
+    `ids` maps a kind (`network`, `secret`, `config`, `node`) and a name to the id on the new swarm.
     Errors:  MissingObject.
     """
 
@@ -117,25 +117,25 @@ def service_spec(
     return new
 
 
-def settings_of(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+def flatten_settings(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
     """Yield the values of a spec that are set, with paths such as `Mounts.Source`."""
     if isinstance(value, dict):
         for key, child in value.items():
-            yield from settings_of(child, f"{path}.{key}" if path else key)
+            yield from flatten_settings(child, f"{path}.{key}" if path else key)
     elif isinstance(value, list):
         for child in value:
-            yield from settings_of(child, path)
+            yield from flatten_settings(child, path)
     elif value:
         yield path, value
 
 
-def lost_settings(sent: Json, stored: Json) -> list[str]:
+def find_lost_settings(sent: Json, stored: Json) -> list[str]:
     """Return the settings of a request that the stored spec lacks, each as `path=value`."""
-    stored_settings = set(settings_of(stored))
+    stored_settings = set(flatten_settings(stored))
     # The manager moves the deprecated `Networks` field into the task template.
     sent = {key: value for key, value in sent.items() if key != "Networks"}
     return [
         f"{path}={value}"
-        for path, value in settings_of(sent)
+        for path, value in flatten_settings(sent)
         if (path, value) not in stored_settings
     ]

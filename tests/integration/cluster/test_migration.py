@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.core.migration.swarm import lost_settings
+from agent.core.migration.swarm import find_lost_settings
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.integration.node.images import busybox_archive
@@ -326,7 +326,7 @@ def test_saved_swarm_is_loaded_with_unchanged_specs(daemons):
     assert "without" not in first
     services = {service["Spec"]["Name"]: service["Spec"] for service in skep.get("/services")}
     assert sorted(services) == ["idle", "near", "web"]
-    changed = [setting.partition("=")[0] for setting in lost_settings(before, services["web"])]
+    changed = [setting.partition("=")[0] for setting in find_lost_settings(before, services["web"])]
     assert sorted(path.rpartition(".")[2] for path in changed) == [
         "ConfigID",
         "Constraints",

@@ -17,7 +17,7 @@ from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.assignments import AssignmentsMessage
 from agent.core.task_files import TaskFile
-from agent.core.task_to_container import NodeFacts
+from agent.core.task_to_container import TemplateNodeInfo
 from agent.ports.task_records import TaskRecord
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from api.types.assignments import AssignedSecret, AssignedTask
@@ -68,7 +68,7 @@ class WorkerHarness:
                 logs=EngineLogs(engine),
                 clock=SystemClock(),
                 random=lambda: 0.0,
-                node=lambda: NodeFacts("n", "host", "linux", "x86_64"),
+                node=lambda: TemplateNodeInfo("n", "host", "linux", "x86_64"),
                 networks=idle_overlays(SystemClock()),
             )
         )
@@ -237,7 +237,7 @@ async def test_task_files_are_on_tmpfs_and_removed_with_their_task(tmp_path: Pat
     files = TmpfsTaskFiles(tmp_path / "tasks")
     content = b"x" * 500_000
 
-    placed = await files.place("t", [TaskFile("/a", 0, 0, 0o400, content)] * 2)
+    placed = await files.write("t", [TaskFile("/a", 0, 0, 0o400, content)] * 2)
 
     assert ["/a", "/a"] == [file.target for file in placed]
     assert (content, 0o400) == read_content_and_mode(placed[1].source)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.cli.rollout_format import format_numbers, format_result
+from agent.cli.rollout_format import format_metrics, format_result
 from api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide
 
 
@@ -36,7 +36,7 @@ def test_a_past_rollout_shows_its_outcome_sides_and_checks() -> None:
 def test_a_service_without_an_http_port_shows_connections() -> None:
     side = RolloutSide(Side="canary", WantedShare=5, MeasuredShare=4.96, Connections=7, Errors=1)
 
-    assert [*format_numbers([side], [])] == [
+    assert [*format_metrics([side], [])] == [
         "",
         "SIDE     WANTED   MEASURED   CONNECTIONS   FAILED",
         "canary   5 %      5 %        7             1",

@@ -190,8 +190,8 @@ def describe(key: UnsupportedKey) -> str:
     values = ", ".join(f"`{text}`" for text in texts)
     if not values:
         return f"refused: {key.refusal}"
-    if key.needs:
-        values += f", and any value where the kernel has no {key.needs},"
+    if key.kernel_feature:
+        values += f", and any value where the kernel has no {key.kernel_feature},"
     accepted = f"{values} accepted" + (f": {key.explanation}" if key.explanation else "")
     return f"{accepted}; else refused: {key.refusal}"
 

@@ -55,7 +55,7 @@ def test_plan_lists_transfers_and_remarks() -> None:
         "container db: its disk has no quota any more",
         "container db: its fixed address on app is not kept",
         "volume nfs: the driver convoy is not available",
-    ] == list(result.remarks)
+    ] == list(result.notes)
 
 
 def test_existing_objects_are_not_transferred_again() -> None:
@@ -147,7 +147,7 @@ def test_container_that_a_stop_would_delete_stays_with_its_group_and_volume() ->
     result = plan(old, Inventory())
 
     assert ((), ()) == (result.groups, result.volumes)
-    assert "container b stays: it works together with a" in result.remarks
+    assert "container b stays: it works together with a" in result.notes
 
 
 @pytest.mark.parametrize(

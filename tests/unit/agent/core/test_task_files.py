@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from agent.core.task_files import MissingDependency, TaskFile, files_of
+from agent.core.task_files import MissingDependency, TaskFile, build_task_files
 from api.errors import InvalidArgument
 from api.templates.errors import TemplateError
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
@@ -37,13 +37,13 @@ def secret(name: str = "password", **target: str | int) -> SecretReference:
 
 
 def test_secret_path_is_in_run_secrets_unless_absolute() -> None:
-    files = files_of(task((secret(), secret("/etc/pw"))), NODE, SECRETS, {})
+    files = build_task_files(task((secret(), secret("/etc/pw"))), NODE, SECRETS, {})
 
     assert ["/run/secrets/password", "/etc/pw"] == [file.target for file in files]
 
 
 def test_owner_and_mode_are_those_of_the_reference() -> None:
-    files = files_of(task((secret(UID="33", GID="34", Mode=0o440),)), NODE, SECRETS, {})
+    files = build_task_files(task((secret(UID="33", GID="34", Mode=0o440),)), NODE, SECRETS, {})
 
     assert [TaskFile("/run/secrets/password", 33, 34, 0o440, b"hunter2")] == files
 
@@ -52,24 +52,24 @@ def test_a_config_is_under_the_root() -> None:
     reference = ConfigReference(File=FileTarget(Name="conf"), ConfigID="c", ConfigName="conf")
 
     assert ["/conf"] == [
-        file.target for file in files_of(task(configs=(reference,)), NODE, {}, CONFIGS)
+        file.target for file in build_task_files(task(configs=(reference,)), NODE, {}, CONFIGS)
     ]
 
 
 def test_runtime_config_creates_no_file() -> None:
     reference = ConfigReference(Runtime=RuntimeTarget(), ConfigID="c", ConfigName="conf")
 
-    assert [] == files_of(task(configs=(reference,)), NODE, {}, CONFIGS)
+    assert [] == build_task_files(task(configs=(reference,)), NODE, {}, CONFIGS)
 
 
 def test_missing_secret_is_named() -> None:
     with pytest.raises(MissingDependency, match="secret password not found"):
-        files_of(task((secret(),)), NODE, {}, {})
+        build_task_files(task((secret(),)), NODE, {}, {})
 
 
 def test_an_owner_must_be_a_number() -> None:
     with pytest.raises(InvalidArgument, match='"www"'):
-        files_of(task((secret(UID="www"),)), NODE, SECRETS, {})
+        build_task_files(task((secret(UID="www"),)), NODE, SECRETS, {})
 
 
 def test_templates_can_use_task_secrets_and_environment() -> None:
@@ -77,7 +77,7 @@ def test_templates_can_use_task_secrets_and_environment() -> None:
     configs = {"c": AssignedConfig(ID="c", Name="x", Data=text, Templating=Driver("golang"))}
     reference = ConfigReference(File=FileTarget(Name="x"), ConfigID="c", ConfigName="x")
 
-    files = files_of(task((secret(),), (reference,), ("A=1",)), NODE, SECRETS, configs)
+    files = build_task_files(task((secret(),), (reference,), ("A=1",)), NODE, SECRETS, configs)
 
     assert b"web:hunter2:1:" == files[1].content
 
@@ -91,11 +91,11 @@ def test_template_with_unknown_secret_is_refused() -> None:
     reference = ConfigReference(File=FileTarget(Name="x"), ConfigID="c", ConfigName="x")
 
     with pytest.raises(TemplateError, match="secret target other not found"):
-        files_of(task(configs=(reference,)), NODE, {}, configs)
+        build_task_files(task(configs=(reference,)), NODE, {}, configs)
 
 
 def test_repr_hides_secret_data() -> None:
     """A log line or a traceback shows reprs."""
-    (file,) = files_of(task((secret(),)), NODE, SECRETS, {})
+    (file,) = build_task_files(task((secret(),)), NODE, SECRETS, {})
 
     assert "hunter2" not in repr(file) + repr(SECRETS)

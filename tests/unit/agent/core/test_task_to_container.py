@@ -8,7 +8,7 @@ import pytest
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from agent.core.task_to_container import NodeFacts, container_of, task_name
+from agent.core.task_to_container import TemplateNodeInfo, build_task_container, task_name
 from api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from api.templates.errors import TemplateError
 from api.types.assignments import AssignedNetwork, AssignedTask
@@ -35,7 +35,7 @@ from api.types.resources import (
 )
 from api.types.tasks import TaskSpec
 
-NODE = NodeFacts("n1", "host0", "linux", "x86_64")
+NODE = TemplateNodeInfo("n1", "host0", "linux", "x86_64")
 TASK = AssignedTask(
     ID="t1",
     ServiceID="s1",
@@ -51,7 +51,7 @@ def request_of(task: AssignedTask = TASK, **spec: Any) -> ContainerCreateRequest
     """Return the request for a task whose container spec has these fields."""
     container = ContainerSpec(**{"Image": "nginx", **spec})
     changed = replace(task, Spec=replace(task.Spec, ContainerSpec=container))
-    return container_of(changed, NODE, {}).request
+    return build_task_container(changed, NODE, {}).request
 
 
 def host_config_of(task: AssignedTask = TASK, **spec: Any) -> HostConfig:
@@ -278,7 +278,7 @@ def test_unsupported_features_are_refused() -> None:
     with pytest.raises(Unsupported, match="Windows"):
         request_of(Privileges=Privileges(CredentialSpec=CredentialSpec(File="x")))
     with pytest.raises(Unsupported, match='runtime "plugin"'):
-        container_of(replace(TASK, Spec=TaskSpec(Runtime="plugin")), NODE, {})
+        build_task_container(replace(TASK, Spec=TaskSpec(Runtime="plugin")), NODE, {})
     with pytest.raises(Unsupported, match="volumes"):
         request_of(Mounts=[Mount(Type="cluster", Source="v", Target="/v")])
 
@@ -286,7 +286,7 @@ def test_unsupported_features_are_refused() -> None:
 def test_missing_network_is_refused() -> None:
     """The network was removed while the task was on its way."""
     with pytest.raises(NoSuchNetwork, match="network gone not found"):
-        container_of(replace(TASK, Networks=[AssignedNetwork(NetworkID="gone")]), NODE, {})
+        build_task_container(replace(TASK, Networks=[AssignedNetwork(NetworkID="gone")]), NODE, {})
 
 
 def test_predefined_network_sets_mode_and_overlays_become_endpoints() -> None:
@@ -298,12 +298,12 @@ def test_predefined_network_sets_mode_and_overlays_become_endpoints() -> None:
         "i": ClusterNetwork(ID="i", Spec=NetworkSpec(Name="ingress", Ingress=True)),
     }
 
-    on_host = container_of(
+    on_host = build_task_container(
         replace(TASK, Networks=[AssignedNetwork(NetworkID="i"), AssignedNetwork(NetworkID="h")]),
         NODE,
         networks,
     ).request
-    on_overlay = container_of(
+    on_overlay = build_task_container(
         replace(
             TASK,
             Networks=[

@@ -15,7 +15,7 @@ from agent.core.upgrade import (
     check_node,
     check_tls,
     check_unavailable_manager,
-    schema_read_by,
+    max_schema_of_release,
 )
 from api.types.services import Service
 
@@ -95,7 +95,7 @@ def test_schema_change_and_pending_managers_are_announced() -> None:
 
 
 def test_schema_rises_as_far_as_the_oldest_other_manager_reads() -> None:
-    second = replace(OTHER, version="0.2.0", schema=schema_read_by("0.2.0"))
+    second = replace(OTHER, version="0.2.0", schema=max_schema_of_release("0.2.0"))
 
     assert "from schema 1 to 2." in texts(check_cluster(cluster(LOCAL, second, installed=3)))
 

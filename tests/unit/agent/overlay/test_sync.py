@@ -217,7 +217,7 @@ async def test_address_release_waits_for_pending_attach() -> None:
 
 
 async def test_settle_returns_immediately_without_session() -> None:
-    await OverlayHarness().overlays.settle()
+    await OverlayHarness().overlays.wait_for_drain()
 
 
 async def test_end_of_stream_closes_session() -> None:
@@ -278,7 +278,9 @@ async def test_settle_retries_while_draining_and_across_leader_change(
         harness.send_update(1, full_update("a"), is_complete=True)
         await until(lambda: harness.overlays.is_connected)
 
-        settling = asyncio.ensure_future(harness.overlays.settle("task", serves_http=serves_http))
+        settling = asyncio.ensure_future(
+            harness.overlays.wait_for_drain("task", serves_http=serves_http)
+        )
         await until(lambda: harness.clock.advance(0.5) or settling.done())
 
     assert harness.manager.settled_tasks == ["task"] * calls
@@ -287,7 +289,7 @@ async def test_settle_retries_while_draining_and_across_leader_change(
 async def test_http_task_waits_for_a_session_before_it_stops() -> None:
     """A daemon that restarts in the middle of a drain has none at first."""
     harness = OverlayHarness()
-    settling = asyncio.ensure_future(harness.overlays.settle("task", serves_http=True))
+    settling = asyncio.ensure_future(harness.overlays.wait_for_drain("task", serves_http=True))
     await asyncio.sleep(0)
 
     async with harness.session():

@@ -47,7 +47,7 @@ class SwarmHarness:
             manager=self.manager,
             clock=FakeClock(),
             host_interfaces=self._machine,
-            source_towards=self._source_towards,
+            find_source_address=self._source_towards,
             describe=self._describe,
             new_node=self._new_node,
             remove_tasks=self._remove_tasks,

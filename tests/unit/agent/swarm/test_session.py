@@ -40,7 +40,7 @@ class SessionHarness:
             random=lambda: 0.0,
             credentials=lambda: self.credentials,
             credentials_changed=self._until_outdated,
-            register=self._register,
+            build_request=self._register,
             on_message=self._on_message,
             on_loss=self.losses.append,
         )

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from agent.core.assignments import AssignmentsMessage
-from agent.core.task_to_container import NodeFacts
+from agent.core.task_to_container import TemplateNodeInfo
 from agent.ports.task_records import TaskRecord
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from api.errors import Internal, NoSuchImage, SkepError
@@ -61,7 +61,7 @@ class WorkerHarness:
                 logs=self.logs,
                 clock=self.clock,
                 random=lambda: 0.0,
-                node=lambda: NodeFacts("n", "host", "linux", "x86_64"),
+                node=lambda: TemplateNodeInfo("n", "host", "linux", "x86_64"),
                 networks=self.networks,
             )
         )

@@ -6,8 +6,8 @@ import copy
 
 import yaml
 
-from agent.core.migration.stack_file import stack_of, stack_text
-from agent.core.migration.stack_losses import stack_losses
+from agent.core.migration.stack_file import build_stack, render_stack
+from agent.core.migration.stack_losses import list_stack_losses
 from agent.core.migration.swarm import SavedSwarm
 
 WEB = {
@@ -42,9 +42,9 @@ def test_services_become_a_stack() -> None:
         secrets=[{"Spec": {"Name": "key"}}],
     )
 
-    stack, files, remarks = stack_of(saved, "files")
+    stack, files, notes = build_stack(saved, "files")
 
-    assert list(stack_losses(saved)) == []
+    assert list(list_stack_losses(saved)) == []
     web = stack["services"]["web"]
     assert ("web:1@sha256:" + "a" * 64, ["echo", "$$HOME"]) == (web["image"], web["command"])
     assert {"shop_front": {"aliases": ["web"]}} == web["networks"]
@@ -54,13 +54,13 @@ def test_services_become_a_stack() -> None:
     assert {"shop_front": {"name": "shop_front", "driver": "overlay"}} == stack["networks"]
     assert {"key": {"external": True}} == stack["secrets"]
     assert ({"data": {"name": "data"}}, {"config-site": b"hi"}) == (stack["volumes"], files)
-    assert 2 == len(remarks)
+    assert 2 == len(notes)
 
 
 def test_characters_that_yaml_treats_specially_are_escaped() -> None:
     stack = {"value": "a\x7f\x83\x85 \u2028 \u2029\ufeff\uffff 🐝"}
 
-    assert yaml.safe_load(stack_text(stack)) == stack
+    assert yaml.safe_load(render_stack(stack)) == stack
 
 
 def test_every_setting_that_the_file_lacks_is_named() -> None:
@@ -77,7 +77,7 @@ def test_every_setting_that_the_file_lacks_is_named() -> None:
         completed_jobs=["shop_web"],
     )
 
-    assert list(stack_losses(saved)) == [
+    assert list(list_stack_losses(saved)) == [
         "service shop_web loses Mode.ReplicatedJob.MaxConcurrent=1",
         "service shop_web loses Mounts.VolumeOptions.Subpath=public: its tasks will see the whole "
         "volume",
