@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger(__name__)
 
 # How long a CPU-bound thread (one that encodes a snapshot, say) may hold the GIL. With Python's
-# default of 5 ms, one write would wait for it several times.
+# default of 5 ms, a single cluster write would be delayed by that much several times.
 _SWITCH_INTERVAL_S = 0.0005
 
 
@@ -64,16 +64,16 @@ def main() -> int:
 
 
 def _stop_on_signal() -> asyncio.Event:
-    """Return an event that SIGTERM and SIGINT set."""
+    """Return an event that is set on SIGTERM or SIGINT."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stop.set)
+    for signum in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(signum, stop.set)
     return stop
 
 
 def _report_ready(notice: ReadyNotice) -> None:
-    # Objects from start-up live until the exit, so the garbage collector can skip them.
+    # Objects created at startup live until the process exits, so the GC can skip them.
     gc.collect()
     gc.freeze()
     _print_json({"ready": True, "locked": notice.is_locked, "node_id": notice.node_id})

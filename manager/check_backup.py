@@ -1,7 +1,7 @@
-"""`python -m manager.check_backup FILE`: verify a backup by reading all of it; its key on stdin.
+"""`python -m manager.check_backup FILE`: verify a backup by decrypting and decoding all of it.
 
-It prints a line of JSON, with the cluster id and object counts or with {"error": ...}, and exits
-with 0 or 1.
+Reads the backup key from stdin. Prints one line of JSON: the cluster id and object counts (exit
+code 0), or {"error": ...} (exit code 1).
 """
 
 from __future__ import annotations

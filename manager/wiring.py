@@ -1,6 +1,6 @@
 """The manager's wiring: chooses the adapters and connects the components.
 
-Importing this module imports everything that a manager loads at its start. `skep upgrade` relies on
+Importing this module imports everything that a manager loads at startup. `skep upgrade` relies on
 that to check a new release.
 """
 
@@ -132,8 +132,8 @@ def _wire(
     clock: Clock,
 ) -> ManagerComponents:
     def open_channel(address: str) -> grpc.aio.Channel:
-        is_own = address == options.advertise
-        return tls.open_channel(local_address(options.listen) if is_own else address)
+        is_self = address == options.advertise
+        return tls.open_channel(local_address(options.listen) if is_self else address)
 
     node_id, log = result.identity.node_id, result.log
     store = ReplicatedStore(time.time_ns)

@@ -1,1 +1,1 @@
-"""Adapters for disk, network and keys. Only manager/wiring.py chooses among them."""
+"""Adapters for disk, network and key storage. Only manager/wiring.py selects them."""

@@ -1,10 +1,10 @@
-"""Backup files: a readable first line, then the cluster's state in encrypted chunks.
+"""The backup file format: a plaintext header line, then the cluster state in encrypted chunks.
 
-Format:  `skep-backup 1 <JSON>` and a line feed; then per chunk its encrypted length (uint32,
-         big-endian) and the chunk: AES-256-GCM, nonce = 7 random bytes from the first line,
-         chunk number (uint32), 1 for the last chunk or 0. The first line is authenticated with
-         every chunk.
-This detects chunks that were changed, moved, left out or cut off at the end.
+Header:  `skep-backup 1 <JSON>` and a newline. It is the associated data of every chunk.
+Chunk:   the ciphertext's length (uint32, big-endian), then the AES-256-GCM ciphertext.
+Nonce:   7 random bytes from the header, the chunk number (uint32), and a last-chunk flag (1 byte).
+
+This detects modified, reordered and missing chunks, and a truncated file.
 """
 
 from __future__ import annotations
@@ -47,12 +47,12 @@ class BadBackupKey(InvalidArgument):
 
 
 class BackupFiles:
-    """Implements `Backups`."""
+    """Implements `BackupCodec`."""
 
     def seal(
         self, header: BackupHeader, chunks: Iterable[bytes], existing_key: str = ""
     ) -> tuple[str, Iterator[bytes]]:
-        """Return the key in text form, and the bytes of the backup.
+        """Encrypt a snapshot; return the key in text form, and the content of the backup file.
 
         Creates a key unless `existing_key` is given.
         Errors:  BadBackupKey.
@@ -66,7 +66,7 @@ class BackupFiles:
 
 
 def new_key() -> bytes:
-    """Return a new key. It may serve all backups of a cluster, since their nonces differ."""
+    """Generate a key. All backups of a cluster may share one key, since their nonces differ."""
     return AESGCM.generate_key(bit_length=256)
 
 
@@ -88,7 +88,7 @@ def parse_key(text: str) -> bytes:
 
 
 def seal(header: BackupHeader, chunks: Iterable[bytes], key: bytes) -> Iterator[bytes]:
-    """Yield the bytes of a backup of the chunks, none larger than `CHUNK_BYTES`."""
+    """Yield the header line and the encrypted chunks. No chunk may exceed `CHUNK_BYTES`."""
     prefix = os.urandom(_PREFIX_BYTES)
     header = msgspec.structs.replace(header, NoncePrefix=prefix.hex())
     header_line = _MAGIC + msgspec.json.encode(header) + b"\n"
@@ -101,9 +101,9 @@ def seal(header: BackupHeader, chunks: Iterable[bytes], key: bytes) -> Iterator[
 
 
 def unseal(path: Path, key: bytes) -> Iterator[bytes]:
-    """Yield the chunks of a backup. The content is verified only once the iterator has ended.
+    """Yield the decrypted chunks. The backup is fully verified only after the last chunk.
 
-    Errors:  BadBackup, possibly after some good chunks.
+    Errors:  BadBackup, possibly after some valid chunks were yielded.
     """
     with _open(path) as file:
         header_line, header = _read_header(file)
@@ -154,7 +154,7 @@ def _read_chunks(file: BinaryIO) -> Iterator[bytes]:
 
 
 def _flag_last(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, bool]]:
-    """Yield each chunk, and whether it is the last; a single b"" if there are none."""
+    """Yield (chunk, is_last) pairs; for empty input, yield one empty chunk."""
     pending: bytes | None = None
     for chunk in chunks:
         if pending is not None:

@@ -1,7 +1,7 @@
 """Encryption of data on disk: AES-256-GCM with the newest data key.
 
 Format:  1 byte version, key number (uint32, big-endian), 12 bytes nonce, ciphertext and tag.
-The nonce counts up from a random start, so that no two records share one, whatever their number.
+The nonce is a counter with a random initial value, so it does not repeat however much is written.
 With a random nonce for each record, AES-GCM would be safe for at most 2^32 records.
 """
 
@@ -21,23 +21,25 @@ from pki.keyring import Keyring
 _VERSION = 1
 _HEADER = struct.Struct(">BI")
 _NONCE_BYTES = 12
-_NONCES = 1 << 96
+_NONCE_MODULUS = 1 << 96
 _TAG_BYTES = 16
 OVERHEAD_BYTES = _HEADER.size + _NONCE_BYTES + _TAG_BYTES
 
 
 class RingCipher:
-    """A cipher with a ring of keys, which may receive new ones at any time."""
+    """Implements `Cipher` with a keyring, to which new keys may be added at any time."""
 
     def __init__(self, ring: Callable[[], Keyring]) -> None:
         self._ring = ring
         self._ciphers: dict[int, AESGCM] = {}
-        self._count = itertools.count(int.from_bytes(os.urandom(_NONCE_BYTES)))  # next() is atomic
+        self._nonce_counter = itertools.count(
+            int.from_bytes(os.urandom(_NONCE_BYTES))
+        )  # next() is atomic
 
     def seal(self, plain: bytes, associated: bytes) -> bytes:
         """Return the bytes encrypted with the newest key."""
         number = self._ring().newest
-        nonce = (next(self._count) % _NONCES).to_bytes(_NONCE_BYTES)
+        nonce = (next(self._nonce_counter) % _NONCE_MODULUS).to_bytes(_NONCE_BYTES)
         header = _HEADER.pack(_VERSION, number)
         return header + nonce + self._cipher(number).encrypt(nonce, plain, header + associated)
 
@@ -62,7 +64,7 @@ class RingCipher:
 
 
 def key_number(sealed: bytes) -> int:
-    """Return the number of the data key that encrypted this. Errors: DecryptionFailed."""
+    """Return the number of the data key used for a ciphertext. Errors: DecryptionFailed."""
     if len(sealed) < OVERHEAD_BYTES:
         raise DecryptionFailed
     version, number = _HEADER.unpack_from(sealed)

@@ -1,4 +1,4 @@
-"""Certificates from external CAs, requested with CFSSL's protocol: a POST of JSON.
+"""Request certificates from external CAs (`--external-ca`) with the CFSSL signing API.
 
 Source:  CFSSL API, /api/v1/cfssl/sign: certificate_request, subject, hosts, profile; the response
          has success, result.certificate, and errors with code and message.
@@ -42,7 +42,7 @@ _T = TypeVar("_T")
 
 
 class ExternalIssuerFailed(Unavailable):
-    """No external CA signed; the message has each one's response."""
+    """All external CAs failed to sign; the message includes each CA's error."""
 
     def __init__(self, reasons: Sequence[str]) -> None:
         details = "; ".join(reasons) or "there is none for this root certificate"
@@ -53,26 +53,25 @@ class _SigningFailed(Exception):
     """One CA did not sign, or returned a certificate other than the requested one."""
 
 
-class _Message(Struct, frozen=True):
+class _CfsslError(Struct, frozen=True):
     code: int = 0
     message: str = ""
 
 
-class _Result(Struct, frozen=True):
+class _CfsslResult(Struct, frozen=True):
     certificate: str = ""
 
 
 class _CfsslResponse(Struct, frozen=True):
     success: bool = False
-    result: _Result | None = None
-    errors: list[_Message] | None = field(default_factory=list)
+    result: _CfsslResult | None = None
+    errors: list[_CfsslError] | None = field(default_factory=list)
 
 
 class CfsslIssuer:
-    """Implements `ExternalIssuer`. Authenticates by the manager's certificate, once there is one.
+    """Implements `ExternalIssuer`. Uses the manager's certificate, if any, for mutual TLS.
 
-    A CA's TLS certificate must descend from a root of the cluster, or from one that this
-    machine trusts.
+    A CA's TLS certificate must chain to a root of the cluster or to a system root.
     """
 
     def __init__(self, credentials: Callable[[], Credentials | None], timeout_s: float = 5) -> None:
@@ -80,24 +79,24 @@ class CfsslIssuer:
         self._timeout_s = timeout_s
 
     async def issue(
-        self, cas: Sequence[ExternalCA], root: str, request: bytes, identity: Identity
+        self, cas: Sequence[ExternalCA], root: str, csr: bytes, identity: Identity
     ) -> bytes:
-        """Return a CA's PEM chain. Errors: ExternalIssuerFailed."""
+        """Have an external CA sign a CSR; return the PEM chain. Errors: ExternalIssuerFailed."""
         payload = {
-            "certificate_request": request.decode(),
-            "subject": _subject(identity),
+            "certificate_request": csr.decode(),
+            "subject": _to_cfssl_subject(identity),
             "hosts": [identity.role, identity.node_id],
         }
 
         async def sign(ca: ExternalCA) -> bytes:
             chain = await self._post(ca.URL, payload)
-            _check_node(load_certificate(chain), root, request, identity)
+            _check_node_certificate(load_certificate(chain), root, csr, identity)
             return chain
 
         return await _try_in_order(cas, sign)
 
     async def cross_sign(self, cas: Sequence[ExternalCA], new: str, old: RootCA) -> str:
-        """Return the new root, certified by the old one's CAs. Errors: as `issue`."""
+        """Return the new root, cross-signed by the old root's CAs. Errors: as `issue`."""
         certificate = load_certificate(new.encode())
         payload = {"certificate_request": new, "profile": _CROSS_SIGN_PROFILE}
 
@@ -112,13 +111,13 @@ class CfsslIssuer:
         http = await asyncio.to_thread(_import_http_client)
         try:
             status, content = await http.request(
-                "POST", url, payload, self._timeout_s, self._context()
+                "POST", url, payload, self._timeout_s, self._create_ssl_context()
             )
         except http.HttpRequestFailed as failure:
             raise _SigningFailed(str(failure)) from failure
         return _parse_certificate(status, content)
 
-    def _context(self) -> ssl.SSLContext:
+    def _create_ssl_context(self) -> ssl.SSLContext:
         credentials = self._credentials()
         context = ssl.create_default_context()
         allow_partial_chain(context)
@@ -141,10 +140,10 @@ async def _try_in_order(
     for ca in cas:
         try:
             return await sign(ca)
-        except (_SigningFailed, BadCertificate) as refusal:
-            reasons.append(f"{ca.URL}: {refusal}")
-        except (OSError, ValueError) as cause:
-            reasons.append(f"{ca.URL}: {cause or type(cause).__name__}")
+        except (_SigningFailed, BadCertificate) as error:
+            reasons.append(f"{ca.URL}: {error}")
+        except (OSError, ValueError) as error:
+            reasons.append(f"{ca.URL}: {error or type(error).__name__}")
     raise ExternalIssuerFailed(reasons)
 
 
@@ -152,7 +151,7 @@ def _parse_certificate(status: int, content: bytes) -> bytes:
     try:
         response = msgspec.json.decode(content, type=_CfsslResponse)
     except msgspec.MsgspecError:
-        raise _SigningFailed(f"HTTP {status}, without an answer in cfssl's form") from None
+        raise _SigningFailed(f"HTTP {status}, without a valid CFSSL response") from None
     if response.errors:
         details = ", ".join(f"{error.message} (code {error.code})" for error in response.errors)
         raise _SigningFailed(details[:_MAX_REASON_LENGTH])
@@ -161,25 +160,28 @@ def _parse_certificate(status: int, content: bytes) -> bytes:
     return response.result.certificate.encode()
 
 
-def _check_node(
-    certificate: x509.Certificate, root: str, request: bytes, identity: Identity
+def _check_node_certificate(
+    certificate: x509.Certificate, root: str, csr: bytes, identity: Identity
 ) -> None:
-    """Reject a certificate that differs from the request; the interceptor checks only its root."""
+    """Reject a certificate that does not match the request.
+
+    The gRPC auth interceptor would accept any certificate that chains to a trusted root.
+    """
     if not is_issued_by(certificate, load_certificate(root.encode())):
         raise _SigningFailed("its certificate is not signed by the cluster's root itself")
-    if certificate.public_key() != public_key_of_csr(request):
+    if certificate.public_key() != public_key_of_csr(csr):
         raise _SigningFailed("its certificate is for another key")
     if identity_of(certificate) != identity or is_ca(certificate):
         raise _SigningFailed("its certificate is for another subject")
     if identity.role is CertificateRole.MANAGER and identity.role not in _dns_names(certificate):
-        raise _SigningFailed("its certificate lacks the name of managers")
+        raise _SigningFailed("its certificate lacks the DNS name of the manager role")
 
 
 def _check_cross_signed(
     signed: x509.Certificate, new: x509.Certificate, old: x509.Certificate
 ) -> None:
     if not is_issued_by(signed, old) or not is_ca(signed):
-        raise _SigningFailed("its certificate is no CA certificate signed by the present root")
+        raise _SigningFailed("its certificate is not a CA certificate signed by the current root")
     if signed.public_key() != new.public_key() or signed.subject != new.subject:
         raise _SigningFailed("its certificate is not for the new root")
 
@@ -192,7 +194,7 @@ def _dns_names(certificate: x509.Certificate) -> list[str]:
     return extension.value.get_values_for_type(x509.DNSName)
 
 
-def _subject(identity: Identity) -> dict[str, object]:
+def _to_cfssl_subject(identity: Identity) -> dict[str, object]:
     return {
         "CN": identity.node_id,
         "names": [{"OU": str(identity.role), "O": identity.cluster_id}],

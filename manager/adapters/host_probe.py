@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 
-# The managers' port. On other nodes nothing listens there, and the kernel refuses immediately.
+# The managers' port. On a worker it is closed, so a live kernel responds with a TCP reset.
 _PORT = 2377
 _TIMEOUT_S = 1.0
 
 
 async def is_host_up(address: str) -> bool:
-    """Return whether a machine accepts or refuses a connection; a dead one does neither."""
+    """Return True if the host accepts or refuses a TCP connection, False if it is unreachable."""
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             _, writer = await asyncio.open_connection(address, _PORT)

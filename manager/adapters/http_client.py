@@ -1,4 +1,4 @@
-"""HTTP requests to other servers. Import this module only when needed: aiohttp loads slowly."""
+"""HTTP client for external servers. Import this module lazily: aiohttp is slow to import."""
 
 from __future__ import annotations
 
@@ -31,17 +31,17 @@ async def request(
     form: Mapping[str, str] | None = None,
     credentials: HttpCredentials = NO_CREDENTIALS,
 ) -> tuple[int, bytes]:
-    """Return status and body of the response; send `payload` as JSON, or `form`.
+    """Send a request with `payload` as JSON, or with `form`; return the status and body.
 
     Redirects are not followed, so credentials reach no other host.
-    Errors:  Failed.
+    Errors:  HttpRequestFailed.
     """
     try:
         target = exact_url(url)
         if any(name.lower() == "authorization" for name, _ in credentials.headers):
-            target = target.with_user(None)  # a request can have only one
+            target = target.with_user(None)  # only one Authorization header is allowed
         if context is None and target.scheme == "https":
-            context = await asyncio.to_thread(_context, credentials.ca_certificates)
+            context = await asyncio.to_thread(_create_ssl_context, credentials.ca_certificates)
         async with (
             aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=timeout_s)) as session,
             session.request(
@@ -60,7 +60,7 @@ async def request(
     except aiohttp.ClientConnectorError as error:
         raise HttpRequestFailed(str(error)) from error  # names only host and port
     except (aiohttp.ClientError, OSError, ValueError) as error:
-        # The text of these errors may contain the whole address.
+        # The text of these errors may contain the full URL, including credentials.
         raise HttpRequestFailed(_describe(error)) from None
 
 
@@ -71,9 +71,9 @@ def _describe(error: Exception) -> str:
 
 
 @lru_cache(maxsize=32)
-def _context(authorities: str) -> ssl.SSLContext:
-    """Return a context that trusts only these CAs, or without any the system's."""
-    context = ssl.create_default_context(cadata=authorities or None)
+def _create_ssl_context(ca_pem: str) -> ssl.SSLContext:
+    """Return a TLS context that trusts only the given CAs, or the system CAs if none are given."""
+    context = ssl.create_default_context(cadata=ca_pem or None)
     allow_partial_chain(context)
     return context
 

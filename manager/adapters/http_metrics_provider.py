@@ -1,6 +1,6 @@
-"""Prometheus, webhooks and receivers of notifications over HTTP.
+"""HTTP clients for rollouts: Prometheus queries, analysis webhooks, and notifications.
 
-Addresses may contain a password or a secret path, so messages name only the host.
+A URL may contain a password or a secret path, so error messages include only its host.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
 _TIMEOUT_S = 10.0
 _OK = range(200, 300)
 _RETRYABLE = frozenset({408, 429, 502, 503, 504})
-"""Statuses of an overloaded server, or of a proxy in front of it: they are no verdict."""
+"""Statuses of an overloaded server, or of a proxy in front of it: these are not rejections."""
 _UNAUTHORIZED = frozenset({401, 403})
 _SERVER_ERROR = 500
 _MAX_GET_LENGTH = 2000
 _INFO_PREFIX = "PromQL info:"
-"""Starts advice about a query, which some versions of Prometheus list among the warnings."""
+"""Prefix of informational notes, which some versions of Prometheus list among the warnings."""
 
 
 class _Sample(Struct):
@@ -46,7 +46,7 @@ class _QueryResponse(Struct, rename="camel"):
 
 
 class HttpMetricsProvider:
-    """Implements `Measurements`."""
+    """Implements `MetricsProvider`."""
 
     async def query(
         self, server: str, query: str, credentials: HttpCredentials = NO_CREDENTIALS
@@ -73,7 +73,7 @@ class HttpMetricsProvider:
         rollout: Mapping[str, object],
         credentials: HttpCredentials = NO_CREDENTIALS,
     ) -> str:
-        """Send the rollout to a webhook; return why it rejects, "" for a 2xx status."""
+        """POST the rollout to a webhook; return the rejection reason, or "" for a 2xx status."""
         status, _ = await _request("POST", webhook, credentials, body=rollout)
         if status in _RETRYABLE:
             raise Unavailable(f"{_host(webhook)} answers with status {status}")
@@ -86,12 +86,12 @@ class HttpMetricsProvider:
         status, _ = await _request("POST", address, credentials, body=body)
         if status not in _OK:
             may_recover = status in _RETRYABLE or status >= _SERVER_ERROR
-            error = Unavailable if may_recover else InvalidArgument
-            raise error(f"{_host(address)} answers with status {status}")
+            error_class = Unavailable if may_recover else InvalidArgument
+            raise error_class(f"{_host(address)} answers with status {status}")
 
 
 async def _send_query(server: str, query: str, credentials: HttpCredentials) -> tuple[int, bytes]:
-    """Send a query by GET, which all proxies permit; by POST if it is too long for an address."""
+    """Send a query with GET, which all proxies allow, or with POST if the URL would be too long."""
     base, _, parameters = server.partition("?")
     url = f"{base.rstrip('/')}/api/v1/query"
     encoded = urlencode({"query": query})
@@ -105,7 +105,7 @@ async def _send_query(server: str, query: str, credentials: HttpCredentials) -> 
 
 
 def _check_complete(response: _QueryResponse, credentials: HttpCredentials) -> None:
-    """Reject a partial response: Thanos warns, VictoriaMetrics sets a flag."""
+    """Reject a partial response, which Thanos marks by a warning and VictoriaMetrics by a flag."""
     warnings = [text for text in response.warnings or () if not text.startswith(_INFO_PREFIX)]
     if warnings or response.is_partial:
         raise Unavailable(
@@ -133,11 +133,11 @@ def _parse_value(data: _Data) -> float | None:
 
 
 def _host(url: str) -> str:
-    """Return the host and port of an address."""
+    """Return the host and port of a URL, for error messages."""
     authority = re.split("[/?#]", url.partition("://")[2])[0]
     # With a later `@`, the authority may be the start of a password that contains a `/`.
-    is_certain = url.count("@") == authority.count("@")
-    return authority.rpartition("@")[2] if is_certain else "the server"
+    is_unambiguous = url.count("@") == authority.count("@")
+    return authority.rpartition("@")[2] if is_unambiguous else "the server"
 
 
 async def _request(

@@ -1,4 +1,4 @@
-"""Sign certificates with the cluster's own keys."""
+"""The built-in CA: creates root certificates, and signs CSRs with the cluster's root key."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class LocalIssuer:
         self._now = now
 
     def new_root(self) -> RootKeyPair:
-        """Return a new root, valid for 20 years."""
+        """Generate a self-signed root CA, valid for 20 years."""
         key = new_key()
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, ROOT_NAME)])
         now = self._now()
@@ -57,7 +57,7 @@ class LocalIssuer:
         return RootKeyPair(to_pem(certificate).decode(), key_to_pem(key).decode())
 
     def validate_root(self, certificate: str, key: str) -> RootKeyPair:
-        """Return a user's root in normalised form. Errors: InvalidSpec."""
+        """Validate a user-supplied root CA; return it in normalised form. Errors: InvalidSpec."""
         try:
             chain = load_chain(certificate.encode())
         except BadCertificate as cause:
@@ -87,10 +87,10 @@ class LocalIssuer:
         )
         return to_pem(_sign(builder, signer, old.key)).decode()
 
-    def issue(self, signer: Signer, request: bytes, identity: Identity, life_ns: int) -> bytes:
-        """Return the PEM chain of a new certificate for the request's key and this identity."""
+    def issue(self, signer: Signer, csr: bytes, identity: Identity, life_ns: int) -> bytes:
+        """Sign a CSR for the given identity; return the PEM chain."""
         root = load_certificate(signer.certificate.encode())
-        key = public_key_of_csr(request)
+        key = public_key_of_csr(csr)
         now = self._now()
         validity = max(timedelta(microseconds=life_ns // _NS_PER_US), _MIN_VALIDITY)
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
@@ -107,7 +107,7 @@ class LocalIssuer:
         return to_pem(_sign(builder, root, signer.key)) + signer.cross_signed.encode()
 
     def digest(self, certificate: str) -> str:
-        """Return a root's SHA-256 in hexadecimal, as in tokens."""
+        """Return the hex SHA-256 digest of a root certificate, as used in join tokens."""
         return root_digest(to_der(load_certificate(certificate.encode()))).hex()
 
     def new_token(self, certificate: str) -> str:
@@ -154,7 +154,7 @@ def _builder(
 
 
 def _sign(builder: x509.CertificateBuilder, issuer: x509.Certificate, key: str) -> x509.Certificate:
-    """Return the certificate. It names the issuer's key, since two roots may have the same name."""
+    """Sign the certificate. Add an authority key identifier, since two roots may share a name."""
     return (
         builder.issuer_name(issuer.subject)
         .add_extension(_key_identifier(issuer), critical=False)

@@ -1,11 +1,11 @@
-"""A manager's keys on disk: created, opened, locked and replaced.
+"""A manager's at-rest encryption keys: creation, autolock, unlocking and rotation.
 
     KEK (in keys.json, or known only to the operator)
      ├─wraps─► data keys ─encrypt──► records of raft.db
      └─wraps─► node key ──encrypts─► node.key (by the agent)
 
-Every change replaces keys.json once. So after a kill at any moment, the file has either the old or
-the new keys, and both open all data on disk.
+Every change replaces keys.json atomically. After a crash, the file has either the old or the new
+keys, and either set decrypts all data on disk.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ from process.atomic_files import replace_file
 class Keys:
     """The keys of one manager.
 
-    Writing methods block for a disk flush: call them in a thread, one at a time. `ring` may be read
+    Methods that write block on fsync: call them in a thread, one at a time. `ring` may be read
     from any thread.
     """
 
     def __init__(self, state_dir: Path, now_s: Callable[[], float]) -> None:
         self._path = state_dir / KEY_FILE
         self._now_s = now_s
-        self._rate: UnlockRate = NO_FAILURES
+        self._rate_limit: UnlockRate = NO_FAILURES
         self._ring: Keyring | None = None
         self._kek = b""
         self._is_autolocked = False
@@ -66,7 +66,7 @@ class Keys:
         self._write(new_keyring(), unlock_key or new_key(), is_locked=unlock_key is not None)
 
     def open(self) -> bool:
-        """Open the keys if they need no unlock key; return whether they are open.
+        """Decrypt the keys unless they need an unlock key; return whether they are decrypted.
 
         Errors:  DamagedKeys; FileNotFoundError if this manager has none.
         """
@@ -76,26 +76,26 @@ class Keys:
         return self.is_open
 
     def unlock(self, kek: bytes) -> None:
-        """Open the keys with the operator's key.
+        """Decrypt the keys with the operator's unlock key.
 
-        Errors:  SwarmNotLocked if they are open; InvalidUnlockKey; TooManyTries, without an
-                 attempt, after too many wrong keys.
+        Errors:  SwarmNotLocked if they are already decrypted; InvalidUnlockKey; TooManyTries,
+                 without checking the key, after too many failed attempts.
         """
         if self.is_open:
             raise SwarmNotLocked
-        self._rate.check(self._now_s())
+        self._rate_limit.check(self._now_s())
         try:
             self._load(self._read(), kek)
         except InvalidUnlockKey:
-            self._rate = self._rate.after_failure(self._now_s())
+            self._rate_limit = self._rate_limit.after_failure(self._now_s())
             raise
-        self._rate = NO_FAILURES
+        self._rate_limit = NO_FAILURES
 
     def set_unlock_key(self, unlock_key: bytes | None) -> bool:
-        """Lock with this key from now on, or not at all (None); return whether this is a change.
+        """Set the unlock key, or disable autolock with None; return whether anything changed.
 
-        A former unlock key must be useless afterwards, so this also creates a new data key. When
-        autolock is turned off, the operator's key is not written to disk either.
+        This also rotates the data key, so that the previous unlock key becomes useless. Disabling
+        autolock generates a new KEK, so the operator's key is never written to disk.
         """
         is_locked = unlock_key is not None
         if is_locked == self._is_autolocked and unlock_key in (None, self._kek):
@@ -104,13 +104,13 @@ class Keys:
         return True
 
     def delete_keys_before(self, number: int) -> None:
-        """Delete data keys older than this one, which no record on disk uses any more."""
+        """Delete the data keys older than `number`. No record on disk may still use them."""
         ring = self.ring.without_keys_before(number)
         if len(ring.data) < len(self.ring.data):
             self._write(ring, self._kek, is_locked=self._is_autolocked)
 
     def is_locked_by(self, unlock_key: bytes) -> bool:
-        """Return whether exactly this key opens the keys after a restart."""
+        """Return whether autolock is enabled with this unlock key."""
         return self._is_autolocked and hmac.compare_digest(unlock_key, self._kek)
 
     def _read(self) -> KeyFile:

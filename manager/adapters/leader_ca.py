@@ -1,4 +1,4 @@
-"""Forward signing requests to the leader over gRPC."""
+"""Forward certificate signing requests to the leader over gRPC."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from protos.errors import translate_rpc_errors
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 from protos.skep.v1.ca_pb2_grpc import CAStub
 
-_TIMEOUT_S = 12.0  # below the nodes' own limit, so that they receive the reason
+_TIMEOUT_S = 12.0  # shorter than the requesting node's timeout, so that it gets our error
 
 
 class GrpcLeaderCA:
-    """Implements `LeaderAuthority`. Requests are rare, so each opens its own connection."""
+    """Implements `LeaderCA`. Requests are rare, so each opens its own connection."""
 
     def __init__(self, credentials: Callable[[], Credentials]) -> None:
         self._credentials = credentials
@@ -21,7 +21,7 @@ class GrpcLeaderCA:
     async def issue(
         self, address: str, request: IssueNodeCertificateRequest
     ) -> IssueNodeCertificateResponse:
-        """Return the leader's response."""
+        """Forward the request to the leader at `address`; return its response."""
         async with open_channel(address, self._credentials()) as channel:
             with translate_rpc_errors():
                 response: IssueNodeCertificateResponse = await CAStub(channel).IssueNodeCertificate(

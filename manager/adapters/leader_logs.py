@@ -1,4 +1,4 @@
-"""Read logs from the leader's log broker, on any manager."""
+"""Read service and task logs on any manager, from the leader's log broker."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ from protos.skep.v1.logs_pb2_grpc import LogsStub
 
 # How long a reader in follow mode waits for a new leader.
 _LEADER_TIMEOUT_S = 20.0
-# A connection that lasted this long worked, even without any output.
+# A connection that lasted this long resets the failure count, even if it carried no output.
 _STABLE_AFTER_S = 5.0
 _BACKOFF = Backoff(first_s=0.1, longest_s=1.0)
 
 
 class LeaderLogs:
-    """Implements `TaskLogs`: reads locally while this manager leads, else from the leader.
+    """Implements `ClusterLogs`: uses the local broker on the leader, and gRPC on a follower.
 
-    A reader in follow mode continues with the next leader, after the last received position.
+    In follow mode, reading resumes on a new leader from the last received position.
     """
 
     def __init__(
@@ -46,7 +46,7 @@ class LeaderLogs:
     async def read(self, selection: LogSelector, options: LogOptions) -> AsyncIterator[bytes]:
         """Yield the output of the leader's broker.
 
-        Errors, at the start only: NoLeader, Unavailable.
+        Errors:  NoLeader, Unavailable, before the first output; later errors go into the stream.
         """
         positions: dict[str, LogPosition] = {}
         now_s = asyncio.get_running_loop().time

@@ -25,7 +25,7 @@ from protos.skep.v1.membership_pb2_grpc import MembershipStub
 _CONNECT_TIMEOUT_S = 2.0
 _STATUS_TIMEOUT_S = 2.0
 
-# gRPC's message when there was no connection to send the call on.
+# gRPC's error text for a call that was never sent, because there was no connection.
 _NEVER_SENT = "failed to connect to all addresses"
 
 OpenChannel = Callable[[str], grpc.aio.Channel]
@@ -48,10 +48,10 @@ class ManagerClient:
                 raise Unreachable(address) from error
 
     async def forward(self, address: str, request: ApiRequest) -> ApiResponse:
-        """Have the manager at this address serve the request.
+        """Forward an API request to the manager at `address`; return its response.
 
-        Errors:  NotLeader, Unreachable: nothing was done; OutcomeUnknown if the connection broke
-                 afterwards.
+        Errors:  NotLeader, Unreachable: the request had no effect. OutcomeUnknown: the connection
+                 broke after the request was sent.
         """
         async with self._acquire(address) as channel:
             try:
@@ -109,37 +109,37 @@ class ManagerClient:
         shared = self._channels.get(address)
         if (
             shared
-            and not shared.users
+            and not shared.active_calls
             and shared.channel.get_state() is grpc.ChannelConnectivity.IDLE
         ):
-            # It has lost its connection, and would first try the address that the name had then.
+            # The channel lost its connection, and would reconnect with a stale DNS result.
             await self._channels.pop(address).channel.close(None)
             shared = self._channels.get(address)
         if shared is None:
             shared = self._channels[address] = _SharedChannel(self._open(address))
-        shared.users += 1
+        shared.active_calls += 1
         try:
             yield shared.channel
         finally:
-            shared.users -= 1
+            shared.active_calls -= 1
             await shared.close_if_idle()
 
 
 @dataclass(slots=True)
 class _SharedChannel:
-    """A channel and the number of calls that use it."""
+    """A reference-counted channel. A retired channel is closed when its last call finishes."""
 
     channel: grpc.aio.Channel
-    users: int = 0
+    active_calls: int = 0
     is_retired: bool = False
 
     async def close_if_idle(self) -> None:
-        if self.is_retired and not self.users:
+        if self.is_retired and not self.active_calls:
             await self.channel.close(None)
 
 
 def _classify_error(address: str, error: grpc.aio.AioRpcError) -> NotDone | OutcomeUnknown:
-    """Return the error that shows whether a failed call may have changed anything."""
+    """Map a failed call to NotDone if it had no effect, otherwise to OutcomeUnknown."""
     failure = from_status(error)
     if isinstance(failure, NotDone):
         return failure

@@ -1,4 +1,4 @@
-"""Change and list the membership through another manager."""
+"""gRPC client of the Membership service: list, join and leave the Raft cluster."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ OpenChannel = Callable[[str], grpc.aio.Channel]
 
 
 class MembershipClient:
-    """Calls managers by address; any of them can `list` the members and the leader."""
+    """Calls managers by address. Any manager serves `list`; the other calls need the leader."""
 
     def __init__(self, open_channel: OpenChannel) -> None:
         self._open = open_channel
@@ -32,9 +32,9 @@ class MembershipClient:
         return [from_wire(member) for member in response.members]
 
     async def join(self, leader: str, raft_id: int, address: str) -> Sequence[RaftMember]:
-        """Add this node's member, reachable at `address`; return all members.
+        """Add this node as a Raft member, reachable at `address`; return all members.
 
-        Errors:  NotLeader, NotDone, OutcomeUnknown (safe to repeat), Conflict.
+        Errors:  NotLeader, NotDone, OutcomeUnknown (safe to retry), Conflict.
         """
         async with self._connect(leader) as stub:
             request = JoinRequest(raft_id=raft_id, address=address, schema=SCHEMA)

@@ -1,4 +1,4 @@
-"""Metrics in Prometheus' format."""
+"""Export the manager's metrics with prometheus_client."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _BUCKETS_S = (
 
 
 class PrometheusMetrics:
-    """Implements `Metrics` with its own registry; gauges are read on request."""
+    """Implements `Metrics` with its own registry. Gauges are computed at scrape time."""
 
     def __init__(self, gauges: Callable[[], Iterable[Gauge]]) -> None:
         self._registry = CollectorRegistry()
@@ -46,25 +46,25 @@ class PrometheusMetrics:
         PlatformCollector(registry=self._registry)
         self._fsync = Histogram(
             "skep_raft_fsync_seconds",
-            "How long a write to the raft log took until it was on disk.",
+            "Latency of durable writes to the Raft log.",
             buckets=_BUCKETS_S,
             registry=self._registry,
         )
         self._proposal = Histogram(
             "skep_raft_proposal_seconds",
-            "From a proposal to its application on this manager.",
+            "Time from proposing an entry to applying it on this manager.",
             buckets=_BUCKETS_S,
             registry=self._registry,
         )
         self._proposals = Counter(
             "skep_raft_proposals",
-            "Proposals made on this manager, by how they ended.",
+            "Proposals made on this manager, by outcome.",
             ["outcome"],
             registry=self._registry,
         )
 
     def observe_write(self, seconds: float) -> None:
-        """Record a durable write of the log."""
+        """Record the duration of a durable write to the Raft log."""
         self._fsync.observe(seconds)
 
     def observe_proposal(self, outcome: str, seconds: float) -> None:
@@ -73,10 +73,10 @@ class PrometheusMetrics:
         self._proposal.observe(seconds)
 
     def render(self, extra_gauges: Iterable[Gauge] = ()) -> bytes:
-        """Return all metrics and these gauges as text."""
-        others = CollectorRegistry()
-        others.register(_GaugeCollector(lambda: extra_gauges))
-        return generate_latest(self._registry) + generate_latest(others)
+        """Return all metrics, plus `extra_gauges`, in the Prometheus text format."""
+        extra_registry = CollectorRegistry()
+        extra_registry.register(_GaugeCollector(lambda: extra_gauges))
+        return generate_latest(self._registry) + generate_latest(extra_registry)
 
 
 class _GaugeCollector(Collector):

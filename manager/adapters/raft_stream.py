@@ -1,4 +1,4 @@
-"""The queue of messages to one member, and the stream that sends them."""
+"""The queue of outgoing Raft messages for one peer, and the gRPC stream that sends them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Request = TypeVar("Request")
 
 _QUEUE_BYTES = 16 << 20
 _QUEUE_MESSAGES = 4096
-_REQUEST_BYTES = 1 << 20  # exceeded by less than the last message
+_REQUEST_BYTES = 1 << 20  # a soft limit: the last message of a request may exceed it
 _WRITE_TIMEOUT_S = 3.0
 
 
@@ -46,7 +46,7 @@ class Outbox:
         return True
 
     def take(self) -> list[Message]:
-        """Return the messages for the next request, in order; [] if there are none."""
+        """Dequeue the messages for the next request, in order; [] if there are none."""
         batch: list[Message] = []
         size = 0
         while self._messages and size < _REQUEST_BYTES:
@@ -62,7 +62,7 @@ class Outbox:
         self._changed.clear()
 
     def set_address(self, address: str) -> None:
-        """Use another address for the member."""
+        """Change the peer's address, which makes the current stream reconnect."""
         self.address = address
         self._changed.set()
 
@@ -71,7 +71,7 @@ class Outbox:
         self._changed.set()
 
     async def wait_changed(self) -> None:
-        """Wait until there may be messages or a change."""
+        """Wait until a message is enqueued, the address changes, or `wake` is called."""
         await self._changed.wait()
         self._changed.clear()
 
@@ -90,12 +90,12 @@ async def stream_messages(outbox: Outbox, stub: RaftStub, greeting: Greeting) ->
         while True:
             if call.done():
                 await call
-                raise StreamEnded("the other side ended the stream")
+                raise StreamEnded("the peer closed the stream")
             await write(call, request, _WRITE_TIMEOUT_S)
             while not (messages := outbox.take()) and not call.done():
                 await outbox.wait_changed()
                 if outbox.address != address:
-                    raise StreamEnded("the member has moved")
+                    raise StreamEnded("the peer's address has changed")
             request = StepRequest(messages=[to_wire(message) for message in messages])
     finally:
         call.cancel()
@@ -106,12 +106,12 @@ async def write(
 ) -> None:
     """Write one request to a stream.
 
-    Errors:  AioRpcError with the status of an ended stream, rather than the library's error for
-             writing to it; StreamEnded if it ended without an error; TimeoutError.
+    Errors:  AioRpcError with the stream's final status if it has failed (instead of gRPC's generic
+             write error); StreamEnded if it was closed normally; TimeoutError.
     """
     async with asyncio.timeout(timeout_s):
         try:
             await call.write(request)
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError) as error:
             await call
-            raise StreamEnded("the other side ended the stream") from error
+            raise StreamEnded("the peer closed the stream") from error

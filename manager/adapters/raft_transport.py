@@ -30,7 +30,7 @@ _STORE_TIMEOUT_S = 60.0
 
 
 class GrpcRaftTransport:
-    """Implements `Peers`. Each connection uses the credentials of the time when it is opened."""
+    """Implements `RaftTransport`. Each new connection uses the current credentials."""
 
     def __init__(self, raft_id: int, address: str, open_channel: OpenChannel) -> None:
         self._raft_id = raft_id
@@ -62,7 +62,7 @@ class GrpcRaftTransport:
             outbox.set_address(address)
 
     def send(self, message: Message) -> None:
-        """Queue a message; messages to unknown members are lost."""
+        """Enqueue a message. If the peer is unknown or its queue is full, report it unreachable."""
         outbox = self._outboxes.get(message.to)
         if (outbox is None or not outbox.put(message)) and self._events:
             self._events.on_unreachable(message.to)
@@ -96,19 +96,19 @@ class GrpcRaftTransport:
 
     def _start_sender(self, outbox: Outbox) -> None:
         if self._group is not None:
-            sender_task = self._run_sender(outbox)
+            coroutine = self._run_sender(outbox)
             name = f"raft.peer.{outbox.raft_id:x}"
-            self._senders[outbox.raft_id] = self._group.create_task(sender_task, name=name)
+            self._senders[outbox.raft_id] = self._group.create_task(coroutine, name=name)
 
     async def _run_sender(self, outbox: Outbox) -> None:
-        """Keep a stream to one member while there is anything to send.
+        """Stream messages to one peer, and reconnect with back-off when there are more to send.
 
-        The first message is a greeting with this member's address. A learner that returns at a new
-        address sends nothing else, so without the greeting no member would find it.
+        The first message is a greeting with this member's address. A learner that restarts at a new
+        address sends nothing else, so without the greeting no peer would learn that address.
         """
-        failures, is_greeted = 0, False
+        failures, has_greeted = 0, False
         while True:
-            if is_greeted:
+            if has_greeted:
                 await outbox.wait_changed()
             address, channel = outbox.address, self._open_channel(outbox.address)
             started_s = time.monotonic()
@@ -117,12 +117,12 @@ class GrpcRaftTransport:
             except (grpc.aio.AioRpcError, StreamEnded, TimeoutError) as error:
                 # A stream that ends immediately may have been refused, so it counts as a failure.
                 was_stable = time.monotonic() - started_s > _STABLE_AFTER_S
-                is_greeted = is_greeted or was_stable
+                has_greeted = has_greeted or was_stable
                 failures = 1 if was_stable else failures + 1
                 self._on_stream_lost(outbox, address, error, failures)
             finally:
                 await channel.close(None)
-            await asyncio.sleep(_BACKOFF.wait_s(failures, random.random()))  # noqa: S311 - no secret
+            await asyncio.sleep(_BACKOFF.wait_s(failures, random.random()))  # noqa: S311 - only jitter
 
     def _on_stream_lost(
         self, outbox: Outbox, address: str, error: Exception, failures: int
@@ -148,6 +148,7 @@ class GrpcRaftTransport:
             async for chunk in chunks:
                 await write(call, SnapshotChunk(piece=chunk), _CHUNK_TIMEOUT_S)
                 count += 1
+            # The final message carries only the chunk count, so that truncation is detected.
             await write(call, SnapshotChunk(pieces=count), _CHUNK_TIMEOUT_S)
             await call.done_writing()
             async with asyncio.timeout(_STORE_TIMEOUT_S):

@@ -14,12 +14,12 @@ _T = TypeVar("_T")
 class SerialExecutor:
     """Runs jobs in one thread.
 
-    asyncio's executor takes twice the time, on every write of the cluster.
+    `loop.run_in_executor` has twice the overhead, which every cluster write would pay.
     """
 
     def __init__(self, name: str) -> None:
         self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
-        self._thread = Thread(target=self._work, name=name, daemon=True)
+        self._thread = Thread(target=self._run_jobs, name=name, daemon=True)
         self._thread.start()
 
     async def run(self, work: Callable[[], _T]) -> _T:
@@ -47,7 +47,7 @@ class SerialExecutor:
         self._jobs.put(None)
         self._thread.join()
 
-    def _work(self) -> None:
+    def _run_jobs(self) -> None:
         while (job := self._jobs.get()) is not None:
             job()
 

@@ -31,7 +31,7 @@ AttachmentKey = tuple[str, str]
 
 
 class NotAttachable(Forbidden):
-    """The network is for services only."""
+    """The network was not created with `--attachable`, so only services may use it."""
 
     def __init__(self, name: str) -> None:
         super().__init__(
@@ -56,7 +56,7 @@ async def attach(
     container_id: str,
     request: AttachmentRequest,
 ) -> tuple[Network, list[str]]:
-    """Return the network and the container's addresses on it, in CIDR form.
+    """Attach a container; return the network and the container's addresses, in CIDR form.
 
     Errors:  NoSuchNetwork, AmbiguousRef, NotAttachable, AddressOutside; FailedPrecondition with the
              reason why no address is available.
@@ -68,7 +68,7 @@ async def attach(
         if not network.spec.Attachable:
             raise NotAttachable(network.spec.Name)
         _check_addresses(network, request.addresses)
-        existing = _find(tx.tasks, node_id, (container_id, network.id))
+        existing = _find_attachment(tx.tasks, node_id, (container_id, network.id))
         if existing is not None:
             spec = existing.spec.NetworkAttachmentSpec
             if spec is not None and spec.Addresses == [*request.addresses]:
@@ -89,7 +89,7 @@ async def attach(
             if task is None or clock.now_s() > deadline_s:
                 raise Unavailable(f"the attachment to network {request.network} was not allocated")
             if task.status.Err:
-                await store.update(lambda tx: _remove(tx, attachment_id))
+                await store.update(lambda tx: _remove_if_exists(tx, attachment_id))
                 raise FailedPrecondition(task.status.Err)
             if task.status.State is TaskState.RUNNING:
                 network = resolve(NETWORKS, view.networks, task.networks[0].network_id)
@@ -107,9 +107,8 @@ async def prune_attachments(
             spec = task.spec.NetworkAttachmentSpec
             if task.service_id or spec is None:
                 continue
-            if not {
-                (spec.ContainerID, attachment.network_id) for attachment in task.networks
-            } & set(in_use):
+            keys = {(spec.ContainerID, attachment.network_id) for attachment in task.networks}
+            if keys.isdisjoint(in_use):
                 tx.tasks.remove(task.id)
 
     if any(not task.service_id for task in store.view().tasks.by(node=node_id)):
@@ -127,7 +126,7 @@ def _check_addresses(network: Network, addresses: Sequence[str]) -> None:
 
 
 def _set_aliases(tx: Transaction, task: Task, names: list[str]) -> None:
-    """Give an attachment other DNS names; it keeps its addresses."""
+    """Replace an attachment's DNS aliases, keeping its addresses."""
     if all(attachment.Aliases == names for attachment in task.spec.Networks):
         return
     spec = replace(
@@ -138,17 +137,18 @@ def _set_aliases(tx: Transaction, task: Task, names: list[str]) -> None:
     tx.tasks.update(replace(task, spec=spec, networks=networks))
 
 
-def _remove(tx: Transaction, task_id: str) -> None:
+def _remove_if_exists(tx: Transaction, task_id: str) -> None:
     if task_id in tx.tasks:
         tx.tasks.remove(task_id)
 
 
-def _find(tasks: Rows[Task], node_id: str, key: AttachmentKey) -> Task | None:
+def _find_attachment(tasks: Rows[Task], node_id: str, key: AttachmentKey) -> Task | None:
+    container_id, network_id = key
     for task in tasks.by(node=node_id):
         spec = task.spec.NetworkAttachmentSpec
-        is_same_container = spec is not None and spec.ContainerID == key[0]
+        is_same_container = spec is not None and spec.ContainerID == container_id
         if is_same_container and any(
-            attachment.Target == key[1] for attachment in task.spec.Networks
+            attachment.Target == network_id for attachment in task.spec.Networks
         ):
             return task
     return None

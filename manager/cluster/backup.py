@@ -11,9 +11,9 @@ from manager.ports.backups import BackupHeader
 
 
 async def back_up(env: ManagerEnv, existing_key: str = "") -> tuple[str, AsyncIterator[bytes]]:
-    """Return the key and the bytes of a new backup; other requests continue meanwhile.
+    """Return the key and the content of a new backup. Does not block other requests.
 
-    It has everything committed before the call, including secrets and the CA's key,
+    The backup contains everything committed before the call, including secrets and the CA key,
     encrypted with `existing_key` or a new key. The key is not stored.
     Errors:  NoLeader, BadBackupKey.
     """

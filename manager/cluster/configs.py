@@ -1,4 +1,4 @@
-"""Configs, whose content users can read."""
+"""The `ContentKind` of swarm configs. Unlike secrets, the API returns their data."""
 
 from __future__ import annotations
 

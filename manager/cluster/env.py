@@ -1,4 +1,4 @@
-"""The environment of the cluster's operations."""
+"""The dependencies of the operations on cluster objects."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class ClusterEnv:
     """The replicated state and the managers; `node_id` is this manager's own node.
 
     `on_unlock_key_shown` is called before a client is shown the unlock key.
-    `rollout_monitor` returns None unless this manager leads.
+    `rollout_monitor` returns None unless this manager is the leader.
     """
 
     node_id: str

@@ -1,4 +1,4 @@
-"""Events of the cluster's objects, as this manager sees them."""
+"""Stream swarm events (`docker events`) from this manager's replica of the store."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CONFIGS, NETWORKS, NODES, ROLLOUTS, SECRETS, SERVICES
 from manager.core.store.watch import WatchFilter
 
-# The shortest time between two deliveries; events in between arrive together.
+# Minimum interval between two writes to the client; events within it are batched.
 _BATCH_DELAY_S = 0.02
 
 
 async def stream_events(env: ManagerEnv) -> AsyncIterator[bytes]:
-    """Yield JSON lines from now on; ends if the reader is too slow.
+    """Yield new events as JSON lines. The stream ends if the reader is too slow.
 
-    The first line is empty, and comes once this manager has caught up with the cluster: from then
+    An empty first line signals that this manager has caught up with the cluster: from then
     on, no event is missed. The first event after an idle period is sent immediately.
     """
     tables = (NODES, SERVICES, ROLLOUTS, NETWORKS, SECRETS, CONFIGS)
@@ -44,7 +44,7 @@ async def stream_events(env: ManagerEnv) -> AsyncIterator[bytes]:
 
 
 async def _catch_up(env: ManagerEnv) -> None:
-    """Wait until this manager has applied everything that is committed, which takes a leader."""
+    """Wait until this manager has applied all committed entries; retry until there is a leader."""
     while True:
         with suppress(Unavailable):
             await env.leadership.read_barrier()

@@ -1,4 +1,4 @@
-"""The environment for operations about this manager itself, which work without a leader."""
+"""The dependencies of operations on this manager itself, such as status, backup and metrics."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from process.clock import Clock
 
 @dataclass(frozen=True, slots=True)
 class ManagerEnv:
-    """One manager, and its view of the others."""
+    """The local manager's components, and access to the status of the other managers."""
 
     leadership: Leadership
     members: RaftMembers

@@ -1,4 +1,4 @@
-"""Metrics of the cluster's services, added to this manager's own."""
+"""Prometheus gauges of services and gateway certificates, served with the manager's metrics."""
 
 from __future__ import annotations
 
@@ -32,8 +32,10 @@ def certificate_gauge(view: View) -> Gauge:
         ((host, served.origin), served.content.not_after_ns / 1e9)
         for host, served in served_certificates(view).items()
     ]
-    text = "Expiry of a host name's certificate, in seconds since the epoch."
-    return Gauge("skep_gateway_certificate_end_timestamp_seconds", text, values, ("host", "source"))
+    help_text = "Expiry of a host name's certificate, in seconds since the epoch."
+    return Gauge(
+        "skep_gateway_certificate_end_timestamp_seconds", help_text, values, ("host", "source")
+    )
 
 
 def service_gauges(view: View) -> list[Gauge]:
@@ -49,17 +51,17 @@ def service_gauges(view: View) -> list[Gauge]:
         running.append((labels, float(status.RunningTasks)))
         failed.append((labels, float(sum(task.status.State in _FAILED for task in tasks))))
         restarts.append((labels, float(_count_restarts(tasks))))
-    texts = {
+    gauges = {
         "skep_service_tasks_wanted": ("Desired tasks of a service.", desired),
         "skep_service_tasks_running": ("Tasks that run, on nodes that are not down.", running),
         "skep_service_tasks_failed": ("Failed tasks in the history.", failed),
         "skep_service_restarts": ("Restarts since the service was last changed.", restarts),
     }
-    return [Gauge(name, text, values, _LABELS) for name, (text, values) in texts.items()]
+    return [Gauge(name, help_text, values, _LABELS) for name, (help_text, values) in gauges.items()]
 
 
 def _count_restarts(tasks: Iterable[Task]) -> int:
-    """Return the restarts in all slots; each slot's latest task knows their number."""
+    """Sum the restart counts of all slots, considering only tasks of the newest spec version."""
     attempts: dict[int | str, int] = {}
     newest = max((task.spec_version for task in tasks), default=0)
     for task in tasks:

@@ -8,9 +8,9 @@ from api.filters import Filters
 
 
 class NameFilters:
-    """`id` and `name` match prefixes, `names` full names, `label` a key or key=value.
+    """The common filters: `id` and `name` by prefix, `names` exactly, `label` by key[=value].
 
-    Values of one filter are alternatives, but an object must have all labels.
+    Multiple values of a filter are ORed, except for labels, which are ANDed.
     """
 
     def __init__(self, filters: Filters, others: Collection[str] = ()) -> None:
@@ -35,7 +35,7 @@ class NameFilters:
 
 
 def has_prefix(text: str, prefixes: tuple[str, ...]) -> bool:
-    """Return whether a text starts with one of the prefixes; without prefixes, every text does."""
+    """Return whether `text` starts with any of the prefixes; True if there are none."""
     return not prefixes or text.startswith(prefixes)
 
 
@@ -45,7 +45,7 @@ def parse_label_filters(texts: Iterable[str]) -> dict[str, str]:
 
 
 def has_labels(labels: Mapping[str, str], required: Mapping[str, str]) -> bool:
-    """Return whether all these labels exist, with their values where given."""
+    """Return whether all required labels are present; an empty value matches any value."""
     return all(
         key in labels and (not value or labels[key] == value) for key, value in required.items()
     )

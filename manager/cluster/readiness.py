@@ -1,4 +1,4 @@
-"""Whether this manager can serve requests."""
+"""The readiness check behind /health/ready."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from manager.cluster.manager_env import ManagerEnv
 
 
 async def check_ready(env: ManagerEnv) -> None:
-    """Return if reads and writes would be served now. Errors: NoLeader, ManagerNotReady."""
+    """Raise unless this manager can serve reads and writes. Errors: NoLeader, ManagerNotReady."""
     await env.leadership.read_barrier()
     if not len(env.store.view().clusters):
         raise ManagerNotReady

@@ -13,7 +13,7 @@ T = TypeVar("T", bound=StoredObject)
 
 
 def resolve(table: Table[T], rows: Rows[T], ref: str) -> T:
-    """Return the object for a reference. Errors: the kind's NotFound, AmbiguousRef."""
+    """Return the object for a reference. Errors: a NotFound subclass, AmbiguousRef."""
     matches = rows.lookup(ref)
     if not matches:
         raise table.not_found(ref)

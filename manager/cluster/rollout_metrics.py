@@ -1,4 +1,8 @@
-"""Metrics of each service's latest rollout. Only the leader has those of a running rollout."""
+"""Prometheus gauges of each service's latest rollout.
+
+Only the leader has the traffic statistics of a rollout in progress. The label `side` is "stable"
+or "canary".
+"""
 
 from __future__ import annotations
 
@@ -41,37 +45,43 @@ def rollout_gauges(view: View, monitor: RolloutMonitor | None) -> list[Gauge]:
         service = view.services.get(rollout.id)
         if service is None or service.is_removed:
             continue
-        for name, labels, value in _samples(rollout, metrics_of(view, rollout, monitor)):
+        for name, labels, value in _collect_samples(rollout, metrics_of(view, rollout, monitor)):
             if value is not None:
                 values[name].append(((service.spec.Name, *labels), round(float(value), 6)))
     return [
-        Gauge(f"skep_rollout_{name}", text, values[name], ("service", *labels))
-        for name, (text, labels) in _GAUGES.items()
+        Gauge(f"skep_rollout_{name}", help_text, values[name], ("service", *labels))
+        for name, (help_text, labels) in _GAUGES.items()
         if name in values
     ]
 
 
-def _samples(rollout: Rollout, numbers: RolloutMetrics) -> Iterator[_Sample]:
+def _collect_samples(rollout: Rollout, metrics: RolloutMetrics) -> Iterator[_Sample]:
     yield from (("state", (state,), state is rollout.state) for state in RolloutState)
     yield "halted", (), is_halted(rollout)
     yield "step", (), rollout.step + 1
-    if not numbers.sides and not rollout.is_over:
+    if not metrics.sides and not rollout.is_over:
         yield "wanted_share_ratio", ("stable",), (100 - rollout.share) / 100
         yield "wanted_share_ratio", ("canary",), rollout.share / 100
-    for side in numbers.sides:
-        yield from _side_samples(side)
-    for check in numbers.checks:
-        yield from (("check_state", (check.Name, x), x == check.State) for x in CheckState)
+    for side in metrics.sides:
+        yield from _collect_side_samples(side)
+    for check in metrics.checks:
+        yield from (
+            ("check_state", (check.Name, state), state == check.State) for state in CheckState
+        )
         for name, value in check.Values.items():
             yield "check_value", (check.Name, name), value
     for outcome in (RolloutState.COMPLETED, RolloutState.ABORTED):
-        ends = [result.EndedAt for result in rollout.history if result.State == outcome]
-        yield "outcomes", (outcome,), len(ends)
-        if ends:
-            yield "end_timestamp_seconds", (outcome,), datetime.fromisoformat(ends[-1]).timestamp()
+        end_times = [result.EndedAt for result in rollout.history if result.State == outcome]
+        yield "outcomes", (outcome,), len(end_times)
+        if end_times:
+            yield (
+                "end_timestamp_seconds",
+                (outcome,),
+                datetime.fromisoformat(end_times[-1]).timestamp(),
+            )
 
 
-def _side_samples(side: RolloutSide) -> Iterator[_Sample]:
+def _collect_side_samples(side: RolloutSide) -> Iterator[_Sample]:
     labels = (side.Side,)
     yield "wanted_share_ratio", labels, side.WantedShare / 100
     yield "requests", labels, side.Requests

@@ -1,4 +1,4 @@
-"""Replace a secret or config by a new version with the same name, in every service that uses it."""
+"""Rotate a secret or config: create a new version under the same name, and update its services."""
 
 from __future__ import annotations
 
@@ -41,30 +41,32 @@ async def rotate_contents(
     author: str,
     labels: Mapping[str, str] | None = None,
 ) -> RotateResponse:
-    """Create a new version, and update each service that uses an older one by its own policy.
+    """Create a new version, and update the services that use an older version.
 
-    The old version stays under another name until a user removes it. Unchanged content creates no
-    version, but still reaches services that went back to an older one.
-    labels: those of the new version; None keeps the old ones.
-    Errors:  the kind's NotFound, AmbiguousRef, InvalidSpec; those of updates.
+    Each service follows its own update policy. The old version is renamed, and kept until a user
+    removes it. Unchanged data creates no version, but services that were rolled back to an older
+    version are still updated.
+
+    labels:  the labels of the new version; None keeps the current labels.
+    Errors:  a NotFound subclass, AmbiguousRef, InvalidSpec, and the errors of a service update.
     """
 
     def change(tx: Transaction) -> RotateResponse:
         newest, is_new = _store_version(tx, kind, ref, data, labels)
-        names: set[str] = set()
+        service_names: set[str] = set()
         if is_new and isinstance(newest, Secret):
             check_new_version(tx, newest)
-            names = set(find_label_referrers(tx, newest))
+            service_names = set(find_label_referrers(tx, newest))
         https_users, warnings = check_https_content(tx, newest)
-        names.update(https_users)
+        service_names.update(https_users)
         new_ids = dict.fromkeys(older_version_ids(tx, kind, newest.spec.Name), newest.id)
-        users = [service for service in tx.services if _uses_old_version(tx, service, new_ids)]
-        for service in users:
+        services = [service for service in tx.services if _uses_old_version(tx, service, new_ids)]
+        for service in services:
             _rotate_service(tx, service, new_ids, author)
         return RotateResponse(
             ID=newest.id,
-            Services=sorted(names | {service.spec.Name for service in users}),
-            Jobs=sorted(service.spec.Name for service in users if service.job is not None),
+            Services=sorted(service_names | {service.spec.Name for service in services}),
+            Jobs=sorted(service.spec.Name for service in services if service.job is not None),
             Unchanged=not is_new,
             Warnings=warnings,
         )
@@ -116,7 +118,7 @@ def _rotate_service(
     if rollout is not None and _has_distinct_sides(tx, service, rollout):
         _rotate_both_sides(tx, service, rollout, new_ids)
         return
-    # A job keeps its run: repeating a migration or a restore could destroy data.
+    # Do not run a job again: repeating a migration or a restore could destroy data.
     after = replace(
         with_new_spec(service, _with_new_ids(service.spec, new_ids), tx.now_ns), job=service.job
     )
@@ -147,9 +149,10 @@ def _keep_rollback_target(before: Service, after: Service, new_ids: Mapping[str,
 def _rotate_both_sides(
     tx: Transaction, service: Service, rollout: Rollout, new_ids: Mapping[str, str]
 ) -> None:
-    """Change both revisions of a rollout in place: it continues, and an abort keeps the value.
+    """Update a rollout's stable and canary revisions in place.
 
-    The orchestrator then replaces the tasks of each side.
+    The rollout continues, and the new version stays in use even if it is aborted. The orchestrator
+    then replaces the tasks of both sides.
     """
     version = next_spec_version(service)
     versions = {rollout.canary: version, rollout.stable: _second_version(version)}
@@ -167,7 +170,7 @@ def _rotate_both_sides(
 
 
 def _second_version(spec_version: int) -> int:
-    """Return an id for a second spec of the same change; no log index can be equal to it."""
+    """Return a version for a second spec in the same change: negative, unlike any log index."""
     return -spec_version
 
 

@@ -1,4 +1,4 @@
-"""Secrets, whose content leaves the managers for tasks only."""
+"""The `ContentKind` of swarm secrets. Their data is sent only to tasks, never to API clients."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ class ContentKind(Generic[T]):
     make:      returns a new object with an id and a spec.
     check:     refuses an invalid spec. Errors: InvalidSpec.
     to_api:    returns an object in the API's form.
-    is_hidden: returns whether an object is hidden from users.
+    is_hidden: returns whether an object is internal, and left out of listings.
     """
 
     table: Table[T]
@@ -54,7 +54,7 @@ class ContentKind(Generic[T]):
 
 
 async def create_contents(env: ClusterEnv, kind: ContentKind[T], spec: Spec) -> IDResponse:
-    """Create a secret or config. Errors: InvalidSpec, the kind's NameConflict."""
+    """Create a secret or config. Errors: InvalidSpec, a NameConflict subclass."""
     kind.check(spec)
     created = kind.make(new_object_id(), spec)
     await env.store.update(lambda tx: check_https_content(tx, tx.rows(kind.table).create(created)))
@@ -62,7 +62,9 @@ async def create_contents(env: ClusterEnv, kind: ContentKind[T], spec: Spec) -> 
 
 
 def check_https_content(tx: Transaction, stored: Secret | Config) -> tuple[list[str], list[str]]:
-    """Refuse new content that breaks HTTPS; return the services that it serves, and warnings.
+    """Reject a secret or config that would break the gateway's HTTPS.
+
+    Returns the names of the services that use it as a certificate, and warnings.
 
     Errors:  InvalidArgument.
     """
@@ -84,7 +86,7 @@ async def list_contents(
 
 
 async def inspect_contents(env: ClusterEnv, kind: ContentKind[T], ref: str) -> ClusterObject:
-    """Return an object. Errors: the kind's NotFound, AmbiguousRef."""
+    """Return an object. Errors: a NotFound subclass, AmbiguousRef."""
     return kind.to_api(resolve(kind.table, env.store.view().rows(kind.table), ref))
 
 
@@ -93,7 +95,7 @@ async def update_contents(
 ) -> None:
     """Replace an object's labels.
 
-    Errors:  the kind's NotFound, AmbiguousRef, StaleVersion, InvalidSpec; OnlyLabelsChange.
+    Errors:  a NotFound subclass, AmbiguousRef, StaleVersion, InvalidSpec; OnlyLabelsChange.
     """
 
     def change(tx: Transaction) -> None:
@@ -114,9 +116,9 @@ async def update_contents(
 async def remove_contents(env: ClusterEnv, kind: ContentKind[T], ref: str) -> None:
     """Remove an object that no service, label, running task or unfinished update needs.
 
-    The newest version also stays while an older one is in use: it has the name that the services
-    show, and that the next rotation needs.
-    Errors:  the kind's NotFound, AmbiguousRef, UsedByServices.
+    The newest version cannot be removed while an older version is in use, because it holds the
+    name that the services refer to and that the next rotation needs.
+    Errors:  a NotFound subclass, AmbiguousRef, UsedByServices.
     """
 
     def change(tx: Transaction) -> None:
@@ -124,7 +126,7 @@ async def remove_contents(env: ClusterEnv, kind: ContentKind[T], ref: str) -> No
         stored: T = resolve(kind.table, rows, ref)
         ids = {stored.id, *older_version_ids(tx, kind, stored.spec.Name)}
         names = [service.spec.Name for service in tx.services if _is_needed_by(tx, service, ids)]
-        names += sorted(_label_users(tx, stored).difference(names))
+        names += sorted(_find_label_references(tx, stored).difference(names))
         if names:
             raise UsedByServices(kind.table.kind, stored.spec.Name, names)
         rows.remove(stored.id)
@@ -138,7 +140,8 @@ def older_version_ids(tx: Transaction, kind: ContentKind[T], name: str) -> list[
     return [version.id for version in tx.rows(kind.table).by(label=f"{VERSION_OF}={name}")]
 
 
-def _label_users(tx: Transaction, stored: Secret | Config) -> set[str]:
+def _find_label_references(tx: Transaction, stored: Secret | Config) -> set[str]:
+    """Return the names of the objects that refer to a secret in a label."""
     if isinstance(stored, Config):
         return set()
     return {*find_label_referrers(tx, stored), *certificate_users(tx, stored)}

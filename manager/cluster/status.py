@@ -1,4 +1,4 @@
-"""Status of the managers, for operators."""
+"""`skep cluster status`: the Raft status of every manager."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from manager.ports.manager_status import LocalStatus
 
 
 class ManagerReport(Struct, frozen=True, kw_only=True):
-    """One manager. Unknown values are 0; Error has the reason.
+    """The status of one manager. If it is unreachable, values are 0 and Error has the reason.
 
-    Lag:     log entries by which it is behind the most advanced manager.
+    Lag:     the highest commit index of all managers, minus this manager's applied index.
     Schema:  the newest schema of the cluster's state that it can read.
     """
 
@@ -54,63 +54,67 @@ class ClusterStatus(Struct, frozen=True, kw_only=True):
 async def cluster_status(env: ManagerEnv) -> ClusterStatus:
     """Return the status of all managers. Waits up to two seconds for their responses."""
     members = await env.members.list_from_leader()
-    own = env.statuses.local_status()
-    statuses = await asyncio.gather(*(_query_status(env, member, own) for member in members))
-    newest = max(
+    local = env.statuses.local_status()
+    statuses = await asyncio.gather(*(_query_status(env, member, local) for member in members))
+    max_commit_index = max(
         (status.commit_index for status in statuses if isinstance(status, LocalStatus)), default=0
     )
-    leader = next((member.node_id for member in members if member.raft_id == own.leader), "")
-    voters = [
+    leader_id = next((member.node_id for member in members if member.raft_id == local.leader), "")
+    voter_is_reachable = [
         isinstance(status, LocalStatus)
         for member, status in zip(members, statuses, strict=True)
         if not member.is_learner
     ]
     return ClusterStatus(
         ClusterID=next((cluster.id for cluster in env.store.view().clusters), ""),
-        NodeID=own.node_id,
-        LeaderID=leader,
-        Term=own.term,
-        HasQuorum=bool(leader) and sum(voters) > len(voters) // 2,
+        NodeID=local.node_id,
+        LeaderID=leader_id,
+        Term=local.term,
+        HasQuorum=bool(leader_id) and sum(voter_is_reachable) > len(voter_is_reachable) // 2,
         Schema=env.store.view().schema,
         Members=[
-            _describe(env, member, status, newest, leader)
+            _build_report(env, member, status, max_commit_index, leader_id)
             for member, status in zip(members, statuses, strict=True)
         ],
     )
 
 
 async def _query_status(
-    env: ManagerEnv, member: RaftMember, own: LocalStatus
+    env: ManagerEnv, member: RaftMember, local: LocalStatus
 ) -> LocalStatus | SkepError:
-    if member.raft_id == own.raft_id:
-        return own
+    if member.raft_id == local.raft_id:
+        return local
     try:
         return await env.statuses.remote_status(member.address)
     except SkepError as error:
         return error
 
 
-def _describe(
-    env: ManagerEnv, member: RaftMember, status: LocalStatus | SkepError, newest: int, leader: str
+def _build_report(
+    env: ManagerEnv,
+    member: RaftMember,
+    status: LocalStatus | SkepError,
+    max_commit_index: int,
+    leader_id: str,
 ) -> ManagerReport:
     node = env.store.view().nodes.get(member.node_id)
-    row = ManagerReport(
+    report = ManagerReport(
         NodeID=member.node_id,
         Hostname="" if node is None else node.description.Hostname,
         Address=member.address,
         RaftID=member.raft_id,
-        IsLeader=member.node_id == leader,
+        IsLeader=member.node_id == leader_id,
         IsVoter=not member.is_learner,
         IsReachable=isinstance(status, LocalStatus),
     )
     if isinstance(status, SkepError):
-        return replace(row, Error=status.message)
+        return replace(report, Error=status.message)
     return replace(
-        row,
+        report,
         Term=status.term,
         CommitIndex=status.commit_index,
         AppliedIndex=status.applied_index,
-        Lag=max(newest - status.applied_index, 0),
+        Lag=max(max_commit_index - status.applied_index, 0),
         Version=status.version,
         Schema=status.schema,
     )

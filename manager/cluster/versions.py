@@ -1,4 +1,4 @@
-"""Check the version that a client sends with an update."""
+"""Optimistic concurrency control that ignores status-only changes to an object."""
 
 from __future__ import annotations
 
@@ -15,10 +15,12 @@ def effective_version(
     version: int,
     user_part: Callable[[T], object],
 ) -> int:
-    """Return the current version if only the managers changed an object since `version`.
+    """Return the version against which to check a client's update.
 
-    A status changes the version too, but a client that missed it overwrites nobody's change.
-    Otherwise, and if the store no longer remembers, return `version`, which is then refused.
+    A status change also increments an object's version, but a client that missed it does not
+    overwrite another user's change. So if `user_part` is unchanged since `version`, return the
+    current version. Otherwise, or if the store's history no longer covers `version`, return
+    `version` itself, and the update is rejected as out of sequence.
     """
     states = store.states_since(table, current.id, version)
     if states and all(user_part(state) == user_part(current) for state in states):

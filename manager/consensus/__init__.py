@@ -5,18 +5,20 @@
        └──────────┴─────► driver.py: Ready loop ──► transport: appends are sent immediately
                            │         │
                writer.py ◄─┘         └─► applier.py ──► StateMachine, roster, proposals, barriers
-      one batch, one fsync;               a few entries at a time
+      one fsync per batch;                 a few entries at a time
       then its responses are sent             └─► snapshots.py: save a snapshot, compact the log
+
+The roster (roster.py) holds each member's node id and address.
 
 Invariants:
 - Nothing is acknowledged before its fsync.
-- A commit index alone causes no write, but every write carries the newest: docs/decisions/0011.
-- A read joins the next ReadIndex round, never one in progress.
+- A new commit index alone causes no write, but is stored with the next write (docs/decisions/0011).
+- A read joins the next ReadIndex round, never a round that is already in flight.
 - A new leader accepts no proposals before it has applied an entry of its own term.
 - A snapshot is on disk before the log is compacted. While it is being sent to a slow follower, it
-  is retained, with the entries after it.
+  is retained together with the entries that follow it.
 - A removed member is notified and stops; its messages are rejected from then on. A node that has
-  lost its log returns with a new Raft id.
+  lost its log must rejoin with a new Raft id.
 - Proposals and finished writes are processed immediately (`RaftDriver.process_now`); everything
   else waits for the next iteration of the event loop.
 

@@ -38,8 +38,8 @@ class Applier:
         """Create an applier.
 
         apply_conf_change:  applies a committed membership change to the core.
-        on_roster:          called with the members after that change.
-        on_applied:         called with the applied index, and the bytes of all commands so far.
+        on_roster:          called with the roster (members and addresses) after that change.
+        on_applied:         called with the applied index and the total size of applied commands.
         """
         self._machine = machine
         self._proposals = proposals
@@ -48,44 +48,44 @@ class Applier:
         self._deliver = deliver
         self._on_roster = on_roster
         self._on_applied = on_applied
-        self._waiting: deque[tuple[Message, int]] = deque()
+        self._queue: deque[tuple[Message, int]] = deque()
         self.last_applied = SnapshotMeta()
         self.roster = Roster()
-        self._bytes = 0
+        self._applied_bytes = 0
 
     def put(self, message: Message) -> None:
         """Queue a message."""
-        self._waiting.append((message, 0))
+        self._queue.append((message, 0))
 
     def step(self) -> bool:
         """Apply the next batch of entries; return False if there are none."""
-        if not self._waiting:
+        if not self._queue:
             return False
-        message, offset = self._waiting.popleft()
+        message, offset = self._queue.popleft()
         entries = message.entries[offset : offset + _BATCH_SIZE]
         for entry in entries:
             self._apply(entry)
         if offset + len(entries) < len(message.entries):
-            self._waiting.appendleft((message, offset + len(entries)))
+            self._queue.appendleft((message, offset + len(entries)))
         else:
             for response in message.responses:
                 self._deliver(response)
         self._barriers.on_applied(self.last_applied.index)
-        self._on_applied(self.last_applied, self._bytes)
+        self._on_applied(self.last_applied, self._applied_bytes)
         return True
 
     def on_restored(self, meta: SnapshotMeta, roster: Roster) -> None:
-        """Continue after a snapshot that replaced the state."""
+        """Reset the applied index and the roster after a snapshot was restored."""
         self.last_applied = meta
         self.roster = roster
         self._on_roster(roster)
         self._proposals.on_restored(meta)
         self._barriers.on_applied(meta.index)
-        self._on_applied(self.last_applied, self._bytes)
+        self._on_applied(self.last_applied, self._applied_bytes)
 
     def _apply(self, entry: Entry) -> None:
         conf = self.last_applied.conf
-        assert entry.index == self.last_applied.index + 1, "entries are applied in order, each once"
+        assert entry.index == self.last_applied.index + 1, "applied indexes must be consecutive"
         if entry.kind is EntryKind.CONF_CHANGE:
             change = decode_conf_change(entry.data)
             conf = self._apply_conf_change(change)
@@ -94,5 +94,5 @@ class Applier:
         elif entry.data:
             self._machine.apply(entry.index, entry.data)
         self.last_applied = SnapshotMeta(index=entry.index, term=entry.term, conf=conf)
-        self._bytes += len(entry.data)
+        self._applied_bytes += len(entry.data)
         self._proposals.on_applied(entry)

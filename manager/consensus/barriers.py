@@ -15,10 +15,10 @@ _Waiter = asyncio.Future[None]
 
 
 class ReadBarriers:
-    """Readers that wait for their read index to be confirmed, then for it to be applied.
+    """Blocks readers until their read index is confirmed by the leader and applied locally.
 
-    A reader joins the next round, never the one in flight: that one may have been confirmed before
-    the read started.
+    A reader joins the next round, never the round in flight, whose index may have been
+    determined before the read started.
     """
 
     def __init__(
@@ -39,13 +39,14 @@ class ReadBarriers:
         self._request_read_index = request_read_index
         self._retry_s = retry_s
         self._timeout_s = timeout_s
-        self._numbers = itertools.count(1)
+        self._sequence = itertools.count(1)
         self._queued: list[_Waiter] = []
         self._in_flight: list[_Waiter] = []
         self._context = b""
         self._requested_s = 0.0
+        # A heap of (read index, tie-breaker, waiters).
         self._confirmed: list[tuple[int, int, list[_Waiter]]] = []
-        self._applied = 0
+        self._applied_index = 0
 
     async def wait(self, now_s: float) -> None:
         """Return when everything committed before the call is applied here. Errors: NoLeader."""
@@ -66,14 +67,14 @@ class ReadBarriers:
         for state in states:
             if self._in_flight and state.context == self._context:
                 waiters, self._in_flight = self._in_flight, []
-                heapq.heappush(self._confirmed, (state.index, next(self._numbers), waiters))
+                heapq.heappush(self._confirmed, (state.index, next(self._sequence), waiters))
                 self._release()
         if self._queued and not self._in_flight:
             self._start_round(now_s)
 
     def on_applied(self, index: int) -> None:
-        """Wake readers whose index is applied."""
-        self._applied = index
+        """Wake the readers whose read index has been applied."""
+        self._applied_index = index
         if self._confirmed:
             self._release()
 
@@ -87,7 +88,7 @@ class ReadBarriers:
         self._in_flight = [waiter for waiter in self._in_flight + self._queued if not waiter.done()]
         self._queued = []
         self._requested_s = now_s
-        self._context = self._prefix + next(self._numbers).to_bytes(8, "big")
+        self._context = self._prefix + next(self._sequence).to_bytes(8, "big")
         if not self._in_flight:
             return
         try:
@@ -96,7 +97,8 @@ class ReadBarriers:
             self._queued, self._in_flight = self._in_flight, []
 
     def _release(self) -> None:
-        while self._confirmed and self._confirmed[0][0] <= self._applied:
-            for waiter in heapq.heappop(self._confirmed)[2]:
+        while self._confirmed and self._confirmed[0][0] <= self._applied_index:
+            _, _, waiters = heapq.heappop(self._confirmed)
+            for waiter in waiters:
                 if not waiter.done():
                     waiter.set_result(None)

@@ -1,4 +1,4 @@
-"""Write the first entries of a new cluster's log, or force a new cluster after a lost quorum."""
+"""Bootstrap the Raft log of a new cluster; implement `--force-new-cluster` after quorum loss."""
 
 from __future__ import annotations
 
@@ -51,9 +51,9 @@ async def bootstrap_from_snapshot(
     chunks: Iterable[bytes],
     index: int,
 ) -> None:
-    """Write the first entries of a new cluster that starts from a snapshot into an empty log.
+    """Initialise an empty log from a backup's snapshot, with this manager as the only member.
 
-    index:  the snapshot's last index; the log continues from there, so versions rise.
+    index:  the snapshot's last index; the log continues from it, so object versions keep rising.
     """
     _check_empty(stored)
     handle, count = await storage.stage_snapshot(), 0
@@ -73,11 +73,10 @@ async def bootstrap_from_snapshot(
 async def force_new_cluster(
     storage: RaftStorage, stored: StoredLog, local_member: MemberAddress
 ) -> None:
-    """Make this member the only one, and keep all entries of its log.
+    """Remove all other members from the configuration, keeping all log entries.
 
-    Call this before consensus is created, and read the log again afterwards. Entries that were not
-    known to be committed are kept too: some may have been acknowledged. All other members count
-    as removed afterwards.
+    Call this before creating `Consensus`, and reopen the log afterwards. Entries that were not
+    known to be committed are kept too, since some may have been acknowledged to clients.
     """
     if stored.is_empty:
         raise Conflict(
@@ -101,7 +100,7 @@ async def force_new_cluster(
 
 
 def _changes_to_single_member(stored: StoredLog, local_member: MemberAddress) -> list[ConfChange]:
-    """Return the changes that lead from the log's membership to this single member."""
+    """Return the conf changes that reduce the log's membership to the local member."""
     own_id = stored.raft_id
     members, roster = _replay_membership(stored)
     changes: list[ConfChange] = []
@@ -117,7 +116,7 @@ def _changes_to_single_member(stored: StoredLog, local_member: MemberAddress) ->
 
 
 def _replay_membership(stored: StoredLog) -> tuple[Configuration, Roster]:
-    """Return the membership once every change in the log is applied."""
+    """Return the configuration and roster after applying every conf change in the log."""
     members = from_conf_state(stored.snapshot.meta.conf)
     roster = decode_roster(stored.snapshot.encoded_roster)
     for entry in stored.entries:

@@ -18,7 +18,7 @@ class CompressedEntry(Entry, frozen=True, gc=False):
 
 
 def compress(entry: Entry) -> Entry:
-    """Return an entry compressed, or unchanged if that saves nothing."""
+    """Return a compressed copy of an entry; small or already compressed entries are unchanged."""
     if isinstance(entry, CompressedEntry) or len(entry.data) < _MIN_BYTES:
         return entry
     data = zlib.compress(entry.data, _LEVEL)

@@ -39,7 +39,7 @@ _READ_PREFIX_RANGE = 1 << 63
 
 
 class Consensus:
-    """One member. Call `run` first; all other methods work while it runs."""
+    """The local Raft member. All other methods require `run` to be running."""
 
     def __init__(
         self,
@@ -109,7 +109,7 @@ class Consensus:
             self._log,
             self._cache,
             hard_state,
-            staged=self._inbound.take_staged_snapshot,
+            take_staged_snapshot=self._inbound.take_staged_snapshot,
             deliver=self._deliver,
             restore=self._restore,
             on_responded=self._process_now,
@@ -122,7 +122,7 @@ class Consensus:
             self._writer,
             self._applier,
             send=self._send,
-            on_state=self._on_state,
+            on_state=self._on_ready_state,
             on_failure=self._on_failure,
         )
 
@@ -156,7 +156,7 @@ class Consensus:
                 group.create_task(self._transport.run(self), name="raft.peers")
                 group.create_task(self._writer.run(), name="raft.writer")
                 group.create_task(self._snapshots.run(), name="raft.snapshots")
-                group.create_task(self._tick(), name="raft.ticks")
+                group.create_task(self._run_ticker(), name="raft.ticks")
                 group.create_task(self.membership.run(), name="raft.membership")
                 self._started.set()
                 await self._failure
@@ -171,14 +171,14 @@ class Consensus:
         """Return once the stored state is restored and this member participates."""
         await self._started.wait()
 
-    # `Proposer`, for the store
+    # Implementation of `Proposer`
 
     async def propose(self, data: bytes) -> int:
-        """Return the command's log index once it is committed, and applied here.
+        """Propose a command; return its log index once it is committed and applied locally.
 
-        Errors:  NotLeader and other NotDone: the change was not made, and may be retried.
-                 ProposalTooLarge: the change was not made. OutcomeUnknown: it may have been made,
-                 or may still be; the same holds where the caller is cancelled.
+        Errors:  NotDone (including NotLeader): the command was not applied, and may be retried.
+                 ProposalTooLarge: it was not applied. OutcomeUnknown: it may have been applied, or
+                 may be applied later; this also holds if the caller is cancelled.
         """
         if not self._leadership.state.is_ready_leader:
             raise NotLeader
@@ -194,7 +194,7 @@ class Consensus:
     async def read_barrier(self) -> None:
         """Return when everything committed before the call is applied here.
 
-        Errors:  NoLeader, within seconds.
+        Errors:  NoLeader, after `read_timeout_s`.
         """
         await self._barriers.wait(self._clock.now_s())
 
@@ -202,7 +202,7 @@ class Consensus:
 
     @property
     def is_leader(self) -> bool:
-        """Whether this manager leads and has applied all earlier entries."""
+        """Whether this manager is the leader, and has applied all entries of earlier terms."""
         return self._leadership.state.is_ready_leader
 
     @property
@@ -211,11 +211,11 @@ class Consensus:
         return self._inbound.address(self._leadership.state.leader)
 
     def watch_leader(self) -> AsyncIterator[LeaderState]:
-        """Yield the current leader, and each new one."""
+        """Yield the current leader state, then each change."""
         return self._leadership.changes()
 
     async def wait_leader_lost(self, address: str) -> None:
-        """Return as soon as the leader at this address has lost its role."""
+        """Wait until the manager at this address is no longer the leader."""
         async for _ in self._leadership.changes():
             if self.leader_address != address:
                 return
@@ -242,15 +242,15 @@ class Consensus:
     def set_retention(self, *, snapshot_entries: int, trailing_entries: int) -> None:
         """Set the number of entries between snapshots, and of entries retained after compaction.
 
-        0 keeps the current number.
+        A value of 0 leaves that setting unchanged.
         """
         self._snapshots.set_retention(snapshot_entries, trailing_entries)
 
     async def reseal(self) -> None:
-        """Encrypt the whole log with the newest data key; older keys are not needed afterwards."""
+        """Re-encrypt the log with the newest data key; older keys are not needed afterwards."""
         await self._log.reseal()
 
-    # `TransportEvents`
+    # Implementation of `TransportEvents`
 
     def on_unreachable(self, raft_id: int) -> None:
         """Report to consensus that messages to a member were lost."""
@@ -273,11 +273,11 @@ class Consensus:
         snapshot = self._snapshots.current
         if snapshot.chunk_count:
             await self._restore(snapshot)
-        self._cache.watch(self._is_outdated, self._snapshots.request)
+        self._cache.set_snapshot_callbacks(self._is_snapshot_outdated, self._snapshots.request)
         self._driver.wake()
 
-    async def _tick(self) -> None:
-        """Advance the core's clock by one tick, even after a long stop of this process."""
+    async def _run_ticker(self) -> None:
+        """Tick the Raft core periodically; ticks missed during a process stall are skipped."""
         while True:
             await self._clock.sleep(self._settings.tick_s)
             now_s = self._clock.now_s()
@@ -296,7 +296,7 @@ class Consensus:
     def _capture_state(self) -> tuple[SnapshotMeta, Roster, Iterator[bytes]]:
         return self._applier.last_applied, self._applier.roster, self._machine.snapshot()
 
-    def _is_outdated(self, snapshot: Snapshot) -> bool:
+    def _is_snapshot_outdated(self, snapshot: Snapshot) -> bool:
         conf = snapshot.meta.conf
         in_snapshot = {*conf.voters, *conf.voters_outgoing, *conf.learners}
         return not in_snapshot.issuperset(self._applier.roster.members)
@@ -316,18 +316,18 @@ class Consensus:
 
     async def _send_snapshot(self, message: Message) -> None:
         assert message.snapshot is not None
-        is_ok = False
+        is_sent = False
         async with self._snapshots.pin() as (stored, chunks):
             if stored.meta == message.snapshot.meta:
                 try:
                     await self._transport.send_snapshot(message, chunks)
-                    is_ok = True
+                    is_sent = True
                 except SnapshotNotSent as error:
                     log.info("raft.snapshot_not_sent", peer=message.to, reason=error.message)
-        self._raft.report_snapshot(message.to, is_ok)
+        self._raft.report_snapshot(message.to, is_sent)
         self._driver.wake()
 
-    def _on_state(self, ready: Ready) -> None:
+    def _on_ready_state(self, ready: Ready) -> None:
         now_s = self._clock.now_s()
         if soft := ready.soft_state:
             term = self._raft.status().hard_state.term

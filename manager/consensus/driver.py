@@ -21,7 +21,7 @@ _TIME_SLICE_S = 0.01
 
 
 class RaftDriver:
-    """Runs one core in event loop callbacks; long work is split into time slices."""
+    """Drives the Raft core from event loop callbacks, splitting long work into time slices."""
 
     def __init__(
         self,
@@ -35,8 +35,8 @@ class RaftDriver:
     ) -> None:
         """Create a driver.
 
-        send:        carries messages to other members.
-        on_state:    called with changed leadership and confirmed reads.
+        send:        sends a message to another member.
+        on_state:    called with each Ready that has a new soft state or read states.
         on_failure:  called with an error that stops the driver.
         """
         self._raft_id = raft_id
@@ -68,14 +68,14 @@ class RaftDriver:
         self._has_stopped = True
 
     def deliver(self, message: Message) -> None:
-        """Pass a storage worker's response to the core, or send it to its member."""
+        """Route a storage worker's response to the local Raft core, or to the addressed peer."""
         if message.to == self._raft_id:
             self.step(message)
         else:
             self._send(message)
 
     def step(self, message: Message) -> None:
-        """Pass a message to the core; log and drop messages that no correct member sends."""
+        """Pass a message to the Raft core; log and drop invalid messages."""
         try:
             self._raft.step(message)
         except MessageRefused as error:

@@ -1,4 +1,4 @@
-"""Messages from other members: check the sender, and write snapshots to disk."""
+"""Receive Raft messages from peers: validate the sender, and stage snapshots on disk."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _FROM_LEADERS_OR_CANDIDATES = frozenset(
 
 
 class Inbound:
-    """Receives messages and snapshots of other members, and keeps the address of each."""
+    """Receives messages and snapshots from peers; tracks their addresses and last contact."""
 
     def __init__(
         self,
@@ -38,30 +38,30 @@ class Inbound:
     ) -> None:
         self._raft_id = raft_id
         self._raft = raft
-        self._log = storage
+        self._storage = storage
         self._transport = transport
         self._applier = applier
         self._step = step
         self._clock = clock
-        self._announced: dict[int, str] = {}
+        self._announced_addresses: dict[int, str] = {}
         self._last_contact_s: dict[int, float] = {}
-        self._received: StoredSnapshot | None = None
+        self._staged: StoredSnapshot | None = None
         self._is_receiving = False
         self._is_deactivated = False
 
     def deactivate(self) -> None:
         """Stop participating: another member reported that this one was removed.
 
-        After `--force-new-cluster` the managers left out would otherwise continue the old cluster,
-        in which they are a majority.
+        After `--force-new-cluster` the excluded managers would otherwise keep running the old
+        cluster, in which they are a majority.
         """
         self._is_deactivated = True
 
     def accept_stream(self, sender: int, receiver: int, address: str, node_id: str) -> None:
-        """Admit a stream of messages.
+        """Validate the greeting of a new message stream, and record the sender's address.
 
         node_id:  from the sender's certificate; "" without one.
-        Errors:   WrongMember, MemberRemoved, Forbidden when the sender is another node's member.
+        Errors:   WrongMember, MemberRemoved, Forbidden if the Raft id belongs to another node.
         """
         if receiver != self._raft_id:
             raise WrongMember(receiver)
@@ -71,11 +71,11 @@ class Inbound:
         if member is not None and node_id and member.node_id != node_id:
             raise Forbidden(f"raft member {sender} is not node {node_id}")
         if address and sender != self._raft_id and self.address(sender) != address:
-            self._announced[sender] = address
+            self._announced_addresses[sender] = address
             self._transport.set_address(sender, address)
 
     def receive(self, sender: int, messages: Sequence[Message]) -> None:
-        """Pass on messages of an admitted stream. Errors: MemberRemoved, InvalidArgument."""
+        """Pass an accepted stream's messages to Raft. Errors: MemberRemoved, InvalidArgument."""
         self._reject_if_removed(sender)
         self._last_contact_s[sender] = self._clock.now_s()
         for message in messages:
@@ -89,10 +89,10 @@ class Inbound:
     async def receive_snapshot(
         self, sender: int, message: Message, chunks: AsyncIterator[bytes]
     ) -> None:
-        """Write a snapshot to disk; return when all chunks are there.
+        """Stage a snapshot on disk, then pass its message to Raft.
 
-        Errors:  MemberRemoved, InvalidArgument, Conflict while another one is coming in, and
-                 whatever `chunk_count` raises. A failed snapshot leaves nothing on disk.
+        Errors:  MemberRemoved, InvalidArgument, Conflict if another snapshot is being received,
+                 and any error from `chunks`. A failed transfer leaves nothing on disk.
         """
         self._reject_if_removed(sender)
         snapshot = message.snapshot
@@ -104,36 +104,40 @@ class Inbound:
         try:
             await self._drop_unused_snapshot()
             if snapshot.meta.index > self._applier.last_applied.index:
-                self._received = await self._stage_snapshot(snapshot.meta, snapshot.data, chunks)
+                self._staged = await self._stage_snapshot(snapshot.meta, snapshot.data, chunks)
             self._last_contact_s[sender] = self._clock.now_s()
             self._step(message)
         finally:
             self._is_receiving = False
 
     def take_staged_snapshot(self, meta: SnapshotMeta) -> StoredSnapshot:
-        """Return the chunks of a snapshot that consensus has accepted."""
-        received, self._received = self._received, None
+        """Return the staged snapshot once Raft has accepted it; the caller takes ownership."""
+        received, self._staged = self._staged, None
         assert received is not None, "Raft accepted a snapshot that was not staged"
         assert received.meta == meta, "the accepted snapshot is not the received one"
         return received
 
     def on_roster(self, roster: Roster) -> None:
-        """Update the members; keep addresses of senders that are not known as members yet."""
-        self._announced = {
+        """Update the transport's addresses, keeping those announced by members not yet applied."""
+        self._announced_addresses = {
             sender: address
-            for sender, address in self._announced.items()
+            for sender, address in self._announced_addresses.items()
             if sender not in roster.removed and roster.address(sender) != address
         }
-        self._transport.set_addresses({**roster.addresses(), **self._announced})
+        self._transport.set_addresses({**roster.addresses(), **self._announced_addresses})
 
     def address(self, raft_id: int) -> str | None:
-        """Return a member's address: the one it announced, or else the one in the log."""
-        return self._announced.get(raft_id) or self._applier.roster.address(raft_id)
+        """Return the address that a member announced, or else its address in the roster."""
+        return self._announced_addresses.get(raft_id) or self._applier.roster.address(raft_id)
 
     def changed_addresses(self) -> dict[int, str]:
-        """Return members whose announced address differs from the log's."""
+        """Return the announced addresses that differ from the roster, by Raft id."""
         members = self._applier.roster.members
-        return {sender: address for sender, address in self._announced.items() if sender in members}
+        return {
+            sender: address
+            for sender, address in self._announced_addresses.items()
+            if sender in members
+        }
 
     def had_contact_within(self, raft_id: int, seconds: float) -> bool:
         """Return whether a member's last message is at most `seconds` old."""
@@ -145,20 +149,20 @@ class Inbound:
 
     async def _drop_unused_snapshot(self) -> None:
         """Delete an earlier snapshot that consensus did not use."""
-        if self._received is not None and not self._raft.has_ready():
-            received, self._received = self._received, None
-            await self._log.drop(received.handle)
+        if self._staged is not None and not self._raft.has_ready():
+            received, self._staged = self._staged, None
+            await self._storage.drop(received.handle)
 
     async def _stage_snapshot(
         self, meta: SnapshotMeta, encoded_roster: bytes, chunks: AsyncIterator[bytes]
     ) -> StoredSnapshot:
-        handle, count = await self._log.stage_snapshot(), 0
+        handle, count = await self._storage.stage_snapshot(), 0
         try:
             async for chunk in chunks:
-                await self._log.write_chunk(handle, count, chunk)
+                await self._storage.write_chunk(handle, count, chunk)
                 count += 1
         except BaseException:
-            await self._log.drop(handle)
+            await self._storage.drop(handle)
             raise
         return StoredSnapshot(
             meta=meta, encoded_roster=encoded_roster, chunk_count=count, handle=handle

@@ -11,17 +11,17 @@ from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import Entry, Snapshot
 from manager.ports.raft_storage import StoredLog
 
-# This many of the newest entries stay uncompressed: a follower that keeps up reads them.
+# Number of newest entries that stay uncompressed, since they are still being sent to followers.
 _UNCOMPRESSED_TAIL: Final = 16
-# Each write compresses this many entries more than it added, not all at once: no write stalls.
+# Each append compresses this many more entries than it adds, so a backlog shrinks without stalls.
 _COMPRESS_EXTRA: Final = 4
 
 
 class LogCache(MemoryLog):
-    """A log that compresses old entries, and withholds a snapshot that not all members can use.
+    """An in-memory log that compresses old entries, and withholds outdated snapshots.
 
-    A member that joined after the snapshot was taken could not start from it: it would not find
-    itself in it. `request_snapshot` is called then, and consensus tries again a little later.
+    A member that joined after the snapshot was taken is not in its ConfState, and cannot restore
+    it. In that case `request_snapshot` is called, and Raft retries once there is a new snapshot.
     """
 
     __slots__ = ("_compressed_to", "_is_outdated", "_request_snapshot")
@@ -37,10 +37,10 @@ class LogCache(MemoryLog):
         self._request_snapshot: Callable[[], None] = lambda: None
         self._compressed_to = self._start_index
 
-    def watch(
+    def set_snapshot_callbacks(
         self, is_outdated: Callable[[Snapshot], bool], request_snapshot: Callable[[], None]
     ) -> None:
-        """Check snapshots against the membership from now on."""
+        """Set the callbacks that detect an outdated snapshot and request a new one."""
         self._is_outdated = is_outdated
         self._request_snapshot = request_snapshot
 
@@ -57,19 +57,19 @@ class LogCache(MemoryLog):
         return decompress_within(super().entries(lo, hi, max_bytes), max_bytes)
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Add entries, in place of all from the first one's index on."""
+        """Append entries, first truncating the log at the index of the first new entry."""
         super().append(entries)
         if entries:
             self._compressed_to = min(self._compressed_to, entries[0].index - 1)
             self._compress_old(len(entries) + _COMPRESS_EXTRA)
 
     def size_between(self, after: int, to: int) -> int:
-        """Return the bytes of all commands after one index, up to another."""
+        """Return the uncompressed size of the entries with after < index <= to."""
         base = self._start_index
         return sum(data_bytes(entry) for entry in self._entries[after - base : to - base])
 
     def _compress_old(self, max_count: int) -> None:
-        """Compress the oldest uncompressed entries, except the newest ones."""
+        """Compress up to `max_count` of the oldest uncompressed entries, excluding the tail."""
         base = self._start_index
         start = max(self._compressed_to, base)
         end = min(start + max_count, self.last_index() - _UNCOMPRESSED_TAIL)

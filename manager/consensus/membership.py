@@ -1,4 +1,4 @@
-"""Change the membership: add learners, promote them once caught up, move and remove members."""
+"""Raft membership changes: add learners, promote them, update addresses, and remove members."""
 
 from __future__ import annotations
 
@@ -55,16 +55,16 @@ class MembershipManager:
         self._wake = wake
         self._clock = clock
         self._settings = settings
-        self._changing = asyncio.Lock()
+        self._conf_change_lock = asyncio.Lock()
         self._elected_s = 0.0
 
     def on_elected(self) -> None:
-        """Record the election: no other member has been in contact in this term yet."""
+        """Record the election time: until peers respond, their reachability is unknown."""
         self._elected_s = self._clock.now_s()
 
     @property
     def removed(self) -> frozenset[int]:
-        """The members that were removed."""
+        """The Raft ids of the removed members."""
         return self._roster().removed
 
     def list_local(self) -> Sequence[RaftMember]:
@@ -91,27 +91,27 @@ class MembershipManager:
         return address
 
     async def add(self, raft_id: int, member: MemberAddress) -> None:
-        """Add a node's member as a learner, in place of the node's earlier member.
+        """Add a learner, replacing the node's previous Raft member if it has one.
 
-        Does nothing if it is a member. Errors: NotLeader, NotDone, OutcomeUnknown, Conflict.
+        Idempotent. Errors: NotLeader, NotDone, OutcomeUnknown, Conflict.
         """
         roster = self._roster()
         if raft_id in roster.removed:
             raise Conflict(f"raft member {raft_id} was removed: join with a new one")
-        former = roster.of_node(member.node_id)
-        if former == raft_id and roster.members[raft_id] == member:
+        previous_id = roster.find_raft_id(member.node_id)
+        if previous_id == raft_id and roster.members[raft_id] == member:
             return
-        if former is not None and former != raft_id:
-            await self.remove(former)
-        kind = ConfChangeKind.UPDATE if former == raft_id else ConfChangeKind.ADD_LEARNER
-        await self._change(kind, raft_id, member)
+        if previous_id is not None and previous_id != raft_id:
+            await self.remove(previous_id)
+        kind = ConfChangeKind.UPDATE if previous_id == raft_id else ConfChangeKind.ADD_LEARNER
+        await self._commit_conf_change(kind, raft_id, member)
 
     async def remove(self, raft_id: int) -> None:
         """Remove a member. Does nothing if it is not a member.
 
-        A leader asked to remove itself transfers leadership and raises NotLeader: of two members,
-        the remaining one could not learn that it is the only voter.
-        Errors:  QuorumLoss when the remaining members have no quorum, as far as is known;
+        A leader asked to remove itself transfers leadership and raises NotLeader. Otherwise, in a
+        two-member cluster, the remaining member might never learn that it is the only voter.
+        Errors:  QuorumLoss if too few of the remaining voters are reachable;
                  NotLeader, NotDone, OutcomeUnknown, Conflict while another change is under way.
         """
         if not self._leadership.state.is_ready_leader:
@@ -125,10 +125,10 @@ class MembershipManager:
         if raft_id == self._raft_id:
             await self.transfer_leadership()
             raise NotLeader
-        await self._change(ConfChangeKind.REMOVE, raft_id, None)
+        await self._commit_conf_change(ConfChangeKind.REMOVE, raft_id, None)
 
     async def transfer_leadership(self) -> None:
-        """Transfer leadership to another member. Errors: Unavailable when none took it."""
+        """Transfer leadership to the most up-to-date voter. Errors: Unavailable."""
         status = self._raft.status()
         if not status.peers:
             return
@@ -139,7 +139,8 @@ class MembershipManager:
         ]
         if not voters:
             raise Unavailable("no other manager can lead")
-        self._raft.transfer_leader(max(voters)[1])
+        _, transferee = max(voters)
+        self._raft.transfer_leader(transferee)
         self._wake()
         try:
             async with asyncio.timeout(self._contact_timeout_s):
@@ -150,10 +151,10 @@ class MembershipManager:
             raise Unavailable("no other manager took over leadership") from error
 
     async def run(self) -> None:
-        """While leading, promote learners to voters, and store changed addresses of members."""
+        """While leader, promote caught-up learners, and commit members' new addresses."""
         while True:
             await self._clock.sleep(_CHECK_INTERVAL_S)
-            if not self._leadership.state.is_ready_leader or self._changing.locked():
+            if not self._leadership.state.is_ready_leader or self._conf_change_lock.locked():
                 continue
             try:
                 await self._reconcile()
@@ -164,14 +165,14 @@ class MembershipManager:
         status = self._raft.status()
         for raft_id, peer in status.peers.items():
             if peer.is_learner and self._is_caught_up(raft_id, peer, status.last_index):
-                await self._change(ConfChangeKind.ADD_VOTER, raft_id, None)
+                await self._commit_conf_change(ConfChangeKind.ADD_VOTER, raft_id, None)
                 return
         for raft_id, member in self._roster().members.items():
             address = self._inbound.changed_addresses().get(raft_id)
             if raft_id == self._raft_id:
                 address = self._local_member.address
             if address is not None and address != member.address:
-                await self._change(
+                await self._commit_conf_change(
                     ConfChangeKind.UPDATE, raft_id, MemberAddress(member.node_id, address)
                 )
                 return
@@ -183,15 +184,15 @@ class MembershipManager:
             and self._is_reachable(raft_id)
         )
 
-    async def _change(
+    async def _commit_conf_change(
         self, kind: ConfChangeKind, raft_id: int, member: MemberAddress | None
     ) -> None:
-        """Commit one change, after those requested earlier."""
+        """Propose a conf change and wait until it is applied. Changes run one at a time."""
         change = ConfChange(
             changes=(ConfChangeSingle(kind=kind, id=raft_id),),
             context=encode_members({raft_id: member}) if member else b"",
         )
-        async with self._changing:
+        async with self._conf_change_lock:
             if not self._leadership.state.is_ready_leader:
                 raise NotLeader
             try:
@@ -220,7 +221,7 @@ class MembershipManager:
         return bool(remaining) and alive >= len(remaining) // 2 + 1
 
     def _reachability(self, raft_id: int) -> bool | None:
-        """Return whether a member is reachable; None while this leader is too new to know."""
+        """Return whether a member is reachable; None if unknown just after an election."""
         return self._is_reachable(raft_id) or (None if self._is_newly_elected else False)
 
     def _is_reachable(self, raft_id: int) -> bool:

@@ -1,4 +1,4 @@
-"""Proposals of this member and the callers that wait for them: each gets one outcome."""
+"""Track this member's pending proposals, and report each outcome to the waiting caller."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Superseded(NotDone):
 
 
 class PendingProposals:
-    """Proposals of this member without an outcome so far."""
+    """The proposals of this member whose outcome is not known yet."""
 
     def __init__(self) -> None:
         self._tracker: Places[_Waiter] = Places()
@@ -46,12 +46,12 @@ class PendingProposals:
         return entry_id.index
 
     def on_applied(self, entry: Entry) -> None:
-        """Settle the proposals that an applied entry decides."""
-        _settle(self._tracker.on_committed(entry))
+        """Resolve the proposals that an applied entry commits or supersedes."""
+        _resolve_waiters(self._tracker.on_committed(entry))
 
     def on_restored(self, meta: SnapshotMeta) -> None:
-        """Settle the proposals covered by a restored snapshot; some outcomes stay unknown."""
-        _settle(self._tracker.on_snapshot(meta))
+        """Resolve the proposals covered by a restored snapshot; some outcomes stay unknown."""
+        _resolve_waiters(self._tracker.on_snapshot(meta))
 
     def on_leadership_lost(self, deadline_s: float) -> None:
         """Set a deadline for proposals made before leadership was lost."""
@@ -65,10 +65,10 @@ class PendingProposals:
     def abandon(self) -> None:
         """Fail all waiting proposals with OutcomeUnknown."""
         self._deadline_s = None
-        _settle(self._tracker.abandon_all())
+        _resolve_waiters(self._tracker.abandon_all())
 
 
-def _settle(outcomes: Sequence[tuple[_Waiter, ProposalOutcome]]) -> None:
+def _resolve_waiters(outcomes: Sequence[tuple[_Waiter, ProposalOutcome]]) -> None:
     for waiter, outcome in outcomes:
         if waiter.done():
             continue

@@ -1,4 +1,4 @@
-"""The node id and address of each Raft member, stored in the log's membership changes."""
+"""The roster: each Raft member's node id and address, replicated in conf change contexts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class MemberAddress(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Roster(msgspec.Struct, frozen=True, array_like=True):
-    """Members by Raft id, and the ids of those that were removed and must not come back."""
+    """The members by Raft id, and the ids of removed members, which may never rejoin."""
 
     members: dict[int, MemberAddress] = msgspec.field(name="seats", default_factory=dict)
     removed: frozenset[int] = frozenset()
@@ -31,13 +31,13 @@ class Roster(msgspec.Struct, frozen=True, array_like=True):
         """Return the addresses of all members."""
         return {raft_id: member.address for raft_id, member in self.members.items()}
 
-    def of_node(self, node_id: str) -> int | None:
+    def find_raft_id(self, node_id: str) -> int | None:
         """Return the Raft id of a node's member."""
         matches = (raft_id for raft_id, member in self.members.items() if member.node_id == node_id)
         return next(matches, None)
 
     def after(self, change: ConfChange) -> Roster:
-        """Return the roster after a change of membership."""
+        """Return the roster with a conf change applied."""
         members = {**self.members, **decode_members(change.context)}
         removed = {single.id for single in change.changes if single.kind is ConfChangeKind.REMOVE}
         remaining = {
@@ -51,12 +51,12 @@ _ROSTER = msgspec.msgpack.Decoder(Roster)
 
 
 def encode_members(members: Mapping[int, MemberAddress]) -> bytes:
-    """Return members as the context of a change."""
+    """Encode members as the context of a conf change."""
     return msgspec.msgpack.encode(dict(members))
 
 
 def decode_members(context: bytes) -> dict[int, MemberAddress]:
-    """Return the members in a change's context. Errors: msgspec.DecodeError."""
+    """Decode the context of a conf change. Errors: msgspec.DecodeError."""
     return _MEMBERS.decode(context) if context else {}
 
 

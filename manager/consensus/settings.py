@@ -5,20 +5,20 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 MAX_ENTRY_BYTES = 3 << 19
-"""Limit of an entry. The store refuses commands above 1.5 MiB before it proposes them."""
+"""Maximum size of an entry. The store rejects commands above 1.5 MiB before proposing them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConsensusSettings:
-    """All settings, with the defaults of a real manager.
+    """Raft tuning parameters, with production defaults.
 
     tick_s:             the length of a tick. A follower campaigns after one to two times
                         election_ticks, or after a few heartbeats if the connection broke.
     read_timeout_s:     how long a read waits for the leader; it retries after read_retry_s.
     outcome_timeout_s:  how long a proposal waits for its outcome after leadership was lost.
-    snapshot_entries, snapshot_bytes:  a snapshot is due after this much was applied.
-    trailing_entries, trailing_bytes:  log retained before a snapshot, for slow followers.
-    promote_lag:        a learner this close to the leader's log becomes a voter.
+    snapshot_entries, snapshot_bytes:  take a snapshot after applying this many entries or bytes.
+    trailing_entries, trailing_bytes:  how much log to keep after compaction, for slow followers.
+    promote_lag:        a learner at most this many entries behind is promoted to voter.
     """
 
     tick_s: float = 0.05

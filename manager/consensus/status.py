@@ -1,4 +1,4 @@
-"""Status of a member."""
+"""The status of the local Raft member."""
 
 from __future__ import annotations
 

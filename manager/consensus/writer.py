@@ -1,8 +1,8 @@
 """Write Raft's entries, hard state and snapshots to disk, in order.
 
-While one batch is being written, later ones wait and are then written together: many proposals
-share an fsync. A batch's responses are sent only once it is durable. A leader sends its appends
-before its own write, since a follower's copy counts towards the quorum just as its own does.
+Writes that arrive during an fsync are merged into the next batch (group commit). A batch's
+responses are sent only once it is durable. A leader sends its appends without waiting for its own
+write, since a follower's copy counts towards the quorum just as the leader's does.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class LogWriter:
         log: RaftStorage,
         cache: MemoryLog,
         hard_state: HardState,
-        staged: Callable[[SnapshotMeta], StoredSnapshot],
+        take_staged_snapshot: Callable[[SnapshotMeta], StoredSnapshot],
         deliver: Deliver,
         restore: Callable[[StoredSnapshot], Awaitable[None]],
         on_responded: Callable[[], None],
@@ -33,33 +33,35 @@ class LogWriter:
         """Create a writer.
 
         cache:         the log in memory, updated after each write to disk.
-        staged:        returns the staged chunks of a received snapshot.
+        take_staged_snapshot:  returns a received snapshot whose chunks are already on disk.
         restore:       loads a received snapshot into the state machine, once it is durable and
                        before its responses are sent.
         on_responded:  called when the responses to a write have been delivered.
         """
         self._log = log
         self._cache = cache
-        self._written = self._latest = hard_state
-        self._staged = staged
+        self._written_hard_state = self._latest_hard_state = hard_state
+        self._take_staged_snapshot = take_staged_snapshot
         self._deliver = deliver
         self._restore = restore
         self._on_responded = on_responded
-        self._waiting: list[Message] = []
+        self._queue: list[Message] = []
         self._has_work = asyncio.Event()
         self._is_writing = False
 
     def put(self, message: Message) -> None:
         """Queue a message. Respond immediately if it needs no write and none is pending.
 
-        A commit index alone causes no write, but is stored with the next one. That is required:
-        after a change of membership, a member may only acknowledge an entry if it will still know
-        of the change after a crash.
+        A new commit index alone causes no write, but is stored with the next write. This is
+        required: after a conf change, a member may acknowledge an entry only if it will still know
+        after a crash that the change was committed.
         """
         if message.term:
-            self._latest = HardState(term=message.term, vote=message.vote, commit=message.commit)
-        if self._is_writing or self._waiting or self._needs_write(message):
-            self._waiting.append(message)
+            self._latest_hard_state = HardState(
+                term=message.term, vote=message.vote, commit=message.commit
+            )
+        if self._is_writing or self._queue or self._needs_write(message):
+            self._queue.append(message)
             self._has_work.set()
         else:
             self._respond(message)
@@ -69,7 +71,7 @@ class LogWriter:
         while True:
             await self._has_work.wait()
             self._has_work.clear()
-            messages, self._waiting = self._waiting, []
+            messages, self._queue = self._queue, []
             self._is_writing = True
             await self._write(messages)
             self._is_writing = False
@@ -81,10 +83,10 @@ class LogWriter:
         if not any(self._needs_write(message) for message in messages):
             return
         snapshot, entries = merge(messages)
-        stored = self._staged(snapshot.meta) if snapshot else None
-        hard_state = self._latest
+        stored = self._take_staged_snapshot(snapshot.meta) if snapshot else None
+        hard_state = self._latest_hard_state
         await self._log.write(WriteBatch(entries=entries, hard_state=hard_state, snapshot=stored))
-        self._written = hard_state
+        self._written_hard_state = hard_state
         self._cache.set_hard_state(hard_state)
         if snapshot and stored:
             self._cache.apply_snapshot(snapshot)
@@ -94,7 +96,7 @@ class LogWriter:
     def _needs_write(self, message: Message) -> bool:
         if message.entries or message.snapshot:
             return True
-        written = (self._written.term, self._written.vote)
+        written = (self._written_hard_state.term, self._written_hard_state.vote)
         return message.term != 0 and (message.term, message.vote) != written
 
     def _respond(self, message: Message) -> None:
@@ -105,7 +107,7 @@ class LogWriter:
 def merge(messages: Sequence[Message]) -> tuple[Snapshot | None, list[Entry]]:
     """Merge several writes into one: the last snapshot, and the entries after it.
 
-    Entries replace all earlier entries from their first index on.
+    Where entries overlap, the later write truncates the earlier write.
     """
     snapshot: Snapshot | None = None
     entries: list[Entry] = []

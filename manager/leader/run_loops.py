@@ -1,4 +1,4 @@
-"""Run the leader's loops from election until the loss of leadership."""
+"""Run the leader's control loops from its election until it loses leadership."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Loop = Callable[[], Awaitable[None]]
 
 _MIN_BACKOFF_S = 0.1
 _MAX_BACKOFF_S = 10.0
-# After this time without a failure, a loop's next failure counts as its first.
+# The back-off is reset once a loop has run this long without failing.
 _STABLE_AFTER_S = 30.0
 
 
@@ -25,16 +25,16 @@ class LeadershipTerms(Protocol):
     """Reports when this manager gains and loses leadership."""
 
     async def wait_elected(self) -> int:
-        """Wait until this manager leads; return the term."""
+        """Wait until this manager is the leader; return the term."""
         ...
 
     async def wait_deposed(self, term: int) -> None:
-        """Wait until this manager no longer leads in this term."""
+        """Wait until this manager is no longer the leader of this term."""
         ...
 
 
 class Term:
-    """The loops of one term of leadership. `close` is always called at its end."""
+    """The loops of one leadership term, and a `close` callback for when the term ends."""
 
     def __init__(self, loops: Mapping[str, Loop], close: Callable[[], None]) -> None:
         self.loops = loops
@@ -44,19 +44,19 @@ class Term:
 async def run_leader_loops(
     terms: LeadershipTerms, start_term: Callable[[], Term], clock: Clock
 ) -> None:
-    """Run the leader's loops whenever this manager leads, until cancelled.
+    """Run the leader's loops whenever this manager is the leader, until cancelled.
 
     A failed loop restarts after a back-off; each loop reads the whole state when it starts.
     """
     while True:
-        number = await terms.wait_elected()
-        log.info("leader.elected", term=number)
+        term_number = await terms.wait_elected()
+        log.info("leader.elected", term=term_number)
         term = start_term()
         try:
-            await _run_term(term, terms.wait_deposed(number), clock)
+            await _run_term(term, terms.wait_deposed(term_number), clock)
         finally:
             term.close()
-            log.info("leader.stepped_down", term=number)
+            log.info("leader.stepped_down", term=term_number)
 
 
 async def _run_term(term: Term, deposed: Awaitable[None], clock: Clock) -> None:

@@ -1,4 +1,4 @@
-"""The loops that bring services from their spec to assigned tasks, and keep them there."""
+"""Create the control loops for services: orchestrator, allocator, scheduler, reaper, rollouts."""
 
 from __future__ import annotations
 

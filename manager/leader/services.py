@@ -1,4 +1,4 @@
-"""The services that exist only while this manager leads, and access to the current ones."""
+"""Leader-only components, such as the dispatcher and the log broker, created for each term."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class LeaderEnv:
     """The dependencies of the leader's services, which outlive a term.
 
     unreachable_managers:  returns the nodes whose Raft members do not respond to the leader.
-    is_host_up:            probes the machine at an address, with or without a daemon.
+    is_host_up:            probes whether a host is up, even if its daemon is not running.
     """
 
     node_id: str
@@ -68,7 +68,7 @@ class LeaderServices:
 
 
 class CurrentLeaderServices:
-    """Holds the `LeaderServices` of the current term; empty while another manager leads."""
+    """Holds the `LeaderServices` of the current term; empty on a follower."""
 
     def __init__(self, env: LeaderEnv) -> None:
         self._env = env
@@ -86,7 +86,7 @@ class CurrentLeaderServices:
         return Term(services.loops, close)
 
     def getter(self, select: Callable[[LeaderServices], T]) -> Callable[[], T | None]:
-        """Return a function that gives one current service, or None unless this manager leads."""
+        """Return a getter for one component of the current term; it returns None on a follower."""
         return lambda: None if self._services is None else select(self._services)
 
 

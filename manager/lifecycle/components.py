@@ -37,10 +37,10 @@ from process.clock import Clock
 from process.tasks import wait_first
 
 _TRANSFER_TIMEOUT_S = 1.5
-# How long a removed manager keeps running. This is enough for its node to stop it after a demotion,
-# and for the response to a leave request.
+# How long a removed manager keeps running: long enough for its daemon to stop it after a demotion,
+# and for it to respond to a leave request.
 _EXIT_DELAY_S = 10.0
-# A standalone manager joins again once it is restarted. An operator who removes it permanently has
+# A standalone manager rejoins when it is restarted. An operator who removes it permanently has
 # this long to stop it.
 _REJOIN_DELAY_S = 60.0
 
@@ -85,7 +85,7 @@ class ManagerComponents:
     async def run(
         self, serve_api: Callable[[ASGIApp], Awaitable[None]], stop: asyncio.Event
     ) -> None:
-        """Run until `stop` is set; pass the HTTP application to `serve_api` once it is ready."""
+        """Run until `stop` is set. Calls `serve_api` with the HTTP application once it is ready."""
         try:
             async with asyncio.TaskGroup() as group:
                 # Consensus restores the store from the snapshot, which everything else reads.
@@ -134,8 +134,8 @@ class ManagerComponents:
         if self.bootstrap.first_change is not None:
             await self.status.wait_elected()
             await self.store.update(self.bootstrap.first_change)
-        # A standalone manager also has addresses to join after a restart, but must then serve
-        # without a quorum.
+        # A restarted standalone manager also has `options.join` set, but must not wait here: it has
+        # to serve its API even without a quorum.
         is_new = log.is_joining or not options.peers
         if options.init or (options.join and is_new):
             await self._wait_for_cluster_object()

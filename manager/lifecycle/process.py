@@ -1,4 +1,4 @@
-"""Start sequence of the manager process: health port, start mode, unlock, state, API."""
+"""Startup sequence of the manager: open the health port, unlock, load the state, serve the API."""
 
 from __future__ import annotations
 
@@ -63,10 +63,12 @@ async def run_process(
             health_server = serve_http(HealthOnlyApp(api), listen_on_health_port(options.health))
             await stack.enter_async_context(health_server)
         if options.peers:
-            start = await wait_first(_prepare_standalone(options, state, clock), _wait_stop(stop))
-            if start is None:
+            start_settings = await wait_first(
+                _prepare_standalone(options, state, clock), _wait_stop(stop)
+            )
+            if start_settings is None:
                 return
-            options, init_config = start
+            options, init_config = start_settings
         is_locked = await state.is_locked()
 
         async def open_listeners(node_id: str) -> None:
@@ -99,7 +101,7 @@ async def run_process(
 async def _prepare_standalone(
     options: ManagerOptions, state: StateDirectory, clock: Clock
 ) -> tuple[ManagerOptions, InitConfig] | None:
-    """Return the options of a restart, join or init, and the configuration for an init."""
+    """Choose between restart, join and init; return the options and the init config."""
     start_options = await choose_start_mode(options, state, clock)
     return start_options, await load_init_config(options) if start_options.init else InitConfig()
 

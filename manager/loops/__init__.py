@@ -1,8 +1,8 @@
 """The leader's control loops: each reconciles the current state with the desired state.
 
     store ── watch ──► run_controller ──► resync     read everything, once
-                                          on_event   note each change
-                                          reconcile  plan ──► store.batch, checked again there
+                                          on_event   record each change
+                                          reconcile  plan, then commit with store.batch
 
     orchestrate          create, replace and stop the tasks of services
     allocate             assign ports and addresses; tasks are then pending
@@ -11,7 +11,7 @@
     reap                 delete terminated tasks
     enforce_constraints  stop tasks on nodes that no longer satisfy their constraints
     orphans              mark the tasks of lost nodes as orphaned
-    overlays             send each node the members, services and keys of its overlay networks
+    overlays             send each node overlay members, services, canary weights and keys
     log_broker           subscribe to task logs on nodes, and pass them to readers
 
 Invariants:
@@ -19,16 +19,16 @@ Invariants:
   failure, and after it fell behind.
 - Plans are checked again in the transaction: the service still has that spec, the task is still
   pending, and states only move forward.
-- No loop waits for more changes. Changes that arrive while it reconciles are processed together;
-  one node is served per iteration of the event loop.
+- `run_controller` does not debounce. Changes that arrive during a reconciliation are processed
+  together. The dispatcher serves one node per iteration of the event loop.
 - After a service is reconciled, it cools down for four times as long as that took
   (`delay_queue.py`), so that no service can monopolise the CPU.
 - A task without anything to allocate becomes pending in the transaction that creates it, which
   saves a log entry.
 - Status reports change only tasks of their node, and only forward. Their timestamps are the node's,
-  clamped between the last report and now.
+  clamped between the last report and the leader's current time.
 
-To add a loop for services: a class with `resync`, `on_event`, `reconcile` and `run`, its line in
-leader/service_loops.py, and a test in test_service_loops.py, where all loops run with simulated
-agents. To add another loop of the leader: a class with `run`, and its line in leader/services.py.
+To add a loop for services, write a class with `resync`, `on_event`, `reconcile` and `run`, register
+it in leader/service_loops.py, and test it in test_service_loops.py, which runs all loops with
+simulated agents. Other leader loops need only `run`, and are registered in leader/services.py.
 """

@@ -1,4 +1,4 @@
-"""Sessions of agents with the leader: registration, heartbeats, expiry and session messages."""
+"""Dispatcher sessions: agent registration, heartbeats, and the heartbeat timeout of nodes."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ from process.error_groups import first_error
 
 log = structlog.get_logger(__name__)
 
-# A dead machine is noticed by its connection; a restarting agent is back by then.
+# How long after its connection breaks a node is marked down. A restarting agent reconnects sooner.
 LOST_GRACE_S = 3.5
 _CHECK_INTERVAL_S = 0.5
 _MIN_SLEEP_S = 0.01
@@ -63,7 +63,7 @@ async def _is_never_up(address: str) -> bool:
 
 
 class AgentSessions:
-    """Sessions of one term of leadership: created on election, closed on stepping down."""
+    """The agent sessions of one leadership term: created on election, closed on stepping down."""
 
     def __init__(
         self,
@@ -76,17 +76,17 @@ class AgentSessions:
         """Start without sessions.
 
         unreachable_managers: returns the nodes whose Raft members do not respond to the leader.
-        is_host_up: returns whether the host at an address responds, with or without a daemon.
+        is_host_up: returns whether the host at an address is up, even if its daemon is not.
         """
         self._is_host_up = is_host_up
-        self._broken: list[tuple[str, str]] = []
+        self._disconnected: list[tuple[str, str]] = []
         self._node_id = node_id
         self._unreachable_managers = unreachable_managers
         self._store = store
         self._clock = clock
         self._table = SessionTable(self._configured_period_s(), LOST_GRACE_S)
         self._mailboxes: dict[str, _Mailbox] = {}
-        self._common: tuple[object, ClusterSessionInfo] | None = None
+        self._cluster_info_cache: tuple[object, ClusterSessionInfo] | None = None
         self.connections = ConnectionReports()
 
     def __len__(self) -> int:
@@ -98,7 +98,7 @@ class AgentSessions:
         return self._table.period_s
 
     async def run(self) -> None:
-        """Expire sessions, and notify them of changes, until cancelled."""
+        """Expire sessions, and send session messages on store changes, until cancelled."""
         await self._expect_live_nodes()
         try:
             async with asyncio.TaskGroup() as group:
@@ -114,8 +114,8 @@ class AgentSessions:
         for mailbox in self._mailboxes.values():
             mailbox.close(NotLeader())
 
-    async def register(self, node_id: str, arrival: Registration) -> str:
-        """Start a node's session and return its id; its earlier session ends.
+    async def register(self, node_id: str, registration: Registration) -> str:
+        """Start a session, replacing the node's previous session; return the session id.
 
         Errors:  NoSuchNode when the node was removed; NotDone, OutcomeUnknown.
         """
@@ -125,8 +125,8 @@ class AgentSessions:
         self._table.register(node_id, session_id, self._clock.now_s())
         self._mailboxes[node_id] = _Mailbox()
         # Write it even if the node looks ready: a change that marks it down may be in flight.
-        await self._update_nodes([node_id], lambda node: mark_ready(node, arrival))
-        log.info("session.registered", node_id=node_id, address=arrival.address)
+        await self._update_nodes([node_id], lambda node: mark_ready(node, registration))
+        log.info("session.registered", node_id=node_id, address=registration.address)
         return session_id
 
     def heartbeat(self, node_id: str, session_id: str) -> float:
@@ -136,17 +136,17 @@ class AgentSessions:
         return self._table.period_s
 
     def mark_disconnected(self, node_id: str, session_id: str) -> None:
-        """Record that a session's connection broke: its agent must return soon.
+        """Record that a session's connection broke; the agent must reconnect within a grace period.
 
-        If its host is still up, the agent gets more time.
+        The grace period is extended if the agent's host is still up.
         """
-        self._broken.append((node_id, session_id))
+        self._disconnected.append((node_id, session_id))
         self._table.mark_disconnected(node_id, session_id, self._clock.now_s())
 
     async def pause(self, node_id: str, session_id: str) -> None:
-        """Record that a session's agent stops and will return; later leaders know it too.
+        """Record that an agent is restarting. This is stored, so that a new leader knows it too.
 
-        Errors:  NoSession; NotDone, OutcomeUnknown when only this leader knows of it.
+        Errors:  NoSession; NotDone or OutcomeUnknown if the pause was recorded only in memory.
         """
         if not self._table.pause(node_id, session_id, self._clock.now_s()):
             raise NoSession
@@ -164,7 +164,10 @@ class AgentSessions:
     def attach(
         self, node_id: str, session_id: str, on_end: Callable[[SkepError], None] | None = None
     ) -> None:
-        """Call back when a session ends, with the reason. Errors: NoSession if it has ended."""
+        """Check that a session is current, and register `on_end` to be called when it ends.
+
+        Errors:  NoSession if it has already ended.
+        """
         if not self._table.is_current(node_id, session_id):
             raise NoSession
         if on_end is not None:
@@ -194,16 +197,21 @@ class AgentSessions:
         return build_session_info(node, self._cluster_info(view))
 
     def _cluster_info(self, view: View) -> ClusterSessionInfo:
-        """Return the information for all nodes, cached until its sources change."""
-        cluster = _cluster(view)
+        """Return the session info that all nodes share, cached until its inputs change."""
+        cluster = _get_cluster_or_default(view)
         managers = view.nodes.by(membership="manager")
-        sources = [cluster.meta.version_index, *((node.id, node.manager) for node in managers)]
-        if self._common is None or self._common[0] != sources:
-            self._common = (sources, build_cluster_info(cluster, managers, self._node_id))
-        return self._common[1]
+        cache_key = [cluster.meta.version_index, *((node.id, node.manager) for node in managers)]
+        cached_key, _ = self._cluster_info_cache or (None, None)
+        if self._cluster_info_cache is None or cached_key != cache_key:
+            self._cluster_info_cache = (
+                cache_key,
+                build_cluster_info(cluster, managers, self._node_id),
+            )
+        _, info = self._cluster_info_cache
+        return info
 
     def _configured_period_s(self) -> float:
-        configured_ns = _cluster(self._store.view()).spec.Dispatcher.HeartbeatPeriod
+        configured_ns = _get_cluster_or_default(self._store.view()).spec.Dispatcher.HeartbeatPeriod
         return (configured_ns if configured_ns > 0 else DEFAULT_HEARTBEAT_NS) / _NS
 
     async def _watch_store(self) -> None:
@@ -242,7 +250,7 @@ class AgentSessions:
             mailbox.close(NoSession())
 
     async def _expect_live_nodes(self) -> None:
-        """Wait for the previous leader's nodes; their state is unknown until they register."""
+        """Mark live nodes as unknown, and give each a deadline to register with this leader."""
         now_s = self._clock.now_s()
         expected = [node for node in self._store.view().nodes if is_live(node)]
         for node in expected:
@@ -250,7 +258,7 @@ class AgentSessions:
         await self._update_absent_nodes([node.id for node in expected], mark_unknown)
 
     async def _probe_host(self, node_id: str, session_id: str) -> None:
-        """Give a node more time if only its daemon has exited: its containers keep running."""
+        """Extend a node's grace period if its host is up: its containers are still running."""
         node = self._store.view().nodes.get(node_id)
         if node is not None and await self._is_host_up(node.status.Addr):
             log.info("session.machine_answers", node_id=node_id)
@@ -259,7 +267,7 @@ class AgentSessions:
     async def _expire_sessions(self, group: asyncio.TaskGroup) -> None:
         """Mark nodes as down when their sessions expire."""
         while True:
-            broken, self._broken = self._broken, []
+            broken, self._disconnected = self._disconnected, []
             for node_id, session_id in broken:
                 if self._table.is_current(node_id, session_id):
                     group.create_task(self._probe_host(node_id, session_id))
@@ -273,7 +281,7 @@ class AgentSessions:
             await self._sleep()
 
     async def _sleep(self) -> None:
-        """Wait until the next check; extend all deadlines if this process was stopped."""
+        """Sleep until the next check. If this process was stalled, extend all deadlines."""
         started_s = self._clock.now_s()
         due_s = self._table.next_expiry_s()
         sleep_s = (
@@ -290,7 +298,7 @@ class AgentSessions:
     async def _update_absent_nodes(
         self, node_ids: Collection[str], update: Callable[[Node], Node]
     ) -> None:
-        """Change nodes, except those that have a session when the change is committed."""
+        """Update nodes, except for nodes that have a session when the transaction runs."""
 
         def update_if_absent(node: Node) -> Node:
             return node if self._table.has(node.id) else update(node)
@@ -311,7 +319,7 @@ class AgentSessions:
 
 
 class _Mailbox:
-    """Wakes one session's stream. on_end: called when the session ends."""
+    """Wakes one session's stream. The `on_end` callbacks are called when the session ends."""
 
     def __init__(self) -> None:
         self.on_end: list[Callable[[SkepError], None]] = []
@@ -335,5 +343,5 @@ class _Mailbox:
             raise self._close_reason
 
 
-def _cluster(view: View) -> Cluster:
+def _get_cluster_or_default(view: View) -> Cluster:
     return next(iter(view.clusters), None) or Cluster(id="")

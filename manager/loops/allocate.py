@@ -1,4 +1,4 @@
-"""Allocate published ports to services, and network attachments to tasks."""
+"""The allocator: assigns published ports and VIPs to services, and IPs to tasks and nodes."""
 
 from __future__ import annotations
 
@@ -34,41 +34,41 @@ _GATEWAY_RETRY_S = 5.0
 
 
 class AllocateLoop:
-    """The allocator: assigns ports and addresses."""
+    """Keeps queues of the services, tasks and nodes that need an allocation, and drains them."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store
         self._clock = clock
         self._allocation = Allocation(store.view())
         self._gateways = GatewayAllocator(store.view(), self._allocation, clock)
-        self._services: dict[str, None] = {}
-        self._tasks: dict[str, None] = {}
-        self._nodes: dict[str, None] = {}
+        self._pending_services: dict[str, None] = {}
+        self._pending_tasks: dict[str, None] = {}
+        self._pending_nodes: dict[str, None] = {}
         self._service_errors: dict[str, str] = {}
         self._node_errors: dict[str, str] = {}
 
     async def run(self) -> None:
         """Allocate until cancelled."""
-        matches = (
+        filters = (
             WatchFilter(SERVICES),
             WatchFilter(TASKS),
             WatchFilter(NETWORKS),
             WatchFilter(NODES),
         )
-        await run_controller(self, self._store, self._clock, *matches)
+        await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
-        """Read all allocations; schedule objects that lack one."""
+        """Rebuild the allocation state, and enqueue the objects that may need an allocation."""
         self._allocation = Allocation(view)
         self._gateways = GatewayAllocator(view, self._allocation, self._clock)
-        self._schedule_services(view)
-        self._tasks = {task.id: None for task in view.tasks if _is_new(task)}
-        self._nodes = {node.id: None for node in view.nodes}
+        self._enqueue_services(view)
+        self._pending_tasks = {task.id: None for task in view.tasks if _is_new(task)}
+        self._pending_nodes = {node.id: None for node in view.nodes}
         self._service_errors = {}
         self._node_errors = {}
 
     def on_event(self, event: StoreEvent) -> None:
-        """Record new requests, and released allocations."""
+        """Track allocated and released resources, and enqueue objects that need an allocation."""
         is_deleted = event.action is Action.REMOVE
         match event.object:
             case Service() as service:
@@ -76,42 +76,42 @@ class AllocateLoop:
             case Task() as task if is_deleted or not has_same_allocations(event.old, task):
                 self._allocation.record_task(task, is_deleted=is_deleted)
                 if not is_deleted and _is_new(task):
-                    self._tasks[task.id] = None
+                    self._pending_tasks[task.id] = None
                 elif is_deleted and self._service_errors:
                     self._retry_failed()
             case Network() as network:
                 self._allocation.record_network(network, is_deleted=is_deleted)
                 if network.spec.Ingress:
                     view = self._store.view()
-                    self._schedule_services(view)
-                    self._nodes.update((node.id, None) for node in view.nodes)
+                    self._enqueue_services(view)
+                    self._pending_nodes.update((node.id, None) for node in view.nodes)
             case Node() as node:
                 self._allocation.record_node(node, is_deleted=is_deleted)
                 if is_deleted:
                     self._node_errors.pop(node.id, None)
                 elif not self._allocation.is_node_allocated(node):
-                    self._nodes[node.id] = None
+                    self._pending_nodes[node.id] = None
         self._gateways.on_event(event, self._store.view())
 
     async def reconcile(self) -> float:
-        """Allocate for the scheduled nodes, services and tasks."""
-        if self._nodes:
-            nodes, self._nodes = self._nodes, {}
+        """Allocate for the enqueued nodes, services and tasks."""
+        if self._pending_nodes:
+            nodes, self._pending_nodes = self._pending_nodes, {}
             await self._store.batch(self._node_changes(nodes))
-        if self._services:
-            services, self._services = self._services, {}
+        if self._pending_services:
+            services, self._pending_services = self._pending_services, {}
             await self._store.batch(self._service_changes(services))
         if gateways := self._gateways.changes(self._store.view()):
             await self._store.batch(gateways)
-        if self._tasks:
-            tasks, self._tasks = [*self._tasks], {}
+        if self._pending_tasks:
+            tasks, self._pending_tasks = [*self._pending_tasks], {}
             await self._store.batch(self._task_change(chunk) for chunk in _chunks(tasks))
         return _GATEWAY_RETRY_S if self._gateways.is_waiting else NEVER
 
-    def _schedule_services(self, view: View) -> None:
+    def _enqueue_services(self, view: View) -> None:
         for service in view.services:
             if not service.is_removed and not self._allocation.is_service_allocated(service):
-                self._services[service.id] = None
+                self._pending_services[service.id] = None
 
     def _on_service_event(self, service: Service, *, is_deleted: bool) -> None:
         self._allocation.record_service(service, is_deleted=is_deleted)
@@ -119,23 +119,23 @@ class AllocateLoop:
             self._service_errors.pop(service.id, None)
             self._retry_failed()
         elif not self._allocation.is_service_allocated(service):
-            self._services[service.id] = None
+            self._pending_services[service.id] = None
         else:
             self._service_errors.pop(service.id, None)
-            self._schedule_tasks(service.id)
+            self._enqueue_tasks(service.id)
 
     def _retry_failed(self) -> None:
         """Retry failed allocations after resources were released."""
-        self._services.update(dict.fromkeys(self._service_errors))
+        self._pending_services.update(dict.fromkeys(self._service_errors))
         for service_id in self._service_errors:
-            self._schedule_tasks(service_id)
+            self._enqueue_tasks(service_id)
 
-    def _schedule_tasks(self, service_id: str) -> None:
-        waiting = self._store.view().tasks.by(service=service_id)
-        self._tasks.update((task.id, None) for task in waiting if _is_new(task))
+    def _enqueue_tasks(self, service_id: str) -> None:
+        tasks = self._store.view().tasks.by(service=service_id)
+        self._pending_tasks.update((task.id, None) for task in tasks if _is_new(task))
 
     def _service_changes(self, ids: Iterable[str]) -> Iterator[Callable[[Transaction], None]]:
-        """Yield allocations of services' ports; those without free ports wait, with a reason."""
+        """Yield a change that allocates each service's endpoint; record an error if that fails."""
         view = self._store.view()
         for service_id in ids:
             service = view.services.get(service_id)
@@ -149,7 +149,7 @@ class AllocateLoop:
                 endpoint = self._allocation.plan_service(service)
             except SkepError as error:
                 self._record_failure(service_id, error)
-                self._schedule_tasks(service_id)
+                self._enqueue_tasks(service_id)
                 continue
             yield _service_change(service, endpoint)
 
@@ -190,7 +190,7 @@ class AllocateLoop:
         return change
 
     def _allocate_attachment(self, task: Task) -> Task:
-        """Allocate the attachment of a standalone container, which is then running."""
+        """Allocate addresses for a standalone container's attachment task, and mark it running."""
         try:
             attachments = self._allocation.plan_attachment(task)
         except SkepError as error:
@@ -234,7 +234,7 @@ def _node_change(node_id: str, networks: list[TaskNetwork]) -> Callable[[Transac
 
 
 def _with_error(task: Task, reason: str) -> Task:
-    """Return a task that is still new, with the reason as its error."""
+    """Set the error message of a task that is still NEW; return any other task unchanged."""
     if task.status.State is not TaskState.NEW or task.status.Err == reason:
         return task
     return replace(task, status=replace(task.status, Err=reason))

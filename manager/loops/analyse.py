@@ -1,4 +1,8 @@
-"""Analyse rollouts while a step holds its share: run smoke tests, queries and the webhook."""
+"""Canary analysis: run a rollout's smoke test, Prometheus checks and webhook.
+
+The checks run periodically while a step holds its share, the percentage of traffic that goes to the
+canary. A failed check fails the rollout; an inconclusive check pauses it.
+"""
 
 from __future__ import annotations
 
@@ -78,19 +82,19 @@ class AnalysisLoop:
         await run_controller(self, self._store, self._clock, WatchFilter(ROLLOUTS))
 
     def resync(self, view: View) -> None:
-        """Find the rollouts that are analysed now; a new step is checked immediately."""
+        """Find the rollouts that currently need analysis; a new step is checked immediately."""
         watched = [
             rollout.id
             for rollout in view.rollouts
             if rollout.analysis is not None
             and rollout.analysis.is_required
-            # A global service's share grows while a step starts, which can take long.
+            # A global service's canary gets traffic while a step is still starting, maybe for long.
             and (counts_failed_checks(rollout) if rollout.is_global else is_monitored(rollout))
         ]
         self._due_s = {service_id: self._due_s.get(service_id, 0.0) for service_id in watched}
 
     def on_event(self, event: StoreEvent) -> None:
-        """Record a rollout's progress, or a correction of its checks."""
+        """Make a rollout due immediately if its state or its analysis settings have changed."""
         old, new = event.old, event.object
         if old is not None and (old.since_ns, old.analysis) != (new.since_ns, new.analysis):
             self._due_s.pop(new.id, None)
@@ -109,15 +113,15 @@ class AnalysisLoop:
         view = self._store.view()
         rollout = view.rollouts.get(service_id)
         if rollout is None or rollout.analysis is None:
-            return  # the rollout has changed since it was due
+            return  # the rollout has changed since it was scheduled
         self._due_s[service_id] = self._clock.now_s() + rollout.analysis.interval_ns / _NS
         try:
             verdict = await self._evaluate(view, rollout, rollout.analysis)
             if verdict is None:
                 self._due_s[service_id] = self._clock.now_s() + _SMOKE_POLL_S
                 return
-            if why := verdict.failure or verdict.inconclusive:
-                log.warning("rollout.analysed", service_id=service_id, why=to_line(why))
+            if reason := verdict.failure or verdict.inconclusive:
+                log.warning("rollout.analysed", service_id=service_id, why=to_line(reason))
             await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))
         except Unavailable:
             raise
@@ -145,9 +149,9 @@ class AnalysisLoop:
             )
 
     async def _run_checks(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict:
-        """Run all checks, record their results, and return their common verdict."""
+        """Run all checks, record their results, and return the combined verdict."""
         service = view.services.need(rollout.id)
-        pending = [self._check(view, rollout, analysis, check) for check in analysis.checks]
+        pending = [self._run_check(view, rollout, analysis, check) for check in analysis.checks]
         if analysis.webhook:
             pending.append(self._call_webhook(view, service, rollout, analysis))
         outcomes = [tolerate(outcome, rollout) for outcome in await asyncio.gather(*pending)]
@@ -163,20 +167,20 @@ class AnalysisLoop:
         )
 
     def _connection_verdict(self, rollout: Rollout, analysis: Analysis) -> Verdict:
-        """Return the verdict on connections; without traffic there are none to fail."""
+        """Return the verdict on failed connections; it passes while the canary has no traffic."""
         if analysis.connections is None or not rollout.share:
             return PASSED
         early = Verdict(is_pending=analysis.connections.is_required)
         return self._connections.verdicts.get(rollout.id, early)
 
-    async def _check(
+    async def _run_check(
         self, view: View, rollout: Rollout, analysis: Analysis, check: Check
     ) -> CheckOutcome:
         name = result_name(check)
         if rollout.share == _FULL_SHARE and uses_stable(check):
             return skipped_outcome(name, "the old tasks have no traffic to compare with")
         service = view.services.need(rollout.id)
-        new, old = (
+        canary_tasks, stable_tasks = (
             [task for task in side if is_member(task)] for side in split_sides(view, service)
         )
         values = []
@@ -186,7 +190,7 @@ class AnalysisLoop:
                     view, service.spec.Labels, analysis.prometheus_secret
                 )
                 value = await self._metrics_provider.query(
-                    analysis.prometheus, with_tasks(query, new, old), credentials
+                    analysis.prometheus, with_tasks(query, canary_tasks, stable_tasks), credentials
                 )
             except SkepError as error:
                 return inconclusive_outcome(name, f"check {check.name}: {error.message}")
@@ -211,9 +215,9 @@ class AnalysisLoop:
         }
         try:
             credentials = read_credentials(view, service.spec.Labels, analysis.webhook_secret)
-            refusal = await self._metrics_provider.call_webhook(
+            rejection = await self._metrics_provider.call_webhook(
                 analysis.webhook, payload, credentials
             )
         except SkepError as error:
             return inconclusive_outcome(WEBHOOK, f"webhook: {error.message}")
-        return webhook_outcome(refusal)
+        return webhook_outcome(rejection)

@@ -1,4 +1,4 @@
-"""Analyse rollouts by the failed connections to their new tasks, which nodes report."""
+"""Canary analysis by connection errors: compare the failed connections that nodes report."""
 
 from __future__ import annotations
 
@@ -47,34 +47,34 @@ class ConnectionAnalysisLoop:
         self._now_ns = now_ns
         self._reports = reports
         self._check_results = check_results
-        self._trials: dict[str, ConnectionStats] = {}
+        self._stats: dict[str, ConnectionStats] = {}
 
     async def run(self) -> None:
         """Analyse rollouts until cancelled."""
         await run_controller(self, self._store, self._clock, WatchFilter(ROLLOUTS))
 
     def resync(self, view: View) -> None:
-        """Find the services whose connections are counted; restart the counts in each new state."""
+        """Select the services whose connections are counted; reset counts on a state change."""
         watched = [
             rollout
             for rollout in view.rollouts
             if not rollout.is_over and rollout.analysis is not None and rollout.analysis.connections
         ]
         self._reports.services = tuple(rollout.id for rollout in watched)
-        judged = {
+        evaluated = {
             rollout.id: rollout.since_ns
             for rollout in watched
             if is_monitored(rollout) and rollout.share
         }
-        for service_id, trial in [*self._trials.items()]:
-            if judged.get(service_id) != trial.since_ns:
-                del self._trials[service_id]
+        for service_id, stats in [*self._stats.items()]:
+            if evaluated.get(service_id) != stats.since_ns:
+                del self._stats[service_id]
                 self._reports.verdicts.pop(service_id, None)
-        for service_id, since_ns in judged.items():
-            self._trials.setdefault(service_id, ConnectionStats(since_ns))
+        for service_id, since_ns in evaluated.items():
+            self._stats.setdefault(service_id, ConnectionStats(since_ns))
 
     def on_event(self, event: StoreEvent) -> None:
-        """Record a rollout's progress."""
+        """Resync after any change to a rollout."""
         del event
         self.resync(self._store.view())
 
@@ -82,14 +82,14 @@ class ConnectionAnalysisLoop:
         """Evaluate each rollout with the latest counts."""
         for service_id in self._reports.services:
             try:
-                await self._judge(service_id)
+                await self._evaluate(service_id)
             except Unavailable:
                 raise
             except Exception:  # one rollout must not stop the others
                 log.exception("rollout.judging_failed", service_id=service_id)
         return _POLL_S if self._reports.services else NEVER
 
-    async def _judge(self, service_id: str) -> None:
+    async def _evaluate(self, service_id: str) -> None:
         view = self._store.view()
         rollout = view.rollouts.get(service_id)
         if rollout is None or rollout.is_over or service_id not in view.services:
@@ -100,11 +100,11 @@ class ConnectionAnalysisLoop:
         groups = _group_tasks(view, rollout, rollout.analysis, now_ns)
         tally = self._reports.tallies.setdefault((service_id, rollout.canary), ConnectionTally())
         tally.add(self._reports, groups, rollout.share, now_ns)
-        trial = self._trials.get(service_id)
-        if trial is None or trial.since_ns != rollout.since_ns:
+        stats = self._stats.get(service_id)
+        if stats is None or stats.since_ns != rollout.since_ns:
             return
-        verdict = trial.judge(rollout.analysis, self._reports, groups, now_ns)
-        self._check_results.record(rollout, trial.result(rollout.analysis.connections))
+        verdict = stats.judge(rollout.analysis, self._reports, groups, now_ns)
+        self._check_results.record(rollout, stats.result(rollout.analysis.connections))
         self._reports.verdicts[service_id] = verdict
         if verdict.failure:
             log.warning("rollout.connections_failed", service_id=service_id, why=verdict.failure)
@@ -112,11 +112,12 @@ class ConnectionAnalysisLoop:
 
 
 def _group_tasks(view: View, rollout: Rollout, analysis: Analysis, now_ns: int) -> TaskSides:
-    new, old = split_sides(view, view.services.need(rollout.id))
+    """Group a service's tasks into stable, warmed-up canary, and just started canary tasks."""
+    canary_tasks, stable_tasks = split_sides(view, view.services.need(rollout.id))
     warmed_up_ns = now_ns - analysis.interval_ns
-    warmed_up = frozenset(task.id for task in new if 0 < task.running_ns <= warmed_up_ns)
+    warmed_up = frozenset(task.id for task in canary_tasks if 0 < task.running_ns <= warmed_up_ns)
     return TaskSides(
         canary=warmed_up,
-        warming_up=frozenset(task.id for task in new) - warmed_up,
-        stable=frozenset(task.id for task in old),
+        warming_up=frozenset(task.id for task in canary_tasks) - warmed_up,
+        stable=frozenset(task.id for task in stable_tasks),
     )

@@ -32,16 +32,16 @@ class Controller(Protocol):
         ...
 
     def on_event(self, event: StoreEvent) -> None:
-        """Process one change. `store.view()` has it, and maybe later ones."""
+        """Process one change. `store.view()` already includes it, and possibly later changes."""
         ...
 
     async def reconcile(self) -> float:
-        """Do the work that is due; return the seconds after which to be called again."""
+        """Do the work that is due; return the delay in seconds until the next call, or NEVER."""
         ...
 
 
 async def run_controller(
-    controller: Controller, store: ReplicatedStore, clock: Clock, *matches: WatchFilter[Any]
+    controller: Controller, store: ReplicatedStore, clock: Clock, *filters: WatchFilter[Any]
 ) -> None:
     """Pass changes to a controller and let it reconcile, until cancelled.
 
@@ -49,7 +49,7 @@ async def run_controller(
     """
     while True:
         try:
-            with store.watch(*matches) as changes:
+            with store.watch(*filters) as changes:
                 controller.resync(store.view())
                 while True:
                     delay_s = await controller.reconcile()
@@ -69,7 +69,7 @@ async def _wait_for_events(changes: StoreWatch, clock: Clock, delay_s: float) ->
     """Return the next changes; [] if there are none within the delay."""
     if delay_s == NEVER:
         return await anext(changes)
-    # The pending read is over on return, so that nobody else reads the changes.
+    # `wait_first` cancels the pending read before it returns, so that no event is lost to it.
     return await wait_first(_next_events(changes), _no_events_after(clock, delay_s))
 
 

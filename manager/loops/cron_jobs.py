@@ -26,7 +26,7 @@ from process.times import to_api_time
 log = structlog.get_logger(__name__)
 
 _NS = 1e9
-_STOPPED = "schedule stopped: "
+_STOPPED_PREFIX = "schedule stopped: "
 
 
 class CronJobLoop:
@@ -52,16 +52,16 @@ class CronJobLoop:
             self._update_schedule(service)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Update a changed service; a run may wait for the end of a task."""
+        """Reload a changed service's schedule. Task events only wake the loop, for waiting runs."""
         if isinstance(event.object, Service):
             self._update_schedule(event.object)
 
     def _update_schedule(self, service: Service) -> None:
-        schedule, problem = _parse_schedule(service)
-        if problem != _reported_problem(service):
+        schedule, error_message = _parse_schedule(service)
+        if error_message != _reported_error(service):
             self._to_report.add(service.id)
-            if problem:
-                log.warning("schedule.stopped", service_id=service.id, reason=problem)
+            if error_message:
+                log.warning("schedule.stopped", service_id=service.id, reason=error_message)
         if schedule is None:
             self._schedules.pop(service.id, None)
         else:
@@ -97,36 +97,38 @@ class CronJobLoop:
 
 
 def _parse_schedule(service: Service) -> tuple[CronSchedule | None, str]:
-    """Return a job's cron schedule, or why this manager cannot read it.
+    """Return (schedule, error message) for a service; the schedule is None if absent or invalid.
 
-    An older release may have stored any text, and another manager may know more time zones.
+    A stored schedule can be invalid: an older release did not validate it, and another manager may
+    have a newer time zone database.
     """
     if service.is_removed or service.job is None:
         return None, ""
     try:
         return schedule_of(service.spec), ""
     except InvalidSpec as error:
-        return None, _STOPPED + error.reason
+        return None, _STOPPED_PREFIX + error.reason
 
 
-def _reported_problem(service: Service) -> str:
+def _reported_error(service: Service) -> str:
     message = "" if service.update_status is None else service.update_status.Message
-    return message if message.startswith(_STOPPED) else ""
+    return message if message.startswith(_STOPPED_PREFIX) else ""
 
 
 def _report_change(service_id: str) -> Callable[[Transaction], None]:
-    """Return a change that shows a schedule's problem in the job's status, or clears it."""
+    """Return a change that sets or clears the schedule's error in the job's update status."""
 
     def change(tx: Transaction) -> None:
         service = tx.services.get(service_id)
-        if service is None or (problem := _parse_schedule(service)[1]) == _reported_problem(
-            service
-        ):
+        if service is None:
+            return
+        _, error_message = _parse_schedule(service)
+        if error_message == _reported_error(service):
             return
         status = UpdateStatus(
-            State=UpdateState.PAUSED.value, StartedAt=to_api_time(tx.now_ns), Message=problem
+            State=UpdateState.PAUSED.value, StartedAt=to_api_time(tx.now_ns), Message=error_message
         )
-        tx.services.update(replace(service, update_status=status if problem else None))
+        tx.services.update(replace(service, update_status=status if error_message else None))
 
     return change
 
@@ -139,11 +141,11 @@ def _start_run_change(service_id: str, schedule: CronSchedule) -> Callable[[Tran
         if service is None or service.job is None:
             return False
         run = service.job
-        is_going = any(
+        is_running = any(
             task.job_iteration == run.iteration and task.status.State <= TaskState.RUNNING
             for task in tx.tasks.by(service=service_id)
         )
-        after = next_run(schedule, run, is_running=is_going, now_ns=tx.now_ns)
+        after = next_run(schedule, run, is_running=is_running, now_ns=tx.now_ns)
         if after == run:
             return False
         tx.services.update(replace(service, job=after))

@@ -1,4 +1,4 @@
-"""A delaying work queue: each key is due once, at its earliest time, after its cooldown."""
+"""A work queue with delays: keys are deduplicated, and rate-limited by a cooldown."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ _MIN_DURATION_S = 0.001
 
 
 class DelayQueue:
-    """Keys with the times at which they are due, in seconds of the loop's clock."""
+    """Maps keys to the times at which they are due, in seconds on the monotonic clock."""
 
     def __init__(self) -> None:
         self._due: dict[str, float] = {}
         self._cooldowns: dict[str, float] = {}
 
     def add(self, key: str, at_s: float = 0.0) -> None:
-        """Schedule a key for this time, unless it is due earlier already."""
+        """Enqueue a key for time `at_s`, unless it is already due earlier."""
         due_s = self._due.get(key)
         if due_s is None or at_s < due_s:
             self._due[key] = at_s
@@ -42,8 +42,8 @@ class DelayQueue:
 
     def delay_s(self, now_s: float) -> float:
         """Return the seconds until the next key is due."""
-        first = min(
+        next_due_s = min(
             (max(at_s, self._cooldowns.get(key, 0.0)) for key, at_s in self._due.items()),
             default=NEVER,
         )
-        return max(first - now_s, 0.0)
+        return max(next_due_s - now_s, 0.0)

@@ -1,4 +1,4 @@
-"""Send nodes their assignments, and store their task status reports."""
+"""The dispatcher: send each node its assignments, and store the task statuses that it reports."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ StatusReport = tuple[str, TaskStatus]
 
 
 class DispatchLoop:
-    """Streams of assignments, one per session. Runs while this manager leads.
+    """Serves one assignments stream per agent session. Runs only on the leader.
 
     Nodes with changes are served one per iteration of the event loop. So an idle manager sends
     immediately, and under load a node's changes accumulate while it waits in the queue.
@@ -50,13 +50,13 @@ class DispatchLoop:
         await run_controller(self, self._store, self._clock, WatchFilter(TASKS))
 
     def resync(self, view: View) -> None:
-        """Send everything to all nodes again: changes may have been missed."""
+        """Request a full sync of every node, since changes may have been missed."""
         for node_id, outbox in self._outboxes.items():
             outbox.request_full_sync()
             self._pending_nodes[node_id] = None
 
     def on_event(self, event: StoreEvent) -> None:
-        """Queue a changed task for its node; a task never moves."""
+        """Enqueue a changed task for its node. A task is never reassigned to another node."""
         task: Task = event.object
         outbox = self._outboxes.get(task.node_id)
         if outbox is not None and concerns_node(event.old, task, event.action):
@@ -64,7 +64,7 @@ class DispatchLoop:
             self._pending_nodes[task.node_id] = None
 
     async def reconcile(self) -> float:
-        """Let the next node's stream send."""
+        """Wake the stream of the next node that has pending changes."""
         if not self._pending_nodes:
             return NEVER
         node_id, now_s = next(iter(self._pending_nodes)), self._clock.now_s()
@@ -80,9 +80,9 @@ class DispatchLoop:
     async def assignments(
         self, node_id: str, session_id: str
     ) -> AsyncIterator[tuple[AssignmentChange, bool]]:
-        """Yield a node's assignments, and whether they are complete, while its session lasts.
+        """Yield (change, is_complete) for a node: first the full set, then incremental changes.
 
-        Errors:  NoSession at its end; NotLeader when leadership is lost.
+        Errors:  NoSession when the session ends; NotLeader when leadership is lost.
         """
         outbox = _Outbox()
         self._sessions.attach(node_id, session_id, outbox.close)
@@ -102,9 +102,10 @@ class DispatchLoop:
                 del self._outboxes[node_id]
 
     async def report(self, node_id: str, session_id: str, reports: Sequence[StatusReport]) -> None:
-        """Store a node's reports on its tasks; reports on deleted tasks are ignored.
+        """Store a node's task status reports; reports for deleted tasks are ignored.
 
-        Errors:  NoSession; NotSeen, ForeignTask: nothing of that part is kept; those of updates.
+        Errors:  NoSession; NotSeen or ForeignTask, in which case the invalid report's whole chunk
+                 is discarded; the errors of `ReplicatedStore.update`.
         """
         self._sessions.heartbeat(node_id, session_id)  # a report counts as a heartbeat
         for task_id, status in reports:
@@ -113,7 +114,7 @@ class DispatchLoop:
 
 
 class _Outbox:
-    """The tasks to send on one stream, without duplicates.
+    """The ids of the changed tasks that are waiting to be sent on one stream.
 
     woken_s is the time of the last wake-up, by the loop's clock.
     """
@@ -140,7 +141,7 @@ class _Outbox:
         self._woken.set()
 
     async def next_batch(self) -> list[str] | None:
-        """Wait for tasks to send; None means a full sync. Errors: why the session ended."""
+        """Wait for task ids to send; None means a full sync. Raises when the session ends."""
         await self._woken.wait()
         self._woken.clear()
         if self._close_reason is not None:

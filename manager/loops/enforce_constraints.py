@@ -33,27 +33,27 @@ class ConstraintEnforcerLoop:
     def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store
         self._clock = clock
-        self._changed: dict[str, None] = {}
+        self._changed_nodes: dict[str, None] = {}
 
     async def run(self) -> None:
         """Enforce constraints until cancelled."""
         await run_controller(self, self._store, self._clock, WatchFilter(NODES))
 
     def resync(self, view: View) -> None:
-        """Schedule all nodes."""
-        self._changed = {node.id: None for node in view.nodes}
+        """Enqueue all nodes."""
+        self._changed_nodes = {node.id: None for node in view.nodes}
 
     def on_event(self, event: StoreEvent) -> None:
-        """Schedule a node that changed."""
+        """Enqueue a node whose state, spec, role or description has changed."""
         node, old = event.object, event.old
         if event.action is Action.UPDATE and not is_equivalent(old, node):
-            self._changed[node.id] = None
+            self._changed_nodes[node.id] = None
 
     async def reconcile(self) -> float:
-        """Remove tasks from changed nodes that no longer fit."""
-        if not self._changed:
+        """Shut down the tasks on the enqueued nodes that no longer satisfy their constraints."""
+        if not self._changed_nodes:
             return NEVER
-        changed, self._changed = self._changed, {}
+        changed, self._changed_nodes = self._changed_nodes, {}
         rejected = await self._store.batch(_enforce_change(node_id) for node_id in changed)
         for node_id, count in zip(changed, rejected, strict=True):
             if count:
@@ -61,8 +61,11 @@ class ConstraintEnforcerLoop:
         return NEVER
 
 
-def _service_of(tx: Transaction, service_id: str) -> Service | None:
-    """Return a service; None in a global rollout, where each task has its own constraints."""
+def _get_constraining_service(tx: Transaction, service_id: str) -> Service | None:
+    """Return the service whose constraints apply to its tasks.
+
+    Returns None during a global service's rollout, where each task's own constraints apply.
+    """
     rollout = active_rollout(tx, service_id)
     return None if rollout is not None and rollout.is_global else tx.services.get(service_id)
 
@@ -74,7 +77,9 @@ def _enforce_change(node_id: str) -> Callable[[Transaction], int]:
             return 0
         actions = []
         with isolate("node", node_id):
-            actions = enforce(node, tx.tasks.by(node=node_id), partial(_service_of, tx))
+            actions = enforce(
+                node, tx.tasks.by(node=node_id), partial(_get_constraining_service, tx)
+            )
         for action in actions:
             apply_action(tx, action)
         return len(actions)

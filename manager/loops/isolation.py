@@ -1,4 +1,4 @@
-"""Keep one object's failure from ending a loop that serves the others."""
+"""Error isolation for control loops: a failure on one object must not stop the loop."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ RETRY_S = 10.0
 def isolate(
     kind: str, object_id: str, retry: Callable[[str], None] | None = None
 ) -> Iterator[None]:
-    """Log an error of the block instead of raising it, and call `retry` with the object's id.
+    """Catch and log an exception in the block, then call `retry` with the object's id.
 
-    Errors:  Unavailable, which concerns all objects.
+    Errors:  Unavailable is re-raised, since it affects all objects.
     """
     try:
         yield

@@ -1,7 +1,8 @@
-"""Connect readers of task logs with the nodes that have the logs, as SwarmKit's log broker does.
+"""The log broker: connects clients that read task logs with the nodes that hold them.
 
-A subscription is one client's request; the protocol calls its id `reading_id`. Each has a bounded
-pipe: a slow reader slows down only the output that nodes send to it. A stalled reader is dropped.
+A subscription is one `docker service logs` request; the protocol calls its id `reading_id`. Each
+has its own bounded pipe, so a slow reader applies backpressure only to its own subscription. A
+stalled reader is dropped.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ log = structlog.get_logger(__name__)
 
 PIPE_BYTES = 1 << 20
 STALL_TIMEOUT_S = 60.0
-_STALLED = "Error grabbing logs: the reader did not keep up, and was dropped\n"
+_STALLED_MESSAGE = "Error grabbing logs: the reader did not keep up, and was dropped\n"
 
 
 class NobodyReads(NotFound):
@@ -49,7 +50,7 @@ class NobodyReads(NotFound):
 class SubscriptionMessage:
     """A message that tells a node to start, extend, resume or close a subscription.
 
-    positions: where to continue in the logs of tasks.
+    positions: the log position from which to resume, by task id.
     """
 
     reading_id: str
@@ -97,7 +98,7 @@ class LogBroker:
         await run_controller(self, self._store, self._clock, WatchFilter(TASKS))
 
     def resync(self, view: View) -> None:
-        """Extend all subscriptions in follow mode."""
+        """Add any missing tasks to the subscriptions in follow mode."""
         for subscription in self._subscriptions.values():
             if subscription.options.follow:
                 self._subscribe(subscription, subscription.selection.tasks(view))
@@ -128,9 +129,9 @@ class LogBroker:
         options: LogOptions,
         positions: Mapping[str, LogPosition] = MappingProxyType({}),
     ) -> AsyncGenerator[LogChunk, None]:
-        """Yield the nodes' output to its end; in follow mode, until the reader disconnects.
+        """Yield the selected logs until they end, or in follow mode until the reader disconnects.
 
-        positions: where to continue in the logs of tasks.
+        positions: the log position from which to resume, by task id.
         Errors:  NotLeader when leadership is lost.
         """
         subscription = _Subscription(new_object_id(), selection, options, positions=dict(positions))
@@ -155,7 +156,7 @@ class LogBroker:
     async def listen(self, node_id: str, session_id: str) -> AsyncIterator[SubscriptionMessage]:
         """Yield subscription messages for a node, while its session lasts.
 
-        Errors:  NoSession at its end; NotLeader when leadership is lost.
+        Errors:  NoSession when the session ends; NotLeader when leadership is lost.
         """
         listener = _Listener(session_id)
         self._sessions.attach(node_id, session_id, listener.close)
@@ -204,11 +205,11 @@ class LogBroker:
             await subscription.pipe.write(message.data)
         except ReaderStalled as error:
             log.warning("logs.reader_dropped", reading_id=message.reading_id)
-            subscription.fail(_STALLED)
+            subscription.fail(_STALLED_MESSAGE)
             raise NobodyReads from error
         if message.position is not None and message.task_id in subscription.tasks_by_node[node_id]:
             subscription.positions[message.task_id] = message.position
-            subscription.advanced.add(message.task_id)
+            subscription.advanced_tasks.add(message.task_id)
 
     def _is_current_session(self, node_id: str, session_id: str) -> bool:
         """Return whether output belongs to the session that received the subscription."""
@@ -223,9 +224,9 @@ class LogBroker:
         """Subscribe to the tasks that are new to the subscription, with one message per node."""
         new_tasks: dict[str, list[str]] = {}
         for task in tasks:
-            tasks_by_node = subscription.tasks_by_node.setdefault(task.node_id, set())
-            if task.id not in tasks_by_node:
-                tasks_by_node.add(task.id)
+            subscribed = subscription.tasks_by_node.setdefault(task.node_id, set())
+            if task.id not in subscribed:
+                subscribed.add(task.id)
                 new_tasks.setdefault(task.node_id, []).append(task.id)
         for node_id, task_ids in new_tasks.items():
             if node_id in self._nodes:
@@ -256,9 +257,9 @@ class LogBroker:
 class _Subscription:
     """One client's subscription.
 
-    pending:        the number of unfinished messages, by node.
+    pending:        the number of subscription messages still being served, by node.
     positions:      how far each task's log has been written to the pipe.
-    advanced:       tasks whose new position the reader has not received yet.
+    advanced_tasks: tasks whose new position the reader has not received yet.
     final_message:  an error to send to the reader after the output.
     is_deposed:     this manager has lost leadership.
     """
@@ -270,7 +271,7 @@ class _Subscription:
     tasks_by_node: dict[str, set[str]] = field(default_factory=dict)
     pending: dict[str, int] = field(default_factory=dict)
     positions: dict[str, LogPosition] = field(default_factory=dict)
-    advanced: set[str] = field(default_factory=set)
+    advanced_tasks: set[str] = field(default_factory=set)
     problems: list[str] = field(default_factory=list)
     final_message: str = ""
     is_deposed: bool = False
@@ -281,15 +282,15 @@ class _Subscription:
         return bool(self.final_message) or self.is_deposed
 
     def take_new_positions(self) -> Mapping[str, LogPosition]:
-        """Return the positions that are new since the last time."""
-        advanced, self.advanced = self.advanced, set()
-        return {task_id: self.positions[task_id] for task_id in advanced}
+        """Return the positions that have advanced since the last call."""
+        advanced_tasks, self.advanced_tasks = self.advanced_tasks, set()
+        return {task_id: self.positions[task_id] for task_id in advanced_tasks}
 
     def drop_task(self, task: Task) -> None:
         """Drop a deleted task, so that a long subscription does not grow without bound."""
         self.tasks_by_node.get(task.node_id, set()).discard(task.id)
         self.positions.pop(task.id, None)
-        self.advanced.discard(task.id)
+        self.advanced_tasks.discard(task.id)
 
     def on_node_unavailable(self, node_id: str) -> None:
         """Record that a node is not connected; in follow mode the reader waits for it."""
@@ -323,7 +324,7 @@ class _Subscription:
 
 
 class _Listener:
-    """The messages that are still to be sent to a node, in one session."""
+    """The queue of subscription messages for one node's session."""
 
     def __init__(self, session_id: str) -> None:
         self.session_id = session_id
@@ -340,7 +341,7 @@ class _Listener:
         self._woken.set()
 
     async def next_messages(self) -> list[SubscriptionMessage]:
-        """Wait for the next messages. Errors: why the session ended."""
+        """Wait for the next messages. Raises when the session ends."""
         await self._woken.wait()
         self._woken.clear()
         if self._close_reason is not None:

@@ -1,4 +1,4 @@
-"""Create keys with the first encrypted overlay network, and rotate them."""
+"""Create and rotate the IPsec keys of encrypted overlay networks."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _NS = 1_000_000_000
-# The system clock may be set while the loop sleeps.
+# The wall clock may jump while the loop sleeps.
 _MAX_SLEEP_S = 60.0
 
 
 class NetworkKeyLoop:
-    """Rotates the network keys. now_ns: the wall clock; new_secret: returns random bytes."""
+    """Rotates the keys. `now_ns` returns the wall-clock time, `new_secret` random key bytes."""
 
     def __init__(
         self,
@@ -57,27 +57,29 @@ class NetworkKeyLoop:
         cluster = next(iter(view.clusters), None)
         if cluster is None:
             return NEVER
-        left_s = _seconds_until_due(cluster, self._now_ns(), is_needed=_is_needed(view))
-        if left_s > 0:
-            return min(left_s, _MAX_SLEEP_S) if left_s != NEVER else NEVER
+        remaining_s = _seconds_until_due(
+            cluster, self._now_ns(), is_needed=_has_encrypted_network(view)
+        )
+        if remaining_s > 0:
+            return min(remaining_s, _MAX_SLEEP_S) if remaining_s != NEVER else NEVER
         await self._rotate(is_overused=False)
         return 0.0
 
     async def renew(self) -> None:
-        """Rotate the keys early, unless they have just changed: a node has exhausted its own."""
+        """Rotate early because a node has exhausted its key, unless the keys have just changed."""
         await self._rotate(is_overused=True)
 
     async def _rotate(self, *, is_overused: bool) -> None:
         secrets = [self._new_secret() for _ in range(KEYRING_SIZE)]
-        clock = await self._store.update(
+        key_clock = await self._store.update(
             lambda tx: _rotate_if_due(tx, secrets, is_overused=is_overused)
         )
-        log.info("network_keys.changed", clock=clock, is_overused=is_overused)
+        log.info("network_keys.changed", clock=key_clock, is_overused=is_overused)
 
 
 def _rotate_if_due(tx: Transaction, secrets: Sequence[bytes], *, is_overused: bool) -> int:
     cluster = next(iter(tx.clusters))
-    is_needed = _is_needed(tx)
+    is_needed = _has_encrypted_network(tx)
     if _seconds_until_due(cluster, tx.now_ns, is_needed=is_needed, is_overused=is_overused) <= 0:
         cluster = rotate_keys(cluster, tx.now_ns, secrets, is_needed=is_needed)
         tx.clusters.update(cluster)
@@ -91,5 +93,5 @@ def _seconds_until_due(
     return NEVER if at_ns == NEVER_NS else (at_ns - now_ns) / _NS
 
 
-def _is_needed(state: View | Transaction) -> bool:
+def _has_encrypted_network(state: View | Transaction) -> bool:
     return any(is_encrypted(network) for network in state.networks)

@@ -1,4 +1,4 @@
-"""Reconcile services with their tasks, whenever a change may require it."""
+"""The orchestrator loop: reconcile each service's tasks with its spec after relevant changes."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-# Actions per transaction, and actions that are collected before they are committed.
+# Maximum number of actions per transaction, and per call of `reconcile`.
 _CHUNK_SIZE = 100
 _MAX_ACTIONS = 1000
 _NS = 1e9
@@ -70,16 +70,16 @@ class OrchestrateLoop:
 
     async def run(self) -> None:
         """Reconcile services until cancelled."""
-        matches = (
+        filters = (
             WatchFilter(SERVICES),
             WatchFilter(TASKS),
             WatchFilter(NODES),
             WatchFilter(CLUSTERS),
         )
-        await run_controller(self, self._store, self._clock, *matches)
+        await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
-        """Read all nodes; schedule all services, removed ones with tasks included."""
+        """Reload the nodes; enqueue all services, including deleted services with tasks."""
         self._queue = DelayQueue()
         self._nodes = {node.id: node for node in view.nodes}
         self._dependents = set()
@@ -90,7 +90,7 @@ class OrchestrateLoop:
                 self._queue.add(task.service_id)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Schedule the services that a change may affect."""
+        """Enqueue the services that a change may affect."""
         match event.object:
             case Service() as service:
                 self._on_service_event(service)
@@ -105,9 +105,8 @@ class OrchestrateLoop:
             case Node() as node:
                 self._on_node_event(event.action, event.old, node)
             case Cluster() as cluster:
-                if event.old is None or default_rebalance_policy(
-                    event.old
-                ) != default_rebalance_policy(cluster):
+                policy = default_rebalance_policy(cluster)
+                if event.old is None or default_rebalance_policy(event.old) != policy:
                     self.resync(self._store.view())
 
     async def reconcile(self) -> float:
@@ -133,7 +132,7 @@ class OrchestrateLoop:
     async def _commit(
         self, changes: list[Callable[[Transaction], None]], service_ids: list[str]
     ) -> None:
-        """Commit changes. If one fails, plan and commit each of the services by itself."""
+        """Commit the changes. If that fails, plan and commit each service separately."""
         try:
             await self._store.batch(changes)
         except Unavailable:
@@ -150,14 +149,14 @@ class OrchestrateLoop:
         """Return the changes that are due for a service."""
         started_s = self._clock.now_s()
         view = self._store.view()
-        stored, snapshot = (
+        stored, service_view = (
             view.services.get(service_id),
             build_service_view(view, service_id, self._nodes),
         )
-        if stored is None and not snapshot.tasks:
+        if stored is None and not service_view.tasks:
             return []
         now_ns = self._now_ns()
-        plan = reconcile(snapshot, now_ns, self._new_id)
+        plan = reconcile(service_view, now_ns, self._new_id)
         now_s = self._clock.now_s()
         self._queue.cool_down(service_id, started_s, now_s)
         if plan.wake_ns:
@@ -169,7 +168,7 @@ class OrchestrateLoop:
     def _is_relevant(self, action: Change, old: Task | None, task: Task) -> bool:
         """Return whether a task's change may require work on its service.
 
-        Most changes are steps of a starting task, or this loop's own.
+        Most do not: they are intermediate states of a starting task, or this loop's own writes.
         """
         if action is Change.REMOVE:
             return self._is_service_removed(task)
@@ -186,7 +185,10 @@ class OrchestrateLoop:
         return self._is_updating(task.service_id) or self._has_running_predecessor(task)
 
     def _has_running_predecessor(self, task: Task) -> bool:
-        """Return whether an older task runs until this one does; its update may be over by now."""
+        """Return whether an older task in the slot runs until this task is up (start-first).
+
+        The update that created this task may already have finished.
+        """
         return any(
             other.id != task.id and other.desired_state is TaskState.RUNNING
             for other in self._tasks_in_slot(task)
@@ -198,13 +200,13 @@ class OrchestrateLoop:
         return service is not None and service.is_removed
 
     def _has_waiting_successor(self, task: Task) -> bool:
-        """Return whether another task in READY waits for this one's end."""
+        """Return whether a READY task in the same slot is waiting for this task to stop."""
         return any(other.desired_state is TaskState.READY for other in self._tasks_in_slot(task))
 
     def _must_wait_for_predecessor(self, task: Task) -> bool:
-        """Return whether a newly assigned task must wait for another of its slot.
+        """Return whether an older task in the slot has yet to stop before this task may start.
 
-        It does not wait for a task on another node that is down.
+        The service is then reconciled, since there is no need to wait for a task on a down node.
         """
         return any(
             other.desired_state > TaskState.COMPLETE and other.status.State <= TaskState.RUNNING
@@ -218,7 +220,7 @@ class OrchestrateLoop:
         return rows.by(service=task.service_id, node=task.node_id)
 
     def _is_updating(self, service_id: str) -> bool:
-        """Return whether a service's tasks are being replaced or moved; cached per state."""
+        """Return whether a service is being updated or rebalanced; cached per store version."""
         view = self._store.view()
         if view.version != self._updating_cache_version:
             self._updating_cache_version, self._updating_cache = view.version, {}
@@ -230,7 +232,7 @@ class OrchestrateLoop:
         return is_updating
 
     def _on_service_event(self, service: Service) -> None:
-        """Schedule a service, and services that may depend on it."""
+        """Enqueue a service, and all services that have dependencies."""
         if DEPENDS_ON in service.spec.Labels:
             self._dependents.add(service.id)
         else:
@@ -251,9 +253,9 @@ class OrchestrateLoop:
                 self._queue.add(task.service_id)
 
     def _enqueue_node_dependent_services(self) -> None:
-        """Schedule services that depend on nodes: global, rebalanced, or with tasks on a lost node.
+        """Enqueue global and rebalanced services, and services with tasks on a down node.
 
-        Such a task stays on its node while it fits no other.
+        A task stays assigned to a down node for as long as no other node can take it.
         """
         view = self._store.view()
         for node in filter(is_temporarily_down, self._nodes.values()):
@@ -268,7 +270,7 @@ class OrchestrateLoop:
 
 
 def is_equivalent(before: Node, after: Node) -> bool:
-    """Return whether two versions of a node are equal for tasks: state, spec, role, description."""
+    """Return whether two versions of a node are equivalent for task placement."""
     return (
         before.status.State == after.status.State
         and before.spec == after.spec
@@ -279,9 +281,9 @@ def is_equivalent(before: Node, after: Node) -> bool:
 
 def _may_unblock_dependents(old: Task | None, task: Task) -> bool:
     """Return whether a task has just become healthy or complete."""
-    is_over = task.status.State is TaskState.COMPLETE
-    was_over = old is not None and old.status.State is TaskState.COMPLETE
-    return (is_target(task), is_over) != (old is not None and is_target(old), was_over)
+    is_complete = task.status.State is TaskState.COMPLETE
+    was_complete = old is not None and old.status.State is TaskState.COMPLETE
+    return (is_target(task), is_complete) != (old is not None and is_target(old), was_complete)
 
 
 def _is_updating(view: View, service: Service | None) -> bool:

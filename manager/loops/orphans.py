@@ -1,4 +1,4 @@
-"""Mark tasks of lost nodes as orphaned."""
+"""Mark tasks as ORPHANED when their node was removed, or has been down for 24 hours."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ from process.times import to_api_time
 
 log = structlog.get_logger(__name__)
 
-ORPHANED = "task orphaned: its node is gone"
-# Time for which a node may be down before its tasks are orphaned.
+ORPHANED_MESSAGE = "task orphaned: its node is gone"
+# How long a node may be down before its tasks are orphaned.
 _DOWN_TIMEOUT_S = 24 * 3600.0
-# Clocks may be wrong about how long a node was down: each new leader waits at least this long.
+# A new leader waits at least this long, in case clock skew overstates how long a node was down.
 _MIN_DOWN_TIMEOUT_S = 600.0
 _NS = 1_000_000_000
 
@@ -48,14 +48,14 @@ class OrphanLoop:
         await run_controller(self, self._store, self._clock, WatchFilter(NODES))
 
     def resync(self, view: View) -> None:
-        """Set deadlines for nodes that are down, from their last change, and for removed nodes."""
+        """Set deadlines for down nodes, counted from their last update, and for removed nodes."""
         self._deadlines_s = {}
         for node in view.nodes:
             if node.status.State == NodeState.DOWN:
                 down_s = max(self._now_ns() - node.meta.updated_ns, 0) / _NS
                 self._set_deadline(node.id, max(_DOWN_TIMEOUT_S - down_s, _MIN_DOWN_TIMEOUT_S))
         for task in view.tasks:
-            if task.node_id and task.node_id not in view.nodes and _may_run(task):
+            if task.node_id and task.node_id not in view.nodes and _may_still_be_running(task):
                 self._set_deadline(task.node_id, 0)
 
     def on_event(self, event: StoreEvent) -> None:
@@ -82,7 +82,7 @@ class OrphanLoop:
         self._deadlines_s[node_id] = self._clock.now_s() + seconds
 
 
-def _may_run(task: Task) -> bool:
+def _may_still_be_running(task: Task) -> bool:
     return TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
 
 
@@ -91,13 +91,13 @@ def _orphan_change(node_id: str) -> Callable[[Transaction], int]:
         node = tx.nodes.get(node_id)
         if node is not None and node.status.State != NodeState.DOWN:
             return 0
-        lost = [task for task in tx.tasks.by(node=node_id) if _may_run(task)]
+        lost = [task for task in tx.tasks.by(node=node_id) if _may_still_be_running(task)]
         for task in lost:
             status = replace(
                 task.status,
                 Timestamp=to_api_time(tx.now_ns),
                 State=TaskState.ORPHANED,
-                Message=ORPHANED,
+                Message=ORPHANED_MESSAGE,
             )
             tx.tasks.update(apply_status(task, status, tx.now_ns))
         return len(lost)

@@ -1,4 +1,9 @@
-"""Send each node the state of its overlay networks: members, services, weights and keys."""
+"""Send canary weights, services, members and keys of overlay networks to the nodes.
+
+Each node watches one stream of updates, and confirms each update by its sequence number once it is
+applied. A change has *settled* when all nodes have confirmed it. A *target* is a task that receives
+a service's traffic; its weight determines the split between stable and canary tasks.
+"""
 
 from __future__ import annotations
 
@@ -46,13 +51,13 @@ from process.clock import Clock
 from process.notifier import Notifier
 from process.tasks import race
 
-# Time that a committed change may take to be queued for the nodes.
+# Allowance for a committed change to reach the nodes' outboxes.
 _QUEUE_DELAY_S = 0.01
 _POLL_S = 0.05
 
 
 class OverlayLoop:
-    """Streams of network updates, one per session. Runs while this manager leads."""
+    """Serves one stream of network updates per agent session. Runs only on the leader."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, sessions: AgentSessions) -> None:
         self._store = store
@@ -60,7 +65,7 @@ class OverlayLoop:
         self._sessions = sessions
         self._outboxes: dict[str, _Outbox] = {}
         self._ingress_id = ""
-        self.drains = Drains(store, clock, self._has_requests)
+        self.drains = Drains(store, clock, self._has_requests_in_flight)
 
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
@@ -70,7 +75,7 @@ class OverlayLoop:
         )
 
     def resync(self, view: View) -> None:
-        """Send everything to all nodes again: changes may have been missed."""
+        """Request a full sync of every node, since changes may have been missed."""
         ingress = [network.id for network in view.networks if network.spec.Ingress]
         self._ingress_id = ingress[0] if ingress else ""
         for outbox in self._outboxes.values():
@@ -108,32 +113,33 @@ class OverlayLoop:
                 )
 
     async def reconcile(self) -> float:
-        """Let the streams with updates send."""
+        """Wake the streams that have pending updates."""
         for outbox in self._outboxes.values():
             outbox.wake()
         return NEVER
 
     def check_session(self, node_id: str, session_id: str) -> None:
-        """Refuse callers without a session. Errors: NoSession."""
+        """Check that the caller's session is current. Errors: NoSession."""
         self._sessions.attach(node_id, session_id)
 
     def confirm(
         self, node_id: str, session_id: str, sequence: int, draining: Iterable[str] = ()
     ) -> None:
-        """Record that a node has applied its updates so far.
+        """Record that a node has applied all updates up to `sequence`.
 
-        draining: former targets to which its gateway still has requests. Errors: NoSession.
+        draining:  removed targets to which the node's gateway still has requests in flight.
+        Errors:    NoSession.
         """
         self._sessions.attach(node_id, session_id)
         if (outbox := self._outboxes.get(node_id)) is not None:
             outbox.draining = frozenset(draining)
             outbox.confirm(sequence)
 
-    def _has_requests(self, task_id: str) -> bool:
+    def _has_requests_in_flight(self, task_id: str) -> bool:
         return any(task_id in outbox.draining for outbox in self._outboxes.values())
 
     async def wait_settled(self, node_id: str, session_id: str, timeout_s: float) -> bool:
-        """Wait until all nodes have confirmed the current state; False if that takes too long.
+        """Wait until all nodes have confirmed the current state; return False on timeout.
 
         Errors:  NoSession.
         """
@@ -142,15 +148,15 @@ class OverlayLoop:
             return confirmed.done()
 
     async def wait_confirmed(self) -> None:
-        """Wait until all nodes have confirmed the current state, however long that takes."""
-        # By now committed changes are queued, or will be in the next iterations of the loop.
+        """Wait, without a timeout, until all nodes have confirmed the current state."""
+        # Let changes that were just committed reach the outboxes first.
         await self._clock.sleep(_QUEUE_DELAY_S)
         nodes = [node.id for node in self._store.view().nodes]
         await asyncio.gather(*(self._wait_node_confirmed(node) for node in nodes))
 
     async def _wait_node_confirmed(self, node_id: str) -> None:
-        # Nodes register with a new leader one by one, and send traffic to the task until they have
-        # its update. So does a node with a broken connection, until it is back or marked as down.
+        # A node without a stream keeps routing traffic by its old state. So also wait for nodes
+        # that have yet to register with a new leader or to reconnect, unless they are marked down.
         while True:
             node = self._store.view().nodes.get(node_id)
             is_reconnecting = node is not None and is_awaited(node)
@@ -164,21 +170,23 @@ class OverlayLoop:
     async def changes(
         self, node_id: str, session_id: str, *, takes_targets: bool = True
     ) -> AsyncIterator[OverlayUpdate]:
-        """Yield the node's networks, then their changes, while its session lasts.
+        """Yield the full state of the node's networks, then incremental updates.
 
-        Nodes of an older version cannot read single targets: they get whole services.
+        takes_targets:  False for older nodes, which need whole services instead of target deltas.
 
-        Errors:  NoSession at its end; NotLeader when leadership is lost.
+        Errors:  NoSession when the session ends; NotLeader when leadership is lost.
         """
         outbox = _Outbox()
         self._sessions.attach(node_id, session_id, outbox.close)
         self._outboxes[node_id] = outbox
         try:
             while True:
-                outbox.sent = OverlayAssignments(node_id, supports_target_deltas=takes_targets)
+                outbox.assignments = OverlayAssignments(
+                    node_id, supports_target_deltas=takes_targets
+                )
                 yield outbox.next_update({}, self._store.view(), is_complete=True)
-                while (touched := await outbox.next_batch()) is not None:
-                    update = outbox.next_update(touched, self._store.view())
+                while (dirty := await outbox.next_batch()) is not None:
+                    update = outbox.next_update(dirty, self._store.view())
                     if update.networks or update.keys is not None:
                         yield update
         finally:
@@ -186,11 +194,11 @@ class OverlayLoop:
             if self._outboxes.get(node_id) is outbox:
                 del self._outboxes[node_id]
 
-    def _enqueue(self, touched: Mapping[str, DirtySet], node_id: str = "") -> None:
-        if not touched:
+    def _enqueue(self, dirty: Mapping[str, DirtySet], node_id: str = "") -> None:
+        if not dirty:
             return
-        for own_id, outbox in self._outboxes.items():
-            outbox.add(touched, is_own=own_id == node_id)
+        for outbox_node_id, outbox in self._outboxes.items():
+            outbox.add(dirty, is_affected_node=outbox_node_id == node_id)
 
     def _on_node_event(self, old: Node | None, node: Node) -> None:
         has_moved = old is None or (
@@ -198,77 +206,85 @@ class OverlayLoop:
         )
         if not has_moved and is_up(old) is is_up(node):
             return
-        touched = dirty_sets_for_node(self._store.view(), node, has_moved=has_moved)
+        dirty = dirty_sets_for_node(self._store.view(), node, has_moved=has_moved)
         if self._ingress_id and has_moved:
-            touched.setdefault(self._ingress_id, DirtySet()).members.add(node.id)
-        self._enqueue(touched, node.id)
+            dirty.setdefault(self._ingress_id, DirtySet()).members.add(node.id)
+        self._enqueue(dirty, node.id)
 
 
 class _Outbox:
-    """The updates to send on one stream, without duplicates."""
+    """The objects that have changed since the last update on one stream.
+
+    assignments:  the state that was sent to the node so far, against which updates are computed.
+    """
 
     def __init__(self) -> None:
-        self.sent: OverlayAssignments | None = None
+        self.assignments: OverlayAssignments | None = None
         self.draining: frozenset[str] = frozenset()
-        self._touched: dict[str, DirtySet] = {}
+        self._dirty: dict[str, DirtySet] = {}
         self._needs_full_sync = False
         self._close_reason: SkepError | None = None
         self._woken = asyncio.Event()
-        self._sent = 0
-        self._confirmed = 0
-        self._queued = 0
-        self._dequeued = 0
-        self._is_over = False
+        self._sent_sequence = 0
+        self._confirmed_sequence = 0
+        self._enqueued_count = 0
+        self._dequeued_count = 0
+        self._has_ended = False
         self._changed = Notifier()
 
     def next_update(
-        self, touched: Mapping[str, DirtySet], view: View, *, is_complete: bool = False
+        self, dirty: Mapping[str, DirtySet], view: View, *, is_complete: bool = False
     ) -> OverlayUpdate:
-        """Return the node's update for objects that may have changed, and count it as sent."""
-        assert self.sent is not None
-        changes = self.sent.change(touched, view)
-        keys = self.sent.keys(view)
+        """Compute the node's update for the dirty objects, and assign it a sequence number."""
+        assert self.assignments is not None
+        changes = self.assignments.change(dirty, view)
+        keys = self.assignments.keys(view)
         if changes or keys is not None or is_complete:
-            self._sent += 1
+            self._sent_sequence += 1
         self._changed.notify()
         return OverlayUpdate(
-            networks=tuple(changes), keys=keys, is_complete=is_complete, sequence=self._sent
+            networks=tuple(changes),
+            keys=keys,
+            is_complete=is_complete,
+            sequence=self._sent_sequence,
         )
 
     def confirm(self, sequence: int) -> None:
-        """Record that the node has applied all updates up to this one."""
-        self._confirmed = max(self._confirmed, sequence)
+        """Record that the node has applied all updates up to `sequence`."""
+        self._confirmed_sequence = max(self._confirmed_sequence, sequence)
         self._changed.notify()
 
     def end(self) -> None:
         """Record that the stream has ended."""
-        self._is_over = True
+        self._has_ended = True
         self._changed.notify()
 
     async def wait_confirmed(self) -> bool:
         """Wait until the node has confirmed all updates queued so far; False if its stream ends."""
-        queued = self._queued
-        while not self._sent and not self._is_over:
+        queued = self._enqueued_count
+        while not self._sent_sequence and not self._has_ended:
             await self._changed.wait()
-        while self._dequeued < queued and not self._is_over:
+        while self._dequeued_count < queued and not self._has_ended:
             await self._changed.wait()
-        sent = self._sent
-        while self._confirmed < sent and not self._is_over:
+        sent = self._sent_sequence
+        while self._confirmed_sequence < sent and not self._has_ended:
             await self._changed.wait()
-        return not self._is_over
+        return not self._has_ended
 
-    def add(self, touched: Mapping[str, DirtySet], *, is_own: bool) -> None:
-        for network_id, objects in touched.items():
-            if is_own or (self.sent is not None and self.sent.has(network_id)):
-                self._touched.setdefault(network_id, DirtySet()).add(objects)
-                self._queued += 1
+    def add(self, dirty: Mapping[str, DirtySet], *, is_affected_node: bool) -> None:
+        for network_id, objects in dirty.items():
+            if is_affected_node or (
+                self.assignments is not None and self.assignments.has(network_id)
+            ):
+                self._dirty.setdefault(network_id, DirtySet()).add(objects)
+                self._enqueued_count += 1
 
     def request_full_sync(self) -> None:
         self._needs_full_sync = True
-        self._queued += 1
+        self._enqueued_count += 1
 
     def wake(self) -> None:
-        if self._dequeued < self._queued:
+        if self._dequeued_count < self._enqueued_count:
             self._woken.set()
 
     def close(self, reason: SkepError) -> None:
@@ -276,12 +292,12 @@ class _Outbox:
         self._woken.set()
 
     async def next_batch(self) -> dict[str, DirtySet] | None:
-        """Wait for objects to send; None means a full sync. Errors: why the session ended."""
+        """Wait for dirty objects; None means a full sync. Raises when the session ends."""
         await self._woken.wait()
         self._woken.clear()
         if self._close_reason is not None:
             raise self._close_reason
-        touched, self._touched = self._touched, {}
+        dirty, self._dirty = self._dirty, {}
         needs_full_sync, self._needs_full_sync = self._needs_full_sync, False
-        self._dequeued = self._queued
-        return None if needs_full_sync else touched
+        self._dequeued_count = self._enqueued_count
+        return None if needs_full_sync else dirty

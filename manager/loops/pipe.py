@@ -13,7 +13,7 @@ class ReaderStalled(Exception):
 
 
 class Pipe:
-    """Holds about `limit_bytes`; writers to a full pipe wait, for a limited time."""
+    """Buffers about `limit_bytes`. Writers block while it is full, for at most `timeout_s`."""
 
     def __init__(self, limit_bytes: int, timeout_s: float) -> None:
         self._limit_bytes = limit_bytes
@@ -24,7 +24,7 @@ class Pipe:
         self._changed = Notifier()
 
     async def write(self, chunk: bytes) -> None:
-        """Add a chunk, waiting for space. Errors: Stalled."""
+        """Append a chunk, waiting for free space. Errors: ReaderStalled."""
         try:
             async with asyncio.timeout(self._timeout_s):
                 while self._buffered_bytes >= self._limit_bytes and not self._is_ended:
@@ -36,12 +36,12 @@ class Pipe:
         self._changed.notify()
 
     def end(self) -> None:
-        """End the stream after the bytes held now."""
+        """Signal end of file; the reader still receives the buffered bytes."""
         self._is_ended = True
         self._changed.notify()
 
     async def read(self) -> bytes | None:
-        """Return all bytes held, once there are some; None at the end."""
+        """Wait for data, and return all buffered bytes; None at end of file."""
         while not self._chunks:
             if self._is_ended:
                 return None

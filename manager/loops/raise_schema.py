@@ -1,6 +1,6 @@
-"""Raise the schema of the replicated state once all managers can read the next one.
+"""Raise the store's schema version once all managers support a newer version.
 
-So managers can be upgraded one at a time, and downgraded again until the last one is upgraded.
+This allows rolling upgrades of managers, and downgrades until the last manager is upgraded.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _POLL_S = 2.0
 
 
 class SchemaLoop:
-    """Runs while this manager leads; does nothing if the schema is the newest one."""
+    """Runs on the leader; idle once the store has the newest schema version."""
 
     def __init__(
         self,
@@ -40,39 +40,39 @@ class SchemaLoop:
         self._statuses = statuses
         self._clock = clock
         self._newest = newest
-        self._waits_for: tuple[str, ...] = ()
+        self._outdated_managers: tuple[str, ...] = ()
 
     async def run(self) -> None:
         """Raise the schema when all managers are ready, until cancelled."""
-        while (written := self._store.view().schema) < self._newest:
-            readable = await self._common_schema(written)
-            if readable > written:
-                await self._store.update(partial(Transaction.raise_schema, schema=readable))
-                log.info("schema.raised", before=written, now=readable)
+        while (current := self._store.view().schema) < self._newest:
+            supported = await self._common_schema(current)
+            if supported > current:
+                await self._store.update(partial(Transaction.raise_schema, schema=supported))
+                log.info("schema.raised", before=current, now=supported)
             else:
                 await self._clock.sleep(_POLL_S)
         await asyncio.Event().wait()
 
-    async def _common_schema(self, written: int) -> int:
-        """Return the newest schema that all managers are known to read."""
+    async def _common_schema(self, current: int) -> int:
+        """Return the newest schema version that all managers are known to support."""
         members = self._members.list_local()
-        schemas = await asyncio.gather(*(self._query_schema(member, written) for member in members))
-        behind = tuple(
+        schemas = await asyncio.gather(*(self._query_schema(member, current) for member in members))
+        outdated = tuple(
             member.node_id
             for member, schema in zip(members, schemas, strict=True)
             if schema < self._newest
         )
-        if behind != self._waits_for:
-            self._waits_for = behind
-            log.info("schema.waits", written=written, newest=self._newest, managers=behind)
+        if outdated != self._outdated_managers:
+            self._outdated_managers = outdated
+            log.info("schema.waits", written=current, newest=self._newest, managers=outdated)
         return min((*schemas, self._newest))
 
-    async def _query_schema(self, member: RaftMember, written: int) -> int:
-        """Return the newest schema that a manager reads; the current one if it is unreachable."""
-        own = self._statuses.local_status()
-        if member.raft_id == own.raft_id:
-            return own.schema
+    async def _query_schema(self, member: RaftMember, current: int) -> int:
+        """Return the newest schema that a manager supports; `current` if it is unreachable."""
+        local = self._statuses.local_status()
+        if member.raft_id == local.raft_id:
+            return local.schema
         try:
             return (await self._statuses.remote_status(member.address)).schema
         except Unavailable:
-            return written
+            return current

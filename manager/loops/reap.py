@@ -24,7 +24,7 @@ from manager.loops.service_views import build_service_view
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
-# Deletion is not urgent: ended tasks are collected for this long.
+# Deletion is not urgent, so terminated tasks are batched for this long.
 _DELAY_S = 0.1
 _CHUNK_SIZE = 100
 
@@ -39,23 +39,23 @@ class ReapLoop:
 
     async def run(self) -> None:
         """Delete tasks until cancelled."""
-        matches = WatchFilter(TASKS), WatchFilter(SERVICES), WatchFilter(CLUSTERS)
-        await run_controller(self, self._store, self._clock, *matches)
+        filters = WatchFilter(TASKS), WatchFilter(SERVICES), WatchFilter(CLUSTERS)
+        await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
-        """Schedule all services that have tasks."""
+        """Enqueue all services that have tasks."""
         self._queue = DelayQueue()
         for task in view.tasks:
             self._queue.add(task.service_id)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Schedule services whose tasks may have ended."""
+        """Enqueue the services that may have tasks to delete."""
         match event.object:
             case Task() as task:
                 if event.action is not Action.REMOVE and _may_be_deletable(event.old, task):
-                    self._add(task.service_id)
+                    self._enqueue(task.service_id)
             case Service(id=service_id) if event.action is not Action.CREATE:
-                self._add(service_id)
+                self._enqueue(service_id)
             case Cluster() as cluster:
                 if event.old is None or event.old.spec.Orchestration != cluster.spec.Orchestration:
                     self.resync(self._store.view())
@@ -77,7 +77,7 @@ class ReapLoop:
     def _retry(self, service_id: str) -> None:
         self._queue.add(service_id, self._clock.now_s() + RETRY_S)
 
-    def _add(self, service_id: str) -> None:
+    def _enqueue(self, service_id: str) -> None:
         self._queue.add(service_id, self._clock.now_s() + _DELAY_S)
 
 
@@ -95,7 +95,7 @@ def _chunks(actions: list[DeleteTask]) -> Iterator[list[DeleteTask]]:
 
 
 def _delete_change(actions: list[DeleteTask]) -> Callable[[Transaction], None]:
-    """Return a change that deletes tasks. They cannot run again: states only move forward."""
+    """Return a change that deletes tasks. No recheck is needed: a task never restarts."""
 
     def change(tx: Transaction) -> None:
         for action in actions:

@@ -1,4 +1,4 @@
-"""Promote and demote: make Raft members and node roles follow the specs."""
+"""Node promotion and demotion: reconcile actual roles and Raft membership with `spec.Role`."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ from manager.store.replicated_store import ReplicatedStore
 
 log = structlog.get_logger(__name__)
 
-# Time until the next check after a change of members or a refusal.
-_CHECK_S = 1.0
+# Polling interval: Raft membership changes and rejected actions produce no store event.
+_POLL_S = 1.0
 
 
 class RoleLoop:
-    """Runs while this manager, the node `node_id`, leads."""
+    """The role manager. Runs on the leader, whose node is `node_id`."""
 
     def __init__(self, node_id: str, store: ReplicatedStore, members: RaftMembers) -> None:
         self._node_id = node_id
@@ -51,17 +51,17 @@ class RoleLoop:
                     while await self.reconcile():
                         pass
                     with suppress(TimeoutError):
-                        async with asyncio.timeout(_CHECK_S):
+                        async with asyncio.timeout(_POLL_S):
                             await anext(changes)
 
     async def reconcile(self) -> bool:
-        """Take the next steps; return whether there were any, since more may be due then.
+        """Apply the planned actions; return whether any succeeded, since more may then be due.
 
-        Refused steps are repeated later.
+        Failed actions are retried on a later call.
         """
         members = await self._members.list_from_leader()
         has_progressed = False
-        for action in plan(_candidates(self._store.view(), members), members, self._node_id):
+        for action in plan(_find_candidates(self._store.view(), members), members, self._node_id):
             try:
                 await self._apply(action)
             except (Conflict, QuorumLoss, Unavailable) as error:
@@ -102,13 +102,13 @@ class RoleLoop:
         await self._store.update(change)
 
 
-def _candidates(view: View, members: Iterable[RaftMember]) -> list[Node]:
-    """Return the nodes that are managers, should be, or are Raft members; others need no step."""
-    managers = NodeRole.MANAGER.value
+def _find_candidates(view: View, members: Iterable[RaftMember]) -> list[Node]:
+    """Return the nodes that are managers by actual role, desired role or Raft membership."""
+    manager_role = NodeRole.MANAGER.value
     member_nodes = (view.nodes.get(member.node_id) for member in members)
     nodes = (
-        *view.nodes.by(role=managers),
-        *view.nodes.by(wanted_role=managers),
+        *view.nodes.by(role=manager_role),
+        *view.nodes.by(wanted_role=manager_role),
         *view.nodes.by(membership="manager"),
         *(node for node in member_nodes if node is not None),
     )

@@ -1,4 +1,4 @@
-"""Advance rollouts from step to step, and abort them when new tasks fail."""
+"""Advance canary and blue-green rollouts through their steps; abort them if canary tasks fail."""
 
 from __future__ import annotations
 
@@ -53,20 +53,20 @@ class RolloutLoop:
 
     async def run(self) -> None:
         """Advance rollouts until cancelled."""
-        matches = (
+        filters = (
             WatchFilter(ROLLOUTS),
             WatchFilter(SERVICES),
             WatchFilter(TASKS),
             WatchFilter(NODES),
         )
-        await run_controller(self, self._store, self._clock, *matches)
+        await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
-        """Schedule the rollouts in progress."""
+        """Find the rollouts in progress."""
         self._active = {rollout.id: None for rollout in view.rollouts if not rollout.is_over}
 
     def on_event(self, event: StoreEvent) -> None:
-        """Record a rollout that started or ended."""
+        """Resync after a rollout has changed. Other events only wake the loop."""
         if isinstance(event.object, Rollout):
             self.resync(self._store.view())
 
@@ -102,30 +102,30 @@ class RolloutLoop:
 
 
 def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
-    """Return the desired and ready new tasks of a rollout, and a failure if too many failed.
+    """Count a rollout's replicas and ready canary tasks; report a failure if too many failed.
 
     The update policy's MaxFailureRatio sets how many may fail; by default, none.
     """
     service = view.services.need(rollout.id)
-    new, _ = split_sides(view, service)
-    failed = failed_tasks(new, rollout.attempt_started_ns)
-    replicas, ready = replicas_of(service.spec), sum(map(is_target, new))
+    canary_tasks, _ = split_sides(view, service)
+    failed = failed_tasks(canary_tasks, rollout.attempt_started_ns)
+    replicas, ready = replicas_of(service.spec), sum(map(is_target, canary_tasks))
     if rollout.is_global:
         node_ids = {node.id for node in rollout_nodes(service, view.nodes)}
         replicas = len(node_ids)
-        ready = len(node_ids & {task.node_id for task in new if is_target(task)})
+        ready = len(node_ids & {task.node_id for task in canary_tasks if is_target(task)})
         failed = [
             task for task in failed if task.status.Err != CONSTRAINTS_NOT_MET
-        ]  # its node has changed
+        ]  # not the task's fault
     ratio = update_policy(service.spec, is_rollback=False).max_failure_ratio
-    are_too_many = len({slot_of(task) for task in failed}) > ratio * desired_canaries(
+    exceeds_failure_ratio = len({slot_of(task) for task in failed}) > ratio * desired_canaries(
         rollout, replicas
     )
     return TaskCounts(
         replicas=replicas,
         ready=ready,
         failure=_describe_failure(min(failed, key=lambda task: task.ended_ns))
-        if are_too_many
+        if exceeds_failure_ratio
         else "",
     )
 

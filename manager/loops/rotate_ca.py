@@ -1,4 +1,4 @@
-"""Rotate the cluster's root certificate: ask nodes to renew, and finish when all have."""
+"""Root CA rotation: ask nodes to renew their certificates, and finish once all have done so."""
 
 from __future__ import annotations
 
@@ -27,20 +27,20 @@ from pki.tls_info import tls_info
 
 log = structlog.get_logger(__name__)
 
-# Changes are collected for this long before the next check: in a rotation every node has some.
+# Changes are batched for this long, since every node is updated during a rotation.
 _DEBOUNCE_S = 0.1
 _CACHE_SIZE = 20_000
 
 
 class RootRotationLoop:
-    """Drives a root rotation. Checks all nodes once, then each that changes."""
+    """Drives a root rotation. Checks all nodes once, and afterwards only changed nodes."""
 
     def __init__(self, store: ReplicatedStore, issuer: Issuer) -> None:
         self._store = store
         self._issuer = issuer
-        self._issued: dict[tuple[str, bytes], bool] = {}
+        self._issued_cache: dict[tuple[str, bytes], bool] = {}
         self._root: RootCA | None = None
-        self._waiting: set[str] = set()
+        self._pending_nodes: set[str] = set()
 
     async def run(self) -> None:
         """Complete rotations until cancelled."""
@@ -59,9 +59,9 @@ class RootRotationLoop:
                         await self.reconcile(changed)
 
     async def reconcile(self, changed: Iterable[str]) -> None:
-        """Take the next steps after these nodes or the signing root have changed.
+        """Advance the rotation after the nodes in `changed`, or the root CA, have changed.
 
-        Does nothing if that root has signed all certificates.
+        Does nothing if no rotation is in progress and the root has signed all node certificates.
         """
         view = self._store.view()
         cluster = next(iter(view.clusters), None)
@@ -69,19 +69,19 @@ class RootRotationLoop:
             return
         root = cluster.root
         if root != self._root:
-            self._root, self._waiting = root, set()
-            status = self._progress(view.nodes, root)
+            self._root, self._pending_nodes = root, set()
+            status = self._check_progress(view.nodes, root)
         else:
             nodes = [node for node_id in changed if (node := view.nodes.get(node_id)) is not None]
-            status = self._progress(nodes, root)
-            self._waiting.difference_update(changed)
-        self._waiting.update(status.waiting)
+            status = self._check_progress(nodes, root)
+            self._pending_nodes.difference_update(changed)
+        self._pending_nodes.update(status.waiting)
         if status.to_renew:
             log.info("rotation.asking", nodes=len(status.to_renew))
             await self._store.batch(
                 self._renewal_change(node_id, root) for node_id in status.to_renew
             )
-        elif root.rotation is not None and not self._waiting:
+        elif root.rotation is not None and not self._pending_nodes:
             await self._finish(root)
 
     def _renewal_change(self, node_id: str, root: RootCA) -> Callable[[Transaction], None]:
@@ -99,7 +99,7 @@ class RootRotationLoop:
 
         def change(tx: Transaction) -> bool:
             cluster = get_cluster(tx.clusters)
-            is_due = cluster.root == root and not self._progress(tx.nodes, root).waiting
+            is_due = cluster.root == root and not self._check_progress(tx.nodes, root).waiting
             if is_due:
                 tx.clusters.update(replace(cluster, root=new_root))
             return is_due
@@ -107,7 +107,7 @@ class RootRotationLoop:
         if await self._store.update(change):
             log.info("rotation.finished", digest=new_root.digest)
 
-    def _progress(self, nodes: Iterable[Node], root: RootCA) -> RotationProgress:
+    def _check_progress(self, nodes: Iterable[Node], root: RootCA) -> RotationProgress:
         certificate = signer_of(root).certificate
         key = tls_info(certificate.encode()).CertIssuerPublicKey
         return check_progress(nodes, key, lambda node: self._is_issued(certificate, node))
@@ -115,13 +115,13 @@ class RootRotationLoop:
     def _is_issued(self, certificate: str, node: Node) -> bool:
         """Return whether a root signed a node's certificate; results are cached."""
         key = certificate, node.certificate.certificate
-        if not key[1]:
+        if not node.certificate.certificate:
             return False
-        if key not in self._issued:
-            if len(self._issued) >= _CACHE_SIZE:
-                self._issued.clear()
-            self._issued[key] = self._issuer.has_issued(*key)
-        return self._issued[key]
+        if key not in self._issued_cache:
+            if len(self._issued_cache) >= _CACHE_SIZE:
+                self._issued_cache.clear()
+            self._issued_cache[key] = self._issuer.has_issued(*key)
+        return self._issued_cache[key]
 
 
 def _is_relevant(event: StoreEvent) -> bool:

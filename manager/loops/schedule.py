@@ -1,4 +1,4 @@
-"""Assign pending tasks to nodes, or record why none fits."""
+"""The scheduler loop: assign pending tasks to nodes, or record why no node is suitable."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class ScheduleLoop:
             self._scheduler.set_task(task, now_ns)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Process a change of a node or task."""
+        """Update the scheduler's cache of nodes and tasks."""
         is_gone = event.action is Action.REMOVE
         match event.object:
             case Node() as node if is_gone:
@@ -67,7 +67,7 @@ class ScheduleLoop:
                 self._scheduler.set_task(task, self._now_ns())
 
     async def reconcile(self) -> float:
-        """Schedule some tasks and commit; process changes that arrive meanwhile in between."""
+        """Commit the next batch of decisions. Store events are processed between batches."""
         decisions = next(self._round, None)
         if decisions is None:
             if not self._scheduler.has_work:
@@ -102,7 +102,7 @@ class ScheduleLoop:
 def _decisions_change(
     decisions: list[Decision], cached_node: Callable[[str], Node | None]
 ) -> Callable[[Transaction], list[str]]:
-    """Return a change that commits decisions, and returns the tasks of outdated decisions.
+    """Return a change that commits decisions, and returns the task ids of stale decisions.
 
     cached_node: returns a node as the scheduler has seen it.
     """
@@ -117,7 +117,7 @@ def _decisions_change(
                     status = replace(task.status, Err=decision.reason)
                     tx.tasks.update(replace(task, status=status))
             elif recheck.is_still_valid(task, tx.nodes.get(decision.node_id)):
-                assert task is not None, "no decision is valid for a deleted task"
+                assert task is not None, "a valid decision implies that the task exists"
                 tx.tasks.update(_assign(task, decision, tx.now_ns))
             else:
                 stale.append(decision.task_id)

@@ -19,7 +19,7 @@ DEFAULT_HISTORY = 5
 
 
 def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -> ServiceView:
-    """Return a service with its tasks.
+    """Return a service with its tasks, its rollout and the cluster's defaults.
 
     A deleted service that still has tasks is shown as being removed.
     """
@@ -42,7 +42,7 @@ def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -
 
 
 def aborted_ns(view: View, service: Service) -> int:
-    """Return when a global service's last update ended as an aborted rollout; else 0."""
+    """Return the abort time if a global service's last update was an aborted rollout, else 0."""
     rollout = view.rollouts.get(service.id)
     if rollout is None or not rollout.is_global or rollout.state is not RolloutState.ABORTED:
         return 0
@@ -50,12 +50,12 @@ def aborted_ns(view: View, service: Service) -> int:
 
 
 def is_rebalanced(view: View, service: Service) -> bool:
-    """Return whether a service's tasks may be moved, by its label or else the cluster's."""
+    """Return whether automatic rebalancing is enabled, by the service's or the cluster's label."""
     cluster = next(iter(view.clusters), None)
     default = "" if cluster is None else default_rebalance_policy(cluster)
     return service.spec.Labels.get(LABEL, default) == AUTO
 
 
 def default_rebalance_policy(cluster: Cluster) -> str:
-    """Return the cluster's label, for services without their own."""
+    """Return the cluster's rebalance label, the default for services without that label."""
     return cluster.spec.Labels.get(LABEL, "")

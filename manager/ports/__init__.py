@@ -1,1 +1,1 @@
-"""Protocols for the manager's dependencies: disk, network, keys and consensus."""
+"""Interfaces (Protocols) of the manager's dependencies: disk, network, keys and consensus."""

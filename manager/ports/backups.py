@@ -1,4 +1,4 @@
-"""Backups of the cluster's whole state."""
+"""The interface for encrypting and decrypting backups of the cluster state."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from msgspec import Struct
 
 
 class BackupHeader(Struct, frozen=True):
-    """A backup's readable header: cluster, version and time."""
+    """A backup's plaintext header: cluster id, Raft index and creation time."""
 
     ClusterID: str
     Index: int
@@ -24,7 +24,7 @@ class BackupCodec(Protocol):
     def seal(
         self, header: BackupHeader, chunks: Iterable[bytes], existing_key: str = ""
     ) -> tuple[str, Iterator[bytes]]:
-        """Return the key in text form, and the bytes of the backup.
+        """Encrypt a snapshot; return the key in text form, and the content of the backup file.
 
         Creates a key unless `existing_key` is given.
         Errors:  BadBackupKey.
@@ -32,8 +32,8 @@ class BackupCodec(Protocol):
         ...
 
     def open(self, path: Path, key: str) -> Iterator[bytes]:
-        """Yield the chunks of a backup. The content is verified only once the iterator has ended.
+        """Yield the decrypted chunks. The backup is fully verified only after the last chunk.
 
-        Errors:  BadBackup, possibly after some good chunks.
+        Errors:  BadBackup, possibly after some valid chunks were yielded.
         """
         ...

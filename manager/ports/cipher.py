@@ -1,4 +1,4 @@
-"""Encryption of data on disk."""
+"""The interface for encryption at rest."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ class DecryptionFailed(Internal):
     """The data cannot be decrypted: wrong key, wrong associated data, or damaged."""
 
     def __init__(self) -> None:
-        super().__init__("sealed data does not open: it is damaged, or was sealed by another key")
+        super().__init__("cannot decrypt: the data is damaged, or was encrypted with another key")
 
 
 class Cipher(Protocol):
-    """Authenticated encryption; thread-safe.
+    """Authenticated encryption with associated data (AEAD); thread-safe.
 
-    Decryption needs the same `associated` bytes, which reveals a record that was moved to another
-    location.
+    Decryption needs the same `associated` bytes, so a record that was moved to another location
+    fails to decrypt.
     """
 
     def seal(self, plain: bytes, associated: bytes) -> bytes:

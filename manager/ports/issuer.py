@@ -1,4 +1,4 @@
-"""Sign certificates, with the cluster's own key or by an external CA."""
+"""Interfaces for signing certificates, with the cluster's root key or through an external CA."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from pki.certificates import Identity
 
 @dataclass(frozen=True, slots=True)
 class RootKeyPair:
-    """A single root certificate in normalised PEM, and its key; "" with an external CA."""
+    """A root certificate in normalised PEM, and its key, which is "" with an external CA."""
 
     certificate: str
     key: str = field(default="", repr=False)
 
 
 class Issuer(Protocol):
-    """Signs with available keys. Reads the clock; never waits."""
+    """The built-in CA. Signs synchronously with locally available keys."""
 
     def new_root(self) -> RootKeyPair:
-        """Return a new root, valid for 20 years."""
+        """Generate a self-signed root CA, valid for 20 years."""
         ...
 
     def validate_root(self, certificate: str, key: str) -> RootKeyPair:
-        """Return a user's root in normalised form; `key` may be "".
+        """Validate a user-supplied root CA; return it in normalised form. `key` may be "".
 
         Errors:  InvalidSpec with the reason: no certificate or several, not a CA, not
                  self-signed, expires within a year, or the key does not match.
@@ -39,17 +39,17 @@ class Issuer(Protocol):
         """Return a certificate for the new root's name and key, signed by the old root."""
         ...
 
-    def issue(self, signer: Signer, request: bytes, identity: Identity, life_ns: int) -> bytes:
-        """Return the PEM chain of a new certificate for the request's key and this identity.
+    def issue(self, signer: Signer, csr: bytes, identity: Identity, life_ns: int) -> bytes:
+        """Sign a CSR for the given identity; return the PEM chain.
 
-        Ignores everything else in the request. The certificate is valid from an hour ago, for
-        clocks that are slow, and expires with its root at the latest.
+        Only the CSR's public key is used. The certificate is backdated by an hour to allow for
+        clock skew, and expires no later than its root.
         Errors:  BadSigningRequest.
         """
         ...
 
     def digest(self, certificate: str) -> str:
-        """Return a root's SHA-256 in hexadecimal, as in tokens."""
+        """Return the hex SHA-256 digest of a root certificate, as used in join tokens."""
         ...
 
     def new_token(self, certificate: str) -> str:
@@ -65,16 +65,16 @@ class ExternalIssuer(Protocol):
     """Requests certificates from external CAs, trying each URL until one signs."""
 
     async def issue(
-        self, cas: Sequence[ExternalCA], root: str, request: bytes, identity: Identity
+        self, cas: Sequence[ExternalCA], root: str, csr: bytes, identity: Identity
     ) -> bytes:
-        """Return a CA's PEM chain, after checking its key, identity and root.
+        """Have an external CA sign a CSR; verify the key, identity and root; return the chain.
 
         Errors:  ExternalIssuerFailed, with each CA's response.
         """
         ...
 
     async def cross_sign(self, cas: Sequence[ExternalCA], new: str, old: RootCA) -> str:
-        """Return the new root's name and key, certified by the old root's CAs.
+        """Return the new root certificate, cross-signed by the old root's external CAs.
 
         Errors:  ExternalIssuerFailed.
         """

@@ -1,4 +1,4 @@
-"""Forward signing requests to the leader."""
+"""The interface for forwarding certificate signing requests to the leader."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ class LeaderCA(Protocol):
     async def issue(
         self, address: str, request: IssueNodeCertificateRequest
     ) -> IssueNodeCertificateResponse:
-        """Return the leader's response; the request names the node that it is for.
+        """Return the leader's response. `request.on_behalf_of` identifies the requesting node.
 
-        Errors:  the leader's; Unavailable if it cannot be reached.
+        Errors:  any error that the leader returns; Unavailable if it cannot be reached.
         """
         ...

@@ -1,4 +1,4 @@
-"""The leader, and the forwarding of requests to it."""
+"""Interfaces for finding the leader, and for forwarding API requests to it."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Leadership(Protocol):
 
     @property
     def is_leader(self) -> bool:
-        """Whether this manager leads, as far as it knows."""
+        """Whether this manager believes that it is the leader."""
         ...
 
     @property
@@ -40,28 +40,28 @@ class Leadership(Protocol):
         ...
 
     async def wait_leader_lost(self, address: str) -> None:
-        """Wait until the leader at this address is known to have lost its role."""
+        """Wait until the manager at this address is known to have lost leadership."""
         ...
 
     async def read_barrier(self) -> None:
         """Wait until the local state includes everything committed before the call.
 
-        Errors:  Unavailable without a leader, within seconds.
+        Errors:  Unavailable if there is no leader for a few seconds.
         """
         ...
 
 
 class LeaderClient(Protocol):
-    """Sends requests to the leading manager."""
+    """Sends API requests to the leader."""
 
     async def connect(self, address: str) -> None:
         """Connect to the manager at this address. Errors: Unreachable."""
         ...
 
     async def forward(self, address: str, request: ApiRequest) -> ApiResponse:
-        """Have the manager at this address serve the request; call `connect` first.
+        """Forward an API request to the manager at `address`. Call `connect` first.
 
-        Errors:  NotLeader, Unreachable: nothing was done; OutcomeUnknown if the connection broke
-                 afterwards.
+        Errors:  NotLeader, Unreachable: the request had no effect. OutcomeUnknown: the connection
+                 broke after the request was sent.
         """
         ...

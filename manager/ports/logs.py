@@ -1,4 +1,4 @@
-"""Logs of tasks on any node of the cluster."""
+"""The interface for reading the logs of tasks on any node of the cluster."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from manager.core.logs.selection import LogSelector
 
 
 class ClusterLogs(Protocol):
-    """The leader's log broker, from any manager."""
+    """Gives any manager access to the leader's log broker."""
 
     def read(self, selection: LogSelector, options: LogOptions) -> AsyncIterator[bytes]:
-        """Yield whole frames of the multiplexed stream, or text of tasks with a terminal.
+        """Yield complete frames of Docker's multiplexed stream, or raw text for tasks with a TTY.
 
-        Errors:  Unavailable when no manager leads, or the leader is lost.
+        Errors:  Unavailable if there is no leader, or the leader is lost.
         """
         ...

@@ -1,4 +1,4 @@
-"""Status of managers, as they see themselves."""
+"""The interface for querying the Raft status that each manager reports for itself."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The managers of the cluster as Raft members, and how the leader sees them."""
+"""The interface for listing and changing the Raft membership."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ __all__ = ["RaftMember", "RaftMembers"]
 
 
 class RaftMembers(Protocol):
-    """The membership. Only the leader changes it."""
+    """The cluster's Raft members. Only the leader can change the membership."""
 
     def list_local(self) -> Sequence[RaftMember]:
         """Return the members in this manager's log, including learners."""
         ...
 
     async def list_from_leader(self) -> Sequence[RaftMember]:
-        """Return the members as the leader sees them; the local list if it does not respond."""
+        """Return the leader's member list, or the local list if the leader does not respond."""
         ...
 
     async def remove(self, raft_id: int) -> None:

@@ -21,7 +21,7 @@ class Metrics(Protocol):
     """Collects metrics."""
 
     def observe_write(self, seconds: float) -> None:
-        """Record a durable write of the log."""
+        """Record the duration of a durable write to the Raft log."""
         ...
 
     def observe_proposal(self, outcome: str, seconds: float) -> None:
@@ -29,5 +29,5 @@ class Metrics(Protocol):
         ...
 
     def render(self, extra_gauges: Iterable[Gauge] = ()) -> bytes:
-        """Return all metrics and these gauges in Prometheus' format."""
+        """Return all metrics, plus `extra_gauges`, in the Prometheus text format."""
         ...

@@ -1,4 +1,4 @@
-"""External servers of a rollout: Prometheus, a webhook, and a receiver of notifications."""
+"""The interface to a rollout's external servers: Prometheus, webhooks, notification receivers."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from manager.core.credentials import HttpCredentials
 
 
 class MetricsProvider(Protocol):
-    """Sends HTTP requests. Without a response, each call raises Unavailable with the reason."""
+    """Sends HTTP requests. Every method raises Unavailable if the server does not respond."""
 
     async def query(self, server: str, query: str, credentials: HttpCredentials) -> float | None:
         """Return the current value of a query; None if there is no data.
@@ -21,11 +21,11 @@ class MetricsProvider(Protocol):
     async def call_webhook(
         self, webhook: str, rollout: Mapping[str, object], credentials: HttpCredentials
     ) -> str:
-        """Send a rollout to a webhook; return why it rejects, "" if it approves."""
+        """Send a rollout to a webhook; return the rejection reason, or "" if it approves."""
         ...
 
     async def notify(
         self, address: str, body: Mapping[str, object], credentials: HttpCredentials
     ) -> None:
-        """Send a notification. Errors: InvalidArgument if another attempt cannot help."""
+        """Send a notification. Errors: InvalidArgument if the failure is not retryable."""
         ...

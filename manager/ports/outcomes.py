@@ -1,4 +1,4 @@
-"""Outcomes of a change when leadership moves: certainly not made, or unknown."""
+"""Errors of a write during a leader change: it either had no effect, or has an unknown outcome."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from api.errors import Unavailable
 
 
 class NotDone(Unavailable):
-    """The change was certainly not made, and may be retried."""
+    """The write definitely had no effect, and is safe to retry."""
 
 
 class NotLeader(NotDone):
-    """The manager does not lead."""
+    """The manager that received the write is not the leader."""
 
     def __init__(self) -> None:
         super().__init__("this manager is not the leader")
@@ -24,7 +24,7 @@ class Unreachable(NotDone):
 
 
 class OutcomeUnknown(Unavailable):
-    """The leader was lost during the request: the change may have been made, or may still be."""
+    """The leader was lost during the request: the write may or may not take effect."""
 
     def __init__(self) -> None:
         super().__init__(

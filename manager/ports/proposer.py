@@ -1,4 +1,4 @@
-"""Access to the replicated log."""
+"""The interface through which the store proposes Raft entries and performs linearizable reads."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ class Proposer(Protocol):
     """Commits entries, and confirms that the local state is current."""
 
     async def propose(self, data: bytes) -> int:
-        """Return the entry's log index once it is committed and applied here.
+        """Propose an entry; return its log index once it is committed and applied locally.
 
-        Errors:  NotDone (including NotLeader) if it will certainly never be; OutcomeUnknown.
+        Errors:  NotDone (including NotLeader) if it will never be committed; OutcomeUnknown.
         """
         ...
 
     async def read_barrier(self) -> None:
         """Wait until the local state includes everything committed before the call.
 
-        Errors:  Unavailable without a leader, within seconds.
+        Errors:  Unavailable if there is no leader for a few seconds.
         """
         ...

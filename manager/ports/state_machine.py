@@ -7,7 +7,7 @@ from typing import Protocol
 
 
 class StateMachine(Protocol):
-    """A state that depends on the log alone: equal entries give equal states on all managers.
+    """A deterministic state machine: the same entries give the same state on all managers.
 
     Calls come from the event loop. Only `load`, and the iterator that `snapshot` returns, run in a
     thread, while entries are applied and the state is read. An error from `apply` or `load` stops
@@ -15,7 +15,7 @@ class StateMachine(Protocol):
     """
 
     def apply(self, index: int, data: bytes) -> None:
-        """Apply a committed command. Indexes rise, and each command comes once."""
+        """Apply a committed command. Each command is applied once, in index order."""
         ...
 
     def snapshot(self) -> Iterator[bytes]:

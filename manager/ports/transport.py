@@ -1,4 +1,4 @@
-"""Transport of consensus messages to other members."""
+"""The interface for sending Raft messages to other members."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ class MemberRemoved(Forbidden):
 
 
 class NodeRemoved(MemberRemoved):
-    """The sender's whole node was removed, after its member."""
+    """The sender's node was removed from the cluster, in addition to its Raft member."""
 
     def __init__(self, node_id: str) -> None:
         Forbidden.__init__(self, f"node {node_id} was removed from the cluster")
 
 
 class WrongMember(Conflict):
-    """The message is for a member other than the one at this address."""
+    """The message is addressed to a different Raft id than the receiver's."""
 
     def __init__(self, raft_id: int) -> None:
         super().__init__(f"raft member {raft_id} is not here")
@@ -47,14 +47,14 @@ class TransportEvents(Protocol):
 
 
 class RaftTransport(Protocol):
-    """Sends messages to other members, in order and without waiting. Messages may be lost."""
+    """Sends messages to other members, in order and without blocking. Messages may be lost."""
 
     def set_addresses(self, addresses: Mapping[int, str]) -> None:
         """Set the members' addresses (`host:port`); forget all other members."""
         ...
 
     def set_address(self, raft_id: int, address: str) -> None:
-        """Set the address of one member, which `set_addresses` may not have named yet."""
+        """Set the address of one member, which may not be in the applied membership yet."""
         ...
 
     def send(self, message: Message) -> None:
@@ -62,7 +62,7 @@ class RaftTransport(Protocol):
         ...
 
     async def send_snapshot(self, message: Message, chunks: AsyncIterator[bytes]) -> None:
-        """Send a message of kind SNAPSHOT and the snapshot; return once the receiver has stored it.
+        """Send a SNAPSHOT message and its chunks; return once the receiver has stored them.
 
         Errors:  SnapshotNotSent.
         """

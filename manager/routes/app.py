@@ -1,4 +1,4 @@
-"""The manager's HTTP application: middleware, check for a leader, routes."""
+"""The manager's HTTP application: the routes, behind the feature gate and the leader proxy."""
 
 from __future__ import annotations
 

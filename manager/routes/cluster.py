@@ -1,4 +1,4 @@
-"""Requests of `skep cluster`, in addition to Docker's API."""
+"""Routes under /cluster for `skep cluster`: status, backup and events. Not in Docker's API."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ KEY_HEADER = "Skep-Backup-Key"
 
 @router.get("/cluster/status")
 async def get_status(env: Manager) -> JsonResponse:
-    """Show the managers: the leader, each one's progress, and missing ones."""
+    """Return the Raft status of every manager, including unreachable managers."""
     return JsonResponse(await cluster_status(env))
 
 
 @router.get("/cluster/backup")
 async def get_backup(env: Manager, request: Request) -> StreamResponse:
-    """Send the whole state as a file; its key is in a header and is not stored.
+    """Stream an encrypted backup. The key is returned in a header, and is not stored.
 
     If the request has a key in that header, the file is encrypted with it.
     """

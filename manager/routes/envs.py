@@ -1,4 +1,4 @@
-"""Environments that routes pass to the operations. The wiring sets them on the application."""
+"""FastAPI dependencies that give routes their environments, which wiring.py sets on the app."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from manager.routes.local_call import serve_local
 
 
 def _from_app(name: str) -> Callable[[Request], Awaitable[Any]]:
-    # A coroutine function, since FastAPI sends plain ones through a thread.
+    # A coroutine function, since FastAPI runs synchronous dependencies in a thread pool.
     async def read(request: Request) -> Any:
         return getattr(request.app.state, name)
 
@@ -26,8 +26,8 @@ Cluster = Annotated[ClusterEnv, Depends(_from_app("cluster_env"))]
 Manager = Annotated[ManagerEnv, Depends(_from_app("manager_env"))]
 
 
-async def _own_api(request: Request) -> Callable[[ApiRequest], Awaitable[ApiResponse]]:
+async def _get_local_api(request: Request) -> Callable[[ApiRequest], Awaitable[ApiResponse]]:
     return partial(serve_local, request.app)
 
 
-OwnApi = Annotated[Callable[[ApiRequest], Awaitable[ApiResponse]], Depends(_own_api)]
+LocalApi = Annotated[Callable[[ApiRequest], Awaitable[ApiResponse]], Depends(_get_local_api)]

@@ -1,4 +1,4 @@
-"""Refuse writes that use a feature which some manager lacks, before they go to the leader."""
+"""Reject writes that need a feature that some manager lacks, as during a rolling upgrade."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
     "configs": json_decoder(ConfigSpec),
 }
 _DECODE_SWARM: Final = json_decoder(SwarmSpec)
-_SENDS_SPEC: Final = re.compile(rf"/({'|'.join(_DECODERS)})/(?:create|(.+)/update)")
+_PATH_WITH_SPEC: Final = re.compile(rf"/({'|'.join(_DECODERS)})/(?:create|(.+)/update)")
 
 
 class FeatureGate:
@@ -39,11 +39,14 @@ class FeatureGate:
         self._app = app
         self._store = store
         self._leadership = leadership
-        self._newest = max(feature.schema for feature in FEATURES)
+        self._max_feature_schema = max(feature.schema for feature in FEATURES)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Errors: FeatureUnavailable, InvalidArgument, Unavailable."""
-        if scope["method"] not in READ_METHODS and self._store.view().schema < self._newest:
+        if (
+            scope["method"] not in READ_METHODS
+            and self._store.view().schema < self._max_feature_schema
+        ):
             request = Request(scope, receive)
             body = await read_body(request)
             await self._check(request, body)
@@ -52,23 +55,23 @@ class FeatureGate:
 
     async def _check(self, request: Request, body: bytes) -> None:
         view = self._store.view()
-        if find_missing_feature(_write_of(request, body, view), view.schema) is None:
+        if find_missing_feature(_parse_write_request(request, body, view), view.schema) is None:
             return
         # The leader may have raised the schema a moment ago.
         await self._leadership.read_barrier()
         view = self._store.view()
-        if feature := find_missing_feature(_write_of(request, body, view), view.schema):
+        if feature := find_missing_feature(_parse_write_request(request, body, view), view.schema):
             raise FeatureUnavailable(feature)
 
 
-def _write_of(request: Request, body: bytes, view: View) -> WriteRequest:
+def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequest:
     path: str = request.scope["path"]
     if path == "/swarm/update" and body:
         return WriteRequest(
             path, _DECODE_SWARM(body), next((cluster.spec for cluster in view.clusters), None)
         )
-    match = _SENDS_SPEC.fullmatch(path)
-    # A rollback ignores the spec that it sends.
+    match = _PATH_WITH_SPEC.fullmatch(path)
+    # The spec in a rollback request is ignored.
     is_rollback = request.query_params.getlist("rollback") == ["previous"]
     if match is None or not body or (is_rollback and match[1] == "services" and match[2]):
         return WriteRequest(path)

@@ -1,4 +1,4 @@
-"""The request of `skep gateway status`."""
+"""The route behind `skep gateway status`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ router = APIRouter()
 
 @router.get("/cluster/gateway")
 async def get_gateway(env: Cluster, manager: Manager) -> JsonResponse:
-    """Show the HTTP routes, their certificates, and problems. The leader has the nodes' reports."""
+    """Return the HTTP routes, certificates and problems. Only the leader has node reports."""
     monitor = env.rollout_monitor()
     latest = None if monitor is None else dict(monitor.reports.latest)
     view, now_ns = env.store.view(), manager.clock.now_ns()

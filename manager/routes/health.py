@@ -15,13 +15,13 @@ router = APIRouter()
 
 @router.get("/health/live")
 async def live() -> JsonResponse:
-    """Answer that the process serves."""
+    """Liveness probe: always succeeds."""
     return JsonResponse({"status": "live"})
 
 
 @router.get("/health/ready")
 async def ready(env: Manager) -> JsonResponse:
-    """Return whether this manager can serve requests: 503 while locked, or without a leader."""
+    """Readiness probe: 503 while this manager is locked or has no leader."""
     await check_ready(env)
     return JsonResponse({"status": "ready"})
 

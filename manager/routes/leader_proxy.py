@@ -1,4 +1,4 @@
-"""Serve reads on any manager, behind a read barrier, and send writes to the leader."""
+"""Forward writes from a follower to the leader; serve reads locally, behind a read barrier."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from process.tasks import race
 
 # An election takes a second or two; a longer wait means that there is no quorum.
 LEADER_WAIT_S = 4.0
-# Changes take milliseconds; this limit is for a leader that accepts requests but never responds.
+# Writes take milliseconds; this limit is for a leader that accepts requests but never responds.
 _FORWARD_TIMEOUT_S = 30.0
-# The response may still arrive after another leader is known.
+# How long to keep waiting for the old leader's response after the leader has changed.
 _LATE_RESPONSE_S = 0.5
 _RETRY_S = 0.05
 _LEADER_READ_TIMEOUT_S = 3.0
@@ -34,7 +34,7 @@ IS_STALE = "is_stale"
 
 
 class ForwardedState:
-    """Marks a forwarded request in the scope's state; records whether it was refused."""
+    """Marks a request as forwarded in the ASGI scope; records a NotDone error, if raised."""
 
     not_done: NotDone | None = None
 
@@ -48,13 +48,14 @@ _LEADER_READS = re.compile(r"/services/[^/]+/rollouts?|/cluster/gateway")
 
 
 class LeaderProxy:
-    """An ASGI application that serves requests by `app` here, or forwards them to the leader.
+    """ASGI middleware that passes a request to the local `app`, or forwards it to the leader.
 
-    A write that was certainly not made, since leadership moved, is repeated for up to
-    `LEADER_WAIT_S`. A write that may have been made ends as OutcomeUnknown.
-    A request with `ForwardedState` in its scope's state comes from another manager and is never
-    forwarded again: two managers that each take the other for the leader would pass it back and
-    forth.
+    A write that definitely had no effect, because leadership changed, is retried for up to
+    `LEADER_WAIT_S`. A write that may have taken effect fails with OutcomeUnknown.
+
+    A request with `ForwardedState` in its scope comes from another manager, and is never forwarded
+    again. Otherwise two managers that each consider the other the leader would loop forever.
+
     is_upgraded: whether every manager is new enough to keep the statistics of rollouts.
     """
 
@@ -71,7 +72,7 @@ class LeaderProxy:
         self._is_upgraded = is_upgraded
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve one request. Errors: NoLeader, OutcomeUnknown, and those of the routes."""
+        """Serve one request. Errors: NoLeader, OutcomeUnknown, and any error of a route."""
         forwarded: ForwardedState | None = scope["state"].get(FORWARDED)
         if forwarded is not None:
             await self._serve_forwarded(forwarded, scope, receive, send)
@@ -83,7 +84,7 @@ class LeaderProxy:
             await self._leadership.read_barrier()
             await self._app(scope, receive, send)
         else:
-            await self._write(scope, receive, send)
+            await self._serve_write(scope, receive, send)
 
     async def _serve_forwarded(
         self, forwarded: ForwardedState, scope: Scope, receive: Receive, send: Send
@@ -99,7 +100,7 @@ class LeaderProxy:
             raise
 
     async def _read_from_leader(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve a read by the leader if possible, and else from this manager's own state."""
+        """Forward a read to the leader if possible; otherwise serve it from the local state."""
         try:
             await self._leadership.read_barrier()
         except Unavailable:
@@ -119,16 +120,16 @@ class LeaderProxy:
         scope["state"][IS_STALE] = True
         try:
             await self._app(scope, receive, send)
-        except NotFound as error:  # the state may just be too old to have it
+        except NotFound as error:  # the object may be missing only because the state is stale
             raise NoLeader from error
 
-    async def _write(self, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _serve_write(self, scope: Scope, receive: Receive, send: Send) -> None:
         body = await read_body(Request(scope, receive))
         loop = asyncio.get_running_loop()
         deadline = loop.time() + LEADER_WAIT_S
         while True:
             try:
-                await self._attempt(scope, body, receive, send)
+                await self._try_write(scope, body, receive, send)
             except NotDone as error:
                 if loop.time() + _RETRY_S > deadline:
                     raise NoLeader from error
@@ -136,7 +137,7 @@ class LeaderProxy:
             else:
                 return
 
-    async def _attempt(self, scope: Scope, body: bytes, receive: Receive, send: Send) -> None:
+    async def _try_write(self, scope: Scope, body: bytes, receive: Receive, send: Send) -> None:
         """Serve a write on the current leader. Errors: NotDone, OutcomeUnknown."""
         if self._leadership.is_leader:
             await self._app(scope, replay_body(body, receive), send)
@@ -147,7 +148,7 @@ class LeaderProxy:
         await _send_response(send, await self._forward(address, _to_api_request(scope, body)))
 
     async def _forward(self, address: str, request: ApiRequest) -> ApiResponse:
-        """Return the leader's response; give up when another manager leads.
+        """Forward a request and return the response; give up if the leader changes.
 
         Errors:  NotDone; OutcomeUnknown without a response.
         """
@@ -161,10 +162,10 @@ class LeaderProxy:
     async def _run_while_leader(
         self, address: str, work: Awaitable[object], grace_s: float
     ) -> bool:
-        """Run the work; return whether it finished before the leader was lost.
+        """Run `work`; return whether it finished before the manager at `address` lost leadership.
 
         grace_s: how long it may continue after that.
-        Errors:  those of the work.
+        Errors:  any error that `work` raises.
         """
         lost = asyncio.wait_for(self._leadership.wait_leader_lost(address), _FORWARD_TIMEOUT_S)
         async with race(work, lost) as (task, _):

@@ -13,7 +13,7 @@ from manager.routes.leader_proxy import FORWARDED, ForwardedState
 async def serve_forwarded(app: ASGIApp, request: ApiRequest) -> ApiResponse:
     """Serve a request that another manager forwarded.
 
-    Errors:  NotDone if this manager does not lead, or lost leadership before it did anything.
+    Errors:  NotDone if this manager is not the leader, and the request had no effect.
     """
     forwarded = ForwardedState()
     response = await _serve(app, request, {FORWARDED: forwarded})
@@ -31,7 +31,7 @@ async def _serve(app: ASGIApp, request: ApiRequest, state: dict[str, object]) ->
     call = _Call(request.body)
     await app(_build_scope(request, state), call.receive, call.send)
     if (task := asyncio.current_task()) is not None and task.cancelling():
-        raise asyncio.CancelledError  # the application treats it as a client that disconnected
+        raise asyncio.CancelledError  # the app swallowed the cancellation as a client disconnect
     return call.response()
 
 

@@ -1,4 +1,4 @@
-"""The application of a locked manager."""
+"""The HTTP application of a locked manager, which waits for `docker swarm unlock`."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ def locked_api(unlock: Unlock) -> Api:
 
     @router.post("/swarm/unlock")
     async def post_unlock(
-        wanted: Annotated[SwarmUnlockRequest, body(SwarmUnlockRequest)],
+        unlock_request: Annotated[SwarmUnlockRequest, body(SwarmUnlockRequest)],
     ) -> EmptyResponse:
-        await unlock(wanted.UnlockKey)
+        await unlock(unlock_request.UnlockKey)
         return EmptyResponse(200)
 
     @router.get("/health/live")

@@ -1,4 +1,4 @@
-"""Logs of services and tasks over HTTP."""
+"""Routes for `docker service logs`: the logs of services and tasks."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ router = APIRouter()
 
 @router.get("/services/{ref}/logs")
 async def get_service_logs(request: Request, ref: str, query: Query, env: Cluster) -> Response:
-    """Stream the logs of a service's tasks: 400 without a stream, 404 if there is none."""
+    """Stream a service's logs: 400 if neither stdout nor stderr is set, 404 if not found."""
     return _stream_response(request, read_service_logs(env, ref, _parse_options(query)))
 
 
 @router.get("/tasks/{ref}/logs")
 async def get_task_logs(request: Request, ref: str, query: Query, env: Cluster) -> Response:
-    """Stream a task's log: 400 without a stream, 404 if there is none."""
+    """Stream a task's log: 400 if neither stdout nor stderr is set, 404 if not found."""
     return _stream_response(request, read_task_logs(env, ref, _parse_options(query)))
 
 

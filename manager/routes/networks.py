@@ -1,4 +1,4 @@
-"""Networks of the cluster over HTTP; agents add the node's own networks."""
+"""Routes for swarm-scoped networks. The agent merges in the node's local networks."""
 
 from __future__ import annotations
 
@@ -31,15 +31,15 @@ async def get_networks(env: Cluster) -> JsonResponse:
 
 @router.post("/networks/create")
 async def post_network(
-    env: Cluster, wanted: Annotated[NetworkCreateRequest, body(NetworkCreateRequest)]
+    env: Cluster, create_request: Annotated[NetworkCreateRequest, body(NetworkCreateRequest)]
 ) -> JsonResponse:
     """Create a network of the cluster: 409 if its name is taken."""
-    return JsonResponse(await create_network(env, wanted), status=201)
+    return JsonResponse(await create_network(env, create_request), status=201)
 
 
 @router.get("/networks/{ref}")
 async def get_network(ref: str, env: Cluster, query: Query, request: Request) -> JsonResponse:
-    """Show one network of the cluster; its status only from API 1.52 on."""
+    """Inspect a swarm-scoped network. `Status` is included from API 1.52."""
     network = await inspect_network(env, ref, is_verbose=query.boolean("verbose"))
     has_status = version_of(request) >= _STATUS_SINCE
     return JsonResponse(network if has_status else replace(network, Status=UNSET))

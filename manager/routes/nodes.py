@@ -1,4 +1,4 @@
-"""Nodes over HTTP."""
+"""Routes under /nodes."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def get_node(ref: str, env: Cluster) -> JsonResponse:
 
 @router.delete("/nodes/{ref}")
 async def delete_node(ref: str, env: Cluster, query: Query) -> EmptyResponse:
-    """Remove a node: 400 while it is up or a manager, unless forced."""
+    """Remove a node: 400 if it is a manager, or if it is up and `force` is not set."""
     await remove_node(env, ref, force=query.boolean("force"))
     return EmptyResponse(200)
 

@@ -1,4 +1,4 @@
-"""Rollouts over HTTP."""
+"""Routes that inspect and control canary and blue-green rollouts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Secrets and configs over HTTP."""
+"""Routes under /secrets and /configs."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ router = APIRouter()
 def _add_routes(kind: ContentKind[Any]) -> None:
     resource = kind.table.kind
     prefix = f"/{resource}s"
-    sent_spec = body(kind.spec)
+    spec_body = body(kind.spec)
 
     @router.get(prefix)
     async def get_all(env: Cluster, query: Query) -> JsonResponse:
@@ -45,7 +45,7 @@ def _add_routes(kind: ContentKind[Any]) -> None:
         return JsonResponse(await list_contents(env, kind, query.filters()))
 
     @router.post(f"{prefix}/create")
-    async def post(env: Cluster, request: Request, spec: Any = sent_spec) -> JsonResponse:
+    async def post(env: Cluster, request: Request, spec: Any = spec_body) -> JsonResponse:
         """Create an object: 409 if its name is taken."""
         check_and_log_labels(spec.Labels, LabelScope.SECRET)
         if spec.Templating is not None and version_of(request) < _TEMPLATING_SINCE:
@@ -68,9 +68,9 @@ def _add_routes(kind: ContentKind[Any]) -> None:
 
     @router.post(f"{prefix}/{{ref}}/update")
     async def post_update(
-        ref: str, env: Cluster, query: Query, request: Request, spec: Any = sent_spec
+        ref: str, env: Cluster, query: Query, request: Request, spec: Any = spec_body
     ) -> EmptyResponse:
-        """Replace an object's labels. New content creates a version, if the object allows this."""
+        """Update the labels. With automatic rotation enabled, new data creates a new version."""
         version = parse_object_version(resource, query)
         stored = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
         check_and_log_labels(spec.Labels, LabelScope.SECRET, stored)

@@ -1,4 +1,4 @@
-"""Fields of services that older API versions do not have.
+"""API version compatibility: drop the service spec fields that a client's API version lacks.
 
 Source:  the version history of the Engine API.
 """
@@ -13,7 +13,7 @@ from api.versions import Version, format_version
 STATUS_SINCE = (1, 41)
 _JOBS_SINCE = (1, 41)
 _CONTAINER = "TaskTemplate.ContainerSpec"
-_ADDED = {
+_FIELD_ADDED_IN = {
     f"{_CONTAINER}.Sysctls": (1, 40),
     f"{_CONTAINER}.Privileges.CredentialSpec.Config": (1, 40),
     f"{_CONTAINER}.Configs.Runtime": (1, 40),
@@ -36,9 +36,9 @@ _ADDED = {
 def translate_spec(spec: ServiceSpec, version: Version) -> tuple[ServiceSpec, list[str]]:
     """Return a spec without the fields of newer versions, and a warning for each.
 
-    Errors:  InvalidArgument for a job, which would become a service that never completes.
+    Errors:  InvalidArgument for a job before API 1.41, which would otherwise become a service.
     """
     is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
     if is_job and version < _JOBS_SINCE:
         raise InvalidArgument(f"jobs need API v{format_version(_JOBS_SINCE)} or newer")
-    return without_newer_fields(spec, version, _ADDED)
+    return without_newer_fields(spec, version, _FIELD_ADDED_IN)

@@ -1,4 +1,4 @@
-"""Services over HTTP."""
+"""Routes under /services."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from manager.cluster.services.create import create_service
 from manager.cluster.services.inspect import inspect_service
 from manager.cluster.services.list import list_services
 from manager.cluster.services.remove import remove_service
-from manager.cluster.services.revisions import list_revisions, return_to_revision
+from manager.cluster.services.revisions import list_revisions, roll_back_to_revision
 from manager.cluster.services.update import AuthSource, roll_back_service, update_service
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
@@ -71,7 +71,7 @@ async def post_service_update(
     version = parse_object_version("service", query)
     match query.text("rollback"):
         case "" | "none":
-            auth = _registry_auth(request, query)
+            auth = _parse_registry_auth(request, query)
             spec, warnings = translate_spec(spec, version_of(request))
             updated = await update_service(env, ref, version, spec, auth, author_of(request))
             return JsonResponse(_with_warnings(updated, warnings))
@@ -89,8 +89,8 @@ async def get_revisions(ref: str, env: Cluster) -> JsonResponse:
 
 @router.post("/services/{ref}/revisions/{number}")
 async def post_revision(ref: str, number: int, env: Cluster, request: Request) -> JsonResponse:
-    """Return a service to an earlier revision."""
-    return JsonResponse(await return_to_revision(env, ref, number, author_of(request)))
+    """Roll a service back to an earlier revision."""
+    return JsonResponse(await roll_back_to_revision(env, ref, number, author_of(request)))
 
 
 def _with_warnings(
@@ -101,8 +101,11 @@ def _with_warnings(
     return replace(response, Warnings=[*(response.Warnings or []), *warnings])
 
 
-def _registry_auth(request: Request, query: Arguments) -> str | AuthSource:
-    """Return the request's credentials, or which earlier ones to keep. Errors: InvalidArgument."""
+def _parse_registry_auth(request: Request, query: Arguments) -> str | AuthSource:
+    """Return the request's registry credentials, or else its `registryAuthFrom`.
+
+    Errors:  InvalidArgument.
+    """
     if auth := request.headers.get("x-registry-auth", ""):
         return auth
     try:

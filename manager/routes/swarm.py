@@ -1,4 +1,4 @@
-"""The swarm over HTTP: the managers' part. The agent serves init and join."""
+"""Routes under /swarm, and the manager's part of /info. The agent serves init and join."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from manager.cluster.swarm.inspect import describe_swarm, inspect_swarm
 from manager.cluster.swarm.leave import leave
 from manager.cluster.swarm.unlock_key import show_unlock_key
 from manager.cluster.swarm.update import Rotations, update_swarm
-from manager.routes.envs import Cluster, OwnApi
+from manager.routes.envs import Cluster, LocalApi
 from manager.routes.object_version import parse_object_version
 
 router = APIRouter()
@@ -30,7 +30,7 @@ async def get_swarm(env: Cluster) -> JsonResponse:
 async def post_swarm(
     env: Cluster, query: Query, spec: Annotated[SwarmSpec, body(SwarmSpec)]
 ) -> EmptyResponse:
-    """Change the swarm's spec, and replace tokens or the unlock key."""
+    """Update the swarm's spec, and rotate join tokens or the unlock key."""
     rotations = Rotations(
         worker_token=query.strict_boolean("rotateWorkerToken"),
         manager_token=query.strict_boolean("rotateManagerToken"),
@@ -47,19 +47,19 @@ async def get_unlock_key(env: Cluster) -> JsonResponse:
 
 
 @router.post("/swarm/leave")
-async def post_leave(env: Cluster, ask: OwnApi, query: Query) -> EmptyResponse:
-    """Let this manager leave: 503 without `force`, if the cluster needs it."""
-    await leave(env, ask, force=query.boolean("force"))
+async def post_leave(env: Cluster, call_api: LocalApi, query: Query) -> EmptyResponse:
+    """Prepare this manager to leave the swarm: 503 without `force`."""
+    await leave(env, call_api, force=query.boolean("force"))
     return EmptyResponse(200)
 
 
 @router.get("/info")
 async def get_info(env: Cluster) -> JsonResponse:
-    """Show the managers' part of `docker info` for the swarm."""
+    """Return the manager's part of the swarm section of `docker info`."""
     return JsonResponse(await describe_swarm(env))
 
 
 @router.post("/swarm/unlock")
 async def post_unlock() -> EmptyResponse:
-    """Refuse: a manager with these routes is not locked."""
+    """Reject the request: a locked manager serves routes/locked.py instead of these routes."""
     raise SwarmNotLocked

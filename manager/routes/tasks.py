@@ -1,4 +1,4 @@
-"""Tasks over HTTP."""
+"""Routes under /tasks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ router = APIRouter()
 
 @router.get("/tasks")
 async def get_tasks(request: Request, env: Cluster, query: Query) -> JsonResponse:
-    """List tasks. Traefik, which sends requests to every running task, gets those with traffic."""
+    """List tasks.
+
+    Traefik routes requests to every listed task, so it sees only the tasks that should get traffic.
+    """
     is_traefik = request.headers.get("user-agent", "").startswith("Traefik")
     return JsonResponse(await list_tasks(env, query.filters(), only_serving=is_traefik))
 

@@ -1,4 +1,4 @@
-"""Convert assignments and task reports to messages and back."""
+"""Convert assignments to protobuf messages, and task status reports from them."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from protos.skep.v1.dispatcher_pb2 import (
     AssignmentsMessage,
 )
 
-# A message ends with the item that exceeds this size; an item has at most 1.5 MB.
+# A soft limit: a message may exceed it by its last item, which is at most 1.5 MB.
 _MESSAGE_BYTES = 1_000_000
-# Much more than a task's status needs, and much less than a change of the store may have.
+# Far more than a task status needs, and far below the size limit of a store transaction.
 _STATUS_LIMIT_BYTES = 256 << 10
 _ENCODER = msgspec.msgpack.Encoder()
 _STATUS = msgspec.msgpack.Decoder(TaskStatus)

@@ -1,6 +1,6 @@
-"""Authentication, authorization and errors of the manager's gRPC server.
+"""Authentication, authorization and error mapping for the manager's gRPC server.
 
-Every call passes here. The certificate of the connection identifies the caller; the method's row in
+The interceptor sees every call. The client certificate identifies the caller; the method's row in
 `roles.METHODS` lists the permitted roles. A SkepError becomes a status, which
 `protos.errors.translate_rpc_errors` converts back at the caller.
 """
@@ -54,8 +54,8 @@ def caller() -> Identity:
     return _caller.get()
 
 
-class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # generic in stubs alone
-    """An interceptor of one server; streaming methods behind it are async generators."""
+class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # generic only in stubs
+    """Authenticates and authorizes every call. Streaming handlers must be async generators."""
 
     def __init__(
         self,
@@ -88,20 +88,20 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         if handler is None:
             return handler  # no such method: the library returns UNIMPLEMENTED
         method = handler_call_details.method
-        guarded = self._handlers.get(method)
-        if guarded is None:
-            guarded = self._handlers[method] = self._wrap(handler, method)
-        return guarded
+        wrapped = self._handlers.get(method)
+        if wrapped is None:
+            wrapped = self._handlers[method] = self._wrap(handler, method)
+        return wrapped
 
     def identify(self, context: grpc.aio.ServicerContext[Any, Any], method: str) -> Identity:
         """Return the caller; Unauthenticated or Forbidden when it may not call the method."""
-        identity = self._identity(context)
+        identity = self._authenticate(context)
         if identity.role not in self._methods.get(method, frozenset()):
             log.warning("rpc.refused", method=method, node_id=identity.node_id, role=identity.role)
             raise NotAllowed(f"{identity.role} may not call {method}")
         return identity
 
-    def _identity(self, context: grpc.aio.ServicerContext[Any, Any]) -> Identity:
+    def _authenticate(self, context: grpc.aio.ServicerContext[Any, Any]) -> Identity:
         auth_context = context.auth_context()
         pem, chain = (
             _auth_property(auth_context, "x509_pem_cert"),
@@ -109,7 +109,7 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         )
         if not pem:
             raise BadCertificate("the connection shows no certificate")
-        peer = self._peer(pem, chain)
+        peer = self._verify_certificate(pem, chain)
         if peer.is_expired(self._now()):
             raise BadCertificate("the certificate has expired")
         identity = peer.identity
@@ -123,7 +123,7 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
             return Identity(identity.node_id, CertificateRole.WORKER, identity.cluster_id)
         return identity
 
-    def _peer(self, pem: bytes, chain: bytes) -> AuthenticatedPeer:
+    def _verify_certificate(self, pem: bytes, chain: bytes) -> AuthenticatedPeer:
         peer = self._peers.get((pem, chain))
         if peer is None:
             peer = authenticate_peer(pem, chain, self._trust)

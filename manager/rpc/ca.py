@@ -1,4 +1,4 @@
-"""Requests of nodes to the cluster's CA, joining ones included."""
+"""The CA gRPC service: issues and renews certificates for nodes, including joining nodes."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class CAService(CAServicer):
 
         Errors:  InvalidJoinToken, NotAMember, BadSigningRequest, NoLeader.
         """
-        requester = _requester(request)
+        requester = _identify_requester(request)
         if not self._leadership.is_leader:
             return await self._forward_to_leader(request, requester)
         if requester.role is not CertificateRole.JOIN:
@@ -107,8 +107,8 @@ class CAService(CAServicer):
         return await self._leader.issue(address, request)
 
 
-def _requester(request: IssueNodeCertificateRequest) -> Identity:
-    """Return the requesting node; only managers may ask for another one.
+def _identify_requester(request: IssueNodeCertificateRequest) -> Identity:
+    """Return the requesting node. Only a manager may send a request on behalf of another node.
 
     Errors:  Forbidden, InvalidArgument.
     """

@@ -1,4 +1,4 @@
-"""Requests between managers: forward a client's request, report status."""
+"""The Control gRPC service between managers: receives forwarded API requests, reports status."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ Serve = Callable[[ApiRequest], Awaitable[ApiResponse]]
 
 
 class ManagerControlService(ControlServicer):
-    """Serves forwarded requests by the manager's own application."""
+    """Passes forwarded requests to this manager's HTTP application."""
 
     def __init__(self, serve: Serve, status: Callable[[], LocalStatus]) -> None:
         self._serve = serve
         self._status = status
 
     async def Forward(self, request: HttpRequest, context: Any) -> HttpResponse:
-        """Serve a request of the HTTP API. Errors: NotDone when this manager does not lead."""
+        """Serve a forwarded API request. Errors: NotDone if this manager is not the leader."""
         response = await self._serve(
             ApiRequest(
                 method=request.method,
@@ -48,16 +48,16 @@ class ManagerControlService(ControlServicer):
 
     async def Status(self, request: StatusRequest, context: Any) -> StatusResponse:
         """Return this manager's own status."""
-        own = self._status()
+        status = self._status()
         return StatusResponse(
-            node_id=own.node_id,
-            raft_id=own.raft_id,
-            term=own.term,
-            leader=own.leader,
-            commit_index=own.commit_index,
-            applied_index=own.applied_index,
-            version=own.version,
-            schema=own.schema,
+            node_id=status.node_id,
+            raft_id=status.raft_id,
+            term=status.term,
+            leader=status.leader,
+            commit_index=status.commit_index,
+            applied_index=status.applied_index,
+            version=status.version,
+            schema=status.schema,
         )
 
 

@@ -1,4 +1,4 @@
-"""Requests of agents: register, get assignments, send heartbeats and reports."""
+"""The Dispatcher gRPC service: agent sessions, heartbeats, assignments and task status updates."""
 
 from __future__ import annotations
 
@@ -53,21 +53,21 @@ _AVAILABILITIES = {
 
 
 class DispatcherService(DispatcherServicer):
-    """Serves agents while this manager leads; otherwise refers them to the leader.
+    """Serves agents on the leader; a follower redirects them to the leader.
 
-    sessions: those of the current term; None while another manager leads.
-    tasks:    the dispatch loop of that term, or None.
-    leader:   the leader's address, None if unknown.
+    sessions:  returns the current term's sessions, or None on a follower.
+    dispatch:  returns the current term's dispatch loop, or None on a follower.
+    leader:    returns the leader's address, or None if it is unknown.
     """
 
     def __init__(
         self,
         sessions: Callable[[], AgentSessions | None],
-        tasks: Callable[[], DispatchLoop | None],
+        dispatch: Callable[[], DispatchLoop | None],
         leader: Callable[[], WeightedPeer | None],
     ) -> None:
         self._sessions = sessions
-        self._tasks = tasks
+        self._dispatch = dispatch
         self._leader = leader
 
     async def Session(
@@ -79,12 +79,12 @@ class DispatcherService(DispatcherServicer):
             yield SessionMessage(leader=self._leader_redirect())
             return
         node_id = caller().node_id
-        arrival = Registration(
+        registration = Registration(
             description=_decode(request.description, NodeDescription),
-            address=request.address or _host_of(context.peer()),
+            address=request.address or _parse_peer_host(context.peer()),
             data_path_address=request.data_path_address,
         )
-        session_id = await sessions.register(node_id, arrival)
+        session_id = await sessions.register(node_id, registration)
         try:
             async for info in sessions.watch_session(node_id, session_id):
                 yield _to_wire(info, session_id, sessions.period_s)
@@ -104,7 +104,7 @@ class DispatcherService(DispatcherServicer):
         )
 
     async def Pause(self, request: PauseRequest, context: Context) -> PauseResponse:
-        """Record that the caller's agent stops, and will return.
+        """Record that the caller's agent is restarting, so that its node is not marked down.
 
         Errors:  NoSession, NotLeader, NotDone, OutcomeUnknown.
         """
@@ -121,15 +121,15 @@ class DispatcherService(DispatcherServicer):
 
         Errors:  NoSession, NotLeader.
         """
-        tasks = self._require_dispatch()
-        async for change, is_complete in tasks.assignments(caller().node_id, request.session_id):
+        dispatch = self._require_dispatch()
+        async for change, is_complete in dispatch.assignments(caller().node_id, request.session_id):
             for message in change_to_wire(change, is_complete=is_complete):
                 yield message
 
     async def UpdateTaskStatus(
         self, request: UpdateTaskStatusRequest, context: Context
     ) -> UpdateTaskStatusResponse:
-        """Store the reports of the caller's node on its tasks.
+        """Store the task statuses that the caller's node reports.
 
         Errors:  NoSession, NotLeader; NotSeen, ForeignTask.
         """
@@ -138,10 +138,10 @@ class DispatcherService(DispatcherServicer):
         return UpdateTaskStatusResponse()
 
     def _require_dispatch(self) -> DispatchLoop:
-        tasks = self._tasks()
-        if tasks is None:
+        dispatch = self._dispatch()
+        if dispatch is None:
             raise NotLeader
-        return tasks
+        return dispatch
 
     def _leader_redirect(self) -> Manager:
         leader = self._leader()
@@ -151,13 +151,13 @@ class DispatcherService(DispatcherServicer):
 
 
 def _to_wire(info: SessionInfo, session_id: str, period_s: float) -> SessionMessage:
-    common = info.cluster
+    cluster_info = info.cluster
     return SessionMessage(
         session_id=session_id,
         heartbeat_period_ms=round(period_s * 1000),
-        managers=[_manager_to_wire(peer) for peer in common.managers],
+        managers=[_manager_to_wire(peer) for peer in cluster_info.managers],
         role=_ROLES[info.role],
-        root_certificates=common.roots.encode(),
+        root_certificates=cluster_info.roots.encode(),
         renew_certificate=info.renew,
         availability=_AVAILABILITIES[Availability(info.availability)],
     )
@@ -179,8 +179,8 @@ def _decode(value: ApiValue, kind: type[T]) -> T:
         raise InvalidArgument(f"invalid description of a node: {error}") from error
 
 
-def _host_of(peer: str) -> str:
-    """Return the address in gRPC's name of a peer: `ipv4:10.0.0.1:4711`, `ipv6:%5B::1%5D:4711`."""
+def _parse_peer_host(peer: str) -> str:
+    """Return the host of a gRPC peer string: `ipv4:10.0.0.1:4711`, `ipv6:%5B::1%5D:4711`."""
     _, _, rest = unquote(peer).partition(":")
     host, _, _ = rest.rpartition(":")
     return host.strip("[]")

@@ -1,4 +1,4 @@
-"""Task logs: nodes receive subscriptions and publish output; other managers read it."""
+"""The Logs gRPC service: nodes listen for subscriptions and publish logs; followers read them."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class LogsService(LogsServicer):
-    """Serves while this manager leads; `broker` is None otherwise."""
+    """Serves only on the leader; `broker` returns None on a follower."""
 
     def __init__(self, broker: Callable[[], LogBroker | None]) -> None:
         self._broker = broker

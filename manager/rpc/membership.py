@@ -1,4 +1,4 @@
-"""Requests of managers that join, leave, or look for one another."""
+"""The Membership gRPC service: managers join and leave Raft, and look up other members."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class MembershipService(MembershipServicer):
         self._node_id = node_id
 
     async def Join(self, request: JoinRequest, context: Any) -> JoinResponse:
-        """Make the calling node's manager a member. Errors: TooOldToJoin; those of `add`."""
+        """Add the caller as a Raft member. Errors: TooOldToJoin, and the errors of `add`."""
         if not request.raft_id or not request.address:
             raise InvalidArgument("a manager joins with a raft id and its address")
         if (request.schema or FIRST_SCHEMA) < self._schema():
@@ -79,7 +79,7 @@ class MembershipService(MembershipServicer):
 
 
 def to_wire(member: RaftMember) -> WireMember:
-    """Return a member as a message."""
+    """Convert a member to its protobuf message."""
     return WireMember(
         raft_id=member.raft_id,
         node_id=member.node_id,
@@ -92,7 +92,7 @@ def to_wire(member: RaftMember) -> WireMember:
 
 
 def from_wire(wire: WireMember) -> RaftMember:
-    """Return the member."""
+    """Convert a protobuf message to a member."""
     return RaftMember(
         raft_id=wire.raft_id,
         node_id=wire.node_id,

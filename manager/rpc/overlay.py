@@ -1,4 +1,4 @@
-"""Updates of overlay networks for agents."""
+"""The Overlay gRPC service: streams network updates to agents, and attaches their containers."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ from protos.skep.v1.overlay_pb2_grpc import OverlayServicer
 Context = grpc.aio.ServicerContext[Any, Any]
 # Members and services per message, which keeps it well below gRPC's limit.
 _ITEMS_PER_MESSAGE = 2000
-# This many bytes of certificates count as one service.
-_SERVICE_BYTES = 500
-# The longest wait for other nodes that a node may request.
+# When sizing a message, this many bytes of certificates count as one item.
+_CERTIFICATE_BYTES_PER_ITEM = 500
+# Upper limit of the timeout that a caller of `Settled` may request.
 _MAX_WAIT_S = 30.0
 
 
 class OverlayRpcService(OverlayServicer):
-    """Serves agents while this manager leads; the functions return None while another one does."""
+    """Serves only on the leader; `loop`, `keys` and `reports` return None on a follower."""
 
     def __init__(
         self,
@@ -81,7 +81,7 @@ class OverlayRpcService(OverlayServicer):
         return wire.ReportResponse()
 
     async def Settled(self, request: wire.SettledRequest, context: Context) -> wire.SettledResponse:
-        """Return when all nodes have the current state, and the task has finished its requests.
+        """Wait until all nodes have applied the current state, and the task has been drained.
 
         Errors:  NoSession, NotLeader.
         """
@@ -97,7 +97,7 @@ class OverlayRpcService(OverlayServicer):
     async def Attach(self, request: wire.AttachRequest, context: Context) -> wire.AttachResponse:
         """Attach a container of the caller's node to a network.
 
-        Errors:  NoSession, NotLeader; those of `attach`.
+        Errors:  NoSession, NotLeader; the errors of `attach`.
         """
         self._require_loop().check_session(caller().node_id, request.session_id)
         network, addresses = await attach(
@@ -110,7 +110,7 @@ class OverlayRpcService(OverlayServicer):
         return attachment_to_wire(AttachmentAddresses(network_to_api(network), tuple(addresses)))
 
     async def Keep(self, request: wire.KeepRequest, context: Context) -> wire.KeepResponse:
-        """Release the network addresses of the caller's containers, except these.
+        """Release the attachments of the caller's node, except for the attachments in the request.
 
         Errors:  NoSession, NotLeader.
         """
@@ -125,7 +125,7 @@ class OverlayRpcService(OverlayServicer):
     async def RenewKeys(
         self, request: wire.RenewKeysRequest, context: Context
     ) -> wire.RenewKeysResponse:
-        """Replace the keys, since the caller's node has used up its own.
+        """Rotate the network keys early, because the caller's node has exhausted its key.
 
         Errors:  NoSession, NotLeader.
         """
@@ -179,13 +179,15 @@ def _split_changes(changes: Iterable[NetworkUpdate]) -> Iterator[list[NetworkUpd
 
 def _item_count(service: OverlayService) -> int:
     certificates = () if service.http is None else service.http.certificates
-    return 1 + sum(len(certificate.pem) for certificate in certificates) // _SERVICE_BYTES
+    return (
+        1 + sum(len(certificate.pem) for certificate in certificates) // _CERTIFICATE_BYTES_PER_ITEM
+    )
 
 
 def _split_by_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
     """Split a change by its services if their certificates are too large for one message.
 
-    Other services are never split: older nodes would take the first part for the whole network.
+    Other services are never split: older nodes would mistake the first part for the full list.
     """
     start = size = 0
     for position, service in enumerate(change.services):

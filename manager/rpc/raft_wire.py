@@ -1,4 +1,4 @@
-"""Convert consensus messages to protobuf and back."""
+"""Convert Raft messages to protobuf and back."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ MESSAGE_OVERHEAD_BYTES = 128
 
 
 def to_wire(message: Message) -> pb.RaftMessage:
-    """Return a message to another member; a snapshot's data goes as `about`."""
+    """Convert a message to protobuf. The wire field `about` carries `Snapshot.data`."""
     wire = pb.RaftMessage(
         kind=message.kind,  # type: ignore[arg-type]  # the numbers are the same by design
         to=message.to,
@@ -55,12 +55,12 @@ def to_wire(message: Message) -> pb.RaftMessage:
 
 
 def from_wire(wire: pb.RaftMessage) -> Message:
-    """Return the message. Errors: MessageRefused for an unknown or local-only kind."""
+    """Convert a message from protobuf. Errors: MessageRefused for an unknown or local kind."""
     try:
         kind = MessageKind(wire.kind)
-        entries = tuple(_entry(entry) for entry in wire.entries)
+        entries = tuple(_entry_from_wire(entry) for entry in wire.entries)
     except ValueError as error:
-        raise MessageRefused(f"a raft message makes no sense: {error}") from error
+        raise MessageRefused(f"invalid raft message: {error}") from error
     if kind >= MessageKind.STORAGE_APPEND:
         raise MessageRefused(f"a message of kind {kind.name} came from another member")
     return Message(
@@ -73,7 +73,7 @@ def from_wire(wire: pb.RaftMessage) -> Message:
         entries=entries,
         commit=wire.commit,
         vote=wire.vote,
-        snapshot=_snapshot(wire.snapshot) if wire.HasField("snapshot") else None,
+        snapshot=_snapshot_from_wire(wire.snapshot) if wire.HasField("snapshot") else None,
         reject=wire.reject,
         reject_hint=wire.reject_hint,
         context=wire.context,
@@ -88,7 +88,7 @@ def size_of(message: Message) -> int:
     return size
 
 
-def _entry(wire: pb.RaftEntry) -> Entry:
+def _entry_from_wire(wire: pb.RaftEntry) -> Entry:
     return Entry(
         term=wire.term,
         index=wire.index,
@@ -98,7 +98,7 @@ def _entry(wire: pb.RaftEntry) -> Entry:
     )
 
 
-def _snapshot(wire: pb.RaftSnapshot) -> Snapshot:
+def _snapshot_from_wire(wire: pb.RaftSnapshot) -> Snapshot:
     conf = ConfState(
         voters=tuple(wire.configuration.voters),
         voters_outgoing=tuple(wire.configuration.voters_outgoing),

@@ -1,4 +1,4 @@
-"""Roles allowed to call each method; a method without a row is refused."""
+"""The certificate roles allowed to call each gRPC method. Unlisted methods are denied."""
 
 from __future__ import annotations
 

@@ -66,14 +66,14 @@ async def serve_http(app: ASGIApp, listeners: Sequence[Listener]) -> AsyncIterat
 
 
 def listen_on_socket(path: Path) -> list[Listener]:
-    """Return the unix socket for this machine's daemon. Errors: CannotListen."""
+    """Listen on the unix socket that the local daemon connects to. Errors: CannotListen."""
     listeners = listen([UnixAddress(path)], Access(group=str(os.getegid())))
     path.chmod(_SOCKET_MODE)
     return listeners
 
 
 def listen_on_health_port(address: str) -> list[Listener]:
-    """Return the port for health and metrics, without TLS. Errors: CannotListen."""
+    """Listen on the plain HTTP port for health checks and metrics. Errors: CannotListen."""
     return listen([parse_address(f"tcp://{address}")], Access(allow_plain_tcp=True))
 
 

@@ -1,4 +1,4 @@
-"""The manager's gauges, read on request."""
+"""The manager's Raft and store gauges, computed at scrape time."""
 
 from __future__ import annotations
 
@@ -14,15 +14,18 @@ from manager.store.replicated_store import ReplicatedStore
 def collect_gauges(consensus: Consensus, store: ReplicatedStore) -> Iterable[Gauge]:
     """Yield the current values."""
     status = consensus.status()
-    plain = {
+    unlabelled = {
         "skep_raft_term": ("Current Raft term.", status.term),
-        "skep_raft_is_leader": ("1 while this manager leads.", status.leader_state.is_ready_leader),
+        "skep_raft_is_leader": (
+            "1 if this manager is the leader.",
+            status.leader_state.is_ready_leader,
+        ),
         "skep_raft_has_leader": (
             "1 while this manager knows of a leader.",
             status.leader_state.leader != 0,
         ),
         "skep_raft_commit_index": ("The last committed entry.", status.commit_index),
-        "skep_raft_applied_index": ("The last entry in the state.", status.applied_index),
+        "skep_raft_applied_index": ("The last applied entry.", status.applied_index),
         "skep_raft_last_index": ("The last entry of the log.", status.last_index),
         "skep_raft_snapshot_index": (
             "The last entry of the newest snapshot.",
@@ -31,8 +34,8 @@ def collect_gauges(consensus: Consensus, store: ReplicatedStore) -> Iterable[Gau
         "skep_raft_members": ("Managers, learners included.", len(status.members)),
         "skep_store_version": ("The log index of the last change.", store.view().version),
     }
-    for name, (text, value) in plain.items():
-        yield Gauge(name, text, [((), float(value))])
+    for name, (help_text, value) in unlabelled.items():
+        yield Gauge(name, help_text, [((), float(value))])
     view = store.view()
     objects = [((kind,), float(len(view.rows(table)))) for kind, table in TABLES.items()]
     yield Gauge("skep_store_objects", "Objects by kind.", objects, ("kind",))

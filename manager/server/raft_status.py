@@ -15,7 +15,7 @@ from process.version import own_version
 
 
 class RaftStatusView:
-    """Implements `Members`, `Statuses` and `LeadershipTerms`."""
+    """Implements `RaftMembers`, `StatusSource` and `LeadershipTerms`."""
 
     def __init__(self, node_id: str, consensus: Consensus, client: ManagerClient) -> None:
         self._node_id = node_id
@@ -27,11 +27,11 @@ class RaftStatusView:
         return self._consensus.membership.list_local()
 
     def unreachable_managers(self) -> Collection[str]:
-        """Return the nodes of the members that do not respond to this manager as leader."""
+        """Return the node ids of the members that this manager, as leader, cannot reach."""
         return {member.node_id for member in self.list_local() if member.is_reachable is False}
 
     async def list_from_leader(self) -> Sequence[RaftMember]:
-        """Return the members as the leader sees them; the local list if it does not respond."""
+        """Return the leader's member list, or the local list if the leader does not respond."""
         address = self._consensus.leader_address
         if self._consensus.is_leader or address is None:
             return self.list_local()
@@ -75,14 +75,14 @@ class RaftStatusView:
         return None
 
     async def wait_elected(self) -> int:
-        """Wait until this manager leads; return the term."""
+        """Wait until this manager is the leader; return the term."""
         async for state in self._consensus.watch_leader():
             if state.is_ready_leader:
                 return state.term
         raise AssertionError
 
     async def wait_deposed(self, term: int) -> None:
-        """Wait until this manager no longer leads in this term."""
+        """Wait until this manager is no longer the leader of this term."""
         async for state in self._consensus.watch_leader():
             if not state.is_ready_leader or state.term != term:
                 return

@@ -1,4 +1,4 @@
-"""The manager's certificate and trusted roots, both of which change while it runs."""
+"""Hot reloading of the manager's TLS certificate, trusted roots and join tokens."""
 
 from __future__ import annotations
 
@@ -49,8 +49,8 @@ class TlsState:
         self._store = store
         self._on_change = on_change
         self._credentials = credentials
-        self._version = self._file_version()
-        self._sources: tuple[list[bytes], list[str]] | None = None
+        self._loaded_version = self._file_version()
+        self._trust_inputs: tuple[list[bytes], list[str]] | None = None
         self._trust = self._build_trust()
         self.tls = ServerTLS(credentials, self._trust)
         self.interceptor = AuthInterceptor(identity.cluster_id, StoreNodeLookup(store), self._trust)
@@ -76,14 +76,14 @@ class TlsState:
 
     async def _refresh(self) -> None:
         version = self._file_version()
-        is_renewed = version != self._version
+        is_renewed = version != self._loaded_version
         if is_renewed:
             try:
                 self._credentials = await self._state.credentials()
             except SkepError as error:
                 log.warning("certificate.unreadable", reason=error.message)
                 return
-            self._version = version
+            self._loaded_version = version
             log.info("certificate.taken_over")
         trust = self._build_trust()
         if is_renewed or trust is not self._trust:
@@ -99,18 +99,18 @@ class TlsState:
             return ()
 
     def _build_trust(self) -> Trust:
-        """Return the roots of the certificate and of the cluster, and the join tokens.
+        """Return the trusted roots, from the certificate files and the store, and the token CAs.
 
-        Returns the same object until one of them changes, since creating a token's CA
-        creates a new certificate each time.
+        The result is cached until one of these changes, because deriving a join token's CA
+        produces a different certificate each time.
         """
         cluster = next(iter(self._store.view().clusters), None)
         pems, tokens = [self._credentials.roots], []
         if cluster is not None:
             pems += [pem.encode() for pem in trusted_roots(cluster.root)]
             tokens = [cluster.root.worker_token, cluster.root.manager_token]
-        if (pems, tokens) != self._sources:
-            self._sources = (pems, tokens)
+        if (pems, tokens) != self._trust_inputs:
+            self._trust_inputs = (pems, tokens)
             roots = dict.fromkeys(root for pem in pems for root in load_chain(pem))
             token_cas = [derive_join_ca(parse_join_token(token)) for token in tokens if token]
             self._built_trust = Trust(tuple(roots), tuple(token_cas))

@@ -1,1 +1,1 @@
-"""Standalone mode: a manager without an agent does the agent's duties for its own node."""
+"""Standalone mode: a manager that runs without an agent, for example on Kubernetes."""

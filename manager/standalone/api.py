@@ -1,6 +1,6 @@
 """The network API of a standalone manager, which has no engine.
 
-`DockerApiApp` adds the endpoints that the docker command needs from every daemon. `HealthOnlyApp`
+`DockerApiApp` adds the endpoints that the Docker CLI needs from every daemon. `HealthOnlyApp`
 exposes only the endpoints that need no client certificate.
 """
 
@@ -55,12 +55,12 @@ _ENGINE_RESOURCES = {
 }
 _LOCAL_RESOURCES = frozenset({"_ping", "version", "info", *_ENGINE_RESOURCES})
 _HEALTH_PATHS = frozenset({"/health/live", "/health/ready", "/metrics"})
-_PING = b"Content-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\nSwarm: %b\r\n"
-_NO_ENGINE = "this is a manager without an engine: it has no containers, images and volumes"
+_PING_HEADERS = b"Content-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\nSwarm: %b\r\n"
+_NO_ENGINE_MESSAGE = "this is a manager without an engine: it has no containers, images and volumes"
 
 
 class HealthOnlyApp:
-    """Passes on requests for health and metrics, and nothing else."""
+    """Serves only the health and metrics endpoints; all other paths are 404."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
@@ -75,49 +75,49 @@ class HealthOnlyApp:
 
 
 class DockerApiApp:
-    """Describes this manager as a daemon, and passes all other requests on."""
+    """Serves /_ping, /version and /info, rejects engine endpoints, and passes on the rest."""
 
     def __init__(self, manager: ASGIApp, is_locked: Callable[[], bool]) -> None:
         self._manager = manager
         self._is_locked = is_locked
         self._local_api = Api()
-        self._local_api.include_router(self._routes())
+        self._local_api.include_router(self._create_router())
         self._local_api.prepare()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         is_local = scope["type"] == "http" and _first_segment(scope["path"]) in _LOCAL_RESOURCES
         if not is_local and (connection := connection_of(scope)) is not None:
-            # Before the client's own headers: the first one counts.
+            # Prepend the header, so that it takes precedence over one sent by the client.
             name, author = author_header(connection.author)
             scope["headers"] = [(name.lower(), author), *scope["headers"]]
         await (self._local_api if is_local else self._manager)(scope, receive, send)
 
-    def _routes(self) -> APIRouter:
+    def _create_router(self) -> APIRouter:
         router = APIRouter()
 
         async def ping(request: Request) -> Response:
             body = b"" if request.method == "HEAD" else b"OK"
             state = b"locked" if self._is_locked() else b"active/manager"
-            return BufferedResponse(_OK, _PING % (len(body), state), body)
+            return BufferedResponse(_OK, _PING_HEADERS % (len(body), state), body)
 
         router.add_route("/_ping", ping, methods=["GET", "HEAD"])
 
         @router.get("/version")
         async def version() -> JsonResponse:
-            return JsonResponse(_version())
+            return JsonResponse(_build_version())
 
         @router.get("/info")
         async def info() -> JsonResponse:
-            return JsonResponse(_info(await self._swarm()))
+            return JsonResponse(_build_info(await self._get_swarm_info()))
 
         @router.api_route("/{rest:path}", methods=["GET", "HEAD", "POST", "PUT", "DELETE"])
         async def refuse(rest: str) -> JsonResponse:
-            raise Unsupported(_NO_ENGINE)
+            raise Unsupported(_NO_ENGINE_MESSAGE)
 
         return router
 
-    async def _swarm(self) -> SwarmInfo:
+    async def _get_swarm_info(self) -> SwarmInfo:
         """Return the manager's part of `docker info`."""
         if self._is_locked():
             return SwarmInfo(LocalNodeState="locked")
@@ -159,7 +159,7 @@ def _first_segment(path: str) -> str:
         return ""
 
 
-def _version() -> SystemVersion:
+def _build_version() -> SystemVersion:
     return SystemVersion(
         Platform=PlatformName("Skep"),
         Components=[ComponentVersion(name, own_version()) for name in ("Manager", OWN_COMPONENT)],
@@ -172,7 +172,7 @@ def _version() -> SystemVersion:
     )
 
 
-def _info(swarm: SwarmInfo) -> SystemInfo:
+def _build_info(swarm: SwarmInfo) -> SystemInfo:
     return SystemInfo(
         ID=swarm.NodeID,
         Containers=0,
@@ -215,5 +215,5 @@ def _info(swarm: SwarmInfo) -> SystemInfo:
         Swarm=swarm,
         LiveRestoreEnabled=False,
         SecurityOptions=[],
-        Warnings=[_NO_ENGINE],
+        Warnings=[_NO_ENGINE_MESSAGE],
     )

@@ -42,7 +42,7 @@ class NoManagerToJoin(Conflict):
 async def choose_start_mode(
     options: ManagerOptions, state: StateDirectory, clock: Clock
 ) -> ManagerOptions:
-    """Return the options of a restart, a join or an init.
+    """Decide whether to restart, join or init; return the options adjusted accordingly.
 
     Except for an init, the manager has a certificate of its cluster afterwards.
 
@@ -54,7 +54,7 @@ async def choose_start_mode(
         if await asyncio.to_thread(state.has_force_marker):
             return replace(options, force_new_cluster=True)
         return replace(options, join=others)
-    await asyncio.to_thread(state.remove_force_marker)  # there is no state to force
+    await asyncio.to_thread(state.remove_force_marker)  # meaningless without state
     attempts = 0
     while True:
         token = await asyncio.to_thread(read_token, options.join_token_file)

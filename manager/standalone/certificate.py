@@ -50,15 +50,16 @@ class WorkerTokenGiven(Conflict):
         )
 
 
-async def request_certificate(state: StateDirectory, address: str, text: str) -> None:
+async def request_certificate(state: StateDirectory, address: str, token_text: str) -> None:
     """Join the cluster of the manager at host:port as a node; store the node's certificate.
 
-    Errors:  MalformedJoinToken, InvalidJoinToken, FingerprintMismatch, Unavailable; WorkersToken.
+    Errors:  MalformedJoinToken, InvalidJoinToken, FingerprintMismatch, Unavailable;
+             WorkerTokenGiven.
     """
-    token = parse_join_token(text)
-    key, request = await asyncio.to_thread(load_or_create_join_csr, state.directory)
+    token = parse_join_token(token_text)
+    key, csr = await asyncio.to_thread(load_or_create_join_csr, state.directory)
     message = IssueNodeCertificateRequest(
-        signing_request=request, token=text, availability=NodeAvailability.DRAIN.value
+        signing_request=csr, token=token_text, availability=NodeAvailability.DRAIN.value
     )
     async with open_join_channel(address, token) as channel:
         issued = await _issue(channel, message)
@@ -116,9 +117,9 @@ class CertificateRenewer:
         return _EPOCH + timedelta(microseconds=self._clock.now_ns() // 1000) >= due
 
     async def _renew(self) -> None:
-        """Replace the certificate. Errors: those of the last manager that was tried."""
-        private = new_key()
-        request = IssueNodeCertificateRequest(signing_request=new_csr(private))
+        """Renew the certificate. If every manager fails, raise the last error."""
+        private_key = new_key()
+        request = IssueNodeCertificateRequest(signing_request=new_csr(private_key))
         failure: SkepError = Unavailable("no manager address is known")
         for address in self._managers:
             try:
@@ -127,7 +128,7 @@ class CertificateRenewer:
             except SkepError as error:
                 failure = error
                 continue
-            credentials = _to_credentials(issued, key_to_pem(private))
+            credentials = _to_credentials(issued, key_to_pem(private_key))
             node_key = self._state.keys.ring.node_key
             await finish_in_thread(self._state.certificates.replace, credentials, node_key)
             log.info("certificate.renewed", node_id=issued.node_id)
@@ -146,7 +147,7 @@ async def _issue(
 
 
 def _to_credentials(issued: IssueNodeCertificateResponse, key: bytes) -> Credentials:
-    """Return the credentials. Errors: BadCertificate for another key, or of a foreign root."""
+    """Verify an issued certificate's key and root; return credentials. Errors: BadCertificate."""
     leaf = load_certificate(issued.chain)
     if leaf.public_key() != key_from_pem(key).public_key():
         raise BadCertificate("the issued certificate is for another key")

@@ -1,10 +1,10 @@
-"""Remove the node that this manager was before it lost its state.
+"""Remove a standalone manager's predecessor: its old node, left behind when it lost its state.
 
-That node has this manager's address. After a forced new cluster it is instead a node without an
-engine that has this machine's host name and is no longer a Raft member.
+The predecessor is the node that has this manager's address. After `--force-new-cluster` it is
+instead an engineless node that has this host name and is no longer a Raft member.
 
-There are two steps: demote and label the node, then remove it once its member has left Raft. The
-next step follows from the cluster's objects, so a crash between them does no harm.
+Removal takes two steps: demote and label the node, then delete it once it has left Raft. The next
+step is derived from the cluster state, so a crash between the steps is harmless.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ LABEL = "skep.replaced-at"
 _RETRY_S = 1.0
 _OK = 200
 _JSON = ((b"content-type", b"application/json"),)
-_nodes = msgspec.json.Decoder(list[Node])
+_NODES_DECODER = msgspec.json.Decoder(list[Node])
 
 
 class NodeListFailed(SkepError):
@@ -52,7 +52,7 @@ class PredecessorRemover:
         self._clock = clock
 
     async def run(self) -> None:
-        """Return when no other node has this manager's address, or had it."""
+        """Retry until all predecessors are removed."""
         while True:
             try:
                 if not await self.step():
@@ -62,12 +62,12 @@ class PredecessorRemover:
             await self._clock.sleep(_RETRY_S)
 
     async def step(self) -> bool:
-        """Take the next step for each such node; return whether there was any."""
+        """Take the next removal step for each predecessor; return whether there was any."""
         listing = await self._call_api(ApiRequest("GET", "/nodes", b"", (), b""))
         if listing.status != _OK:
             raise NodeListFailed(listing.body.decode(errors="replace"))
-        former = self._predecessors(_nodes.decode(listing.body))
-        for node in former:
+        predecessors = self._find_predecessors(_NODES_DECODER.decode(listing.body))
+        for node in predecessors:
             if node.ManagerStatus is None:
                 request = ApiRequest("DELETE", f"/nodes/{node.ID}", b"force=1", (), b"")
             elif node.ManagerStatus.Reachability == Reachability.REACHABLE:
@@ -80,9 +80,9 @@ class PredecessorRemover:
                 request = ApiRequest("POST", f"/nodes/{node.ID}/update", version, _JSON, body)
             response = await self._call_api(request)
             log.info("node.replaced", node_id=node.ID, step=request.method, status=response.status)
-        return bool(former)
+        return bool(predecessors)
 
-    def _predecessors(self, nodes: Sequence[Node]) -> list[Node]:
+    def _find_predecessors(self, nodes: Sequence[Node]) -> list[Node]:
         return [node for node in nodes if self._node_id != node.ID and self._is_predecessor(node)]
 
     def _is_predecessor(self, node: Node) -> bool:

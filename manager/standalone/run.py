@@ -1,4 +1,4 @@
-"""Run the agent's duties for a standalone manager, in one task."""
+"""Background tasks of a standalone manager, which an agent would otherwise perform."""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ _HEARTBEAT_FRACTION = 0.8  # of a period, so that a heartbeat is never late
 
 
 class NodeSession:
-    """Registers this manager's node with the leader, and again whenever the session ends.
+    """Registers this manager's node with the leader; reconnects whenever the session ends.
 
     own_address:  this manager's address, where each search for the leader starts.
     on_renewal:   called when the leader requests a renewal of the certificate.
@@ -72,7 +72,7 @@ class NodeSession:
         """
         async with self._open_channel(address) as channel:
             stub = DispatcherStub(channel)
-            call = stub.Session(SessionRequest(description=_description()))
+            call = stub.Session(SessionRequest(description=_describe_node()))
             try:
                 with translate_rpc_errors():
                     messages = aiter(call)
@@ -104,7 +104,7 @@ class NodeSession:
             period_s = response.period_ms / 1000
 
 
-def _description() -> ApiValue:
+def _describe_node() -> ApiValue:
     description = NodeDescription(
         Hostname=socket.gethostname(),
         Platform=Platform(platform.machine(), "linux"),

@@ -1,4 +1,4 @@
-"""Unlock a manager with a key from a file, as soon as the file has the right key."""
+"""`--unlock-key-file`: poll a file until it contains the key that unlocks this manager."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ async def unlock_by_file(
     path: Path, unlock: Callable[[str], Awaitable[None]], clock: Clock
 ) -> None:
     """Return when the manager is unlocked. A wrong key is tried only once."""
-    tried = ""
+    last_tried_key = ""
     while True:
         try:
-            text = (await asyncio.to_thread(path.read_text, "ascii", "replace")).strip()
+            key = (await asyncio.to_thread(path.read_text, "ascii", "replace")).strip()
         except OSError as error:
             log.info("manager.no_unlock_key", file=str(path), reason=error.strerror)
-            text = ""
-        if text and text != tried:
-            tried = text
+            key = ""
+        if key and key != last_tried_key:
+            last_tried_key = key
             try:
-                await unlock(text)
+                await unlock(key)
             except SwarmNotLocked:
                 return
             except SkepError as error:

@@ -1,1 +1,1 @@
-"""Start of a manager: options, state directory, bootstrap, join and autolock."""
+"""Manager startup: options, state directory, bootstrap, join and autolock."""

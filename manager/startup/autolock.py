@@ -21,7 +21,7 @@ from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
-# How long to wait until a new key is shown on this manager.
+# How long to wait for a client to fetch a new unlock key from this manager before using it anyway.
 _SHOWN_TIMEOUT_S = 30.0
 # How long a response with the key may take to reach the client.
 _DELIVERY_DELAY_S = 0.2
@@ -38,7 +38,7 @@ class Unlocker:
         self.app = locked_api(self.unlock)
 
     async def unlock(self, text: str) -> None:
-        """Open the keys.
+        """Decrypt the keys with an unlock key in text form.
 
         Errors:  InvalidUnlockKey, TooManyTries; SwarmNotLocked if they are open.
         """
@@ -51,9 +51,9 @@ class Unlocker:
 class AutolockWatcher:
     """Applies the cluster's unlock key to this manager's keys.
 
-    A manager must not lock its data with a key that nobody has seen: a power cut at that moment
-    would lose the cluster. So it adopts a new key only after showing it to a client here, or after
-    a while, when another manager has shown it.
+    A manager must not lock its data with a key that nobody has seen: after a power loss at that
+    moment, the cluster could never be unlocked. So it adopts a new key only after returning it to a
+    client, or after a timeout, by which time another manager is assumed to have done so.
     """
 
     def __init__(
@@ -72,7 +72,7 @@ class AutolockWatcher:
         self._shown.set()
 
     async def run(self) -> None:
-        """Apply the cluster's key until cancelled; first finish an interrupted change."""
+        """Track the cluster's unlock key until cancelled; first finish any interrupted rotation."""
         await self._delete_old_keys()
         while True:
             with suppress(LaggedBehind), self._store.watch(WatchFilter(CLUSTERS)) as changes:
@@ -92,8 +92,8 @@ class AutolockWatcher:
     async def _wait_until_current(self) -> None:
         """Wait until the local state is up to date.
 
-        A manager that catches up passes through all former keys. If it stopped just after locking
-        with one of them, the operator's key would not open it.
+        A manager that is catching up replays all previous unlock keys. If it stopped just after
+        locking with one of them, the operator's current key would not unlock it.
         """
         while True:
             try:
@@ -108,13 +108,13 @@ class AutolockWatcher:
         return next((cluster.unlock_key for cluster in self._store.view().clusters), None)
 
     async def _apply_key(self, key: bytes) -> None:
-        """Lock with this key, or unlock permanently for b""."""
+        """Lock with this key; b"" disables autolock."""
         if await finish_in_thread(self._keys.set_unlock_key, key or None):
             log.info("manager.lock_changed", locked=bool(key))
             await self._delete_old_keys()
 
     async def _delete_old_keys(self) -> None:
-        """Encrypt all records with the newest key, then delete the older keys."""
+        """Re-encrypt all records with the newest data key, then delete the older keys."""
         if len(self._keys.ring.data) > 1:
             newest = self._keys.ring.newest
             await self._consensus.reseal()

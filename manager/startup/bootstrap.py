@@ -47,7 +47,7 @@ FirstChange = Callable[[Transaction], None]
 
 @dataclass(frozen=True, slots=True)
 class BootstrapResult:
-    """An opened state. `first_change` runs once this manager leads."""
+    """The opened state. `first_change` creates the initial objects once this manager is leader."""
 
     identity: Identity
     log: OpenLog
@@ -63,8 +63,8 @@ async def bootstrap(
 ) -> BootstrapResult:
     """Create or open the state that the options select.
 
-    Errors:  an invalid init config, which leaves nothing on disk; SwarmLocked while the keys are
-             locked; LogDamaged; Conflict if the directory has other content.
+    Errors:  InvalidArgument for a bad init config, which leaves nothing on disk; SwarmLocked
+             while the keys are locked; LogDamaged; Conflict if the directory has other content.
     """
     if options.init:
         return await _init_cluster(state, options, init_config, issuer)
@@ -114,7 +114,7 @@ async def _init_cluster(
 
 
 def _restore_labels(node: Node, old_managers: Sequence[Node], address: str) -> Node:
-    """Return the node with the labels that this machine had; log the labels that are lost."""
+    """Copy this machine's node labels from the backup; log the other managers' lost labels."""
     former = find_former_node(old_managers, node.description.Hostname, address)
     for manager in old_managers:
         if manager is not former and manager.spec.Labels:

@@ -1,6 +1,6 @@
 """Tune the garbage collector so that it scans the store's objects only once, while they are young.
 
-They hold no cycles, and a full collection of a million objects would pause the process for a
+They have no cycles, and a full collection of a million objects would pause the process for a
 second.
 """
 
@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Final
 
-# Net allocations between collections of the youngest generation. Few of a manager's objects hold
-# cycles, and Python's default of 700 costs a tenth of its time under load.
+# Net allocations between collections of the youngest generation. Few objects are in reference
+# cycles, and Python's default of 700 costs a tenth of the manager's CPU time under load.
 _GEN0_THRESHOLD: Final = 20_000
 FREEZE_AFTER_CHANGES: Final = 2_000
 """Surviving objects are frozen after this many changes of the store. That also freezes all other

@@ -30,14 +30,14 @@ _TIMEOUT_S = 3.0
 async def fetch_unlock_key(
     credentials: Credentials, managers: Sequence[str], clock: Clock
 ) -> bytes | None:
-    """Return the key that locks the cluster's managers; None if they are not locked.
+    """Return the cluster's unlock key; None if autolock is off.
 
-    Fetch it before creating keys, so that these are never on disk unlocked.
+    Call this before creating the manager's keys, so that they are never stored unprotected.
     Errors:  Forbidden and others: the cluster does not know this node as a manager.
     """
 
-    async def attempt(through: str) -> bytes | None:
-        async with open_channel(through, credentials) as channel:
+    async def attempt(address: str) -> bytes | None:
+        async with open_channel(address, credentials) as channel:
             with translate_rpc_errors():
                 response = await CAStub(channel).GetUnlockKey(
                     GetUnlockKeyRequest(), timeout=_TIMEOUT_S
@@ -54,27 +54,27 @@ async def join_cluster(
     local_member: MemberAddress,
     clock: Clock,
 ) -> None:
-    """Become a member, at first as a learner; retry until it succeeds.
+    """Join the Raft cluster as a learner; retry until that succeeds.
 
     Errors:  Conflict, Forbidden and others: the cluster refuses this member.
     """
     addresses = [*managers]
 
-    async def attempt(through: str) -> None:
-        members = await client.list(through, _TIMEOUT_S)
+    async def attempt(address: str) -> None:
+        members = await client.list(address, _TIMEOUT_S)
         addresses.extend(
             member.address
             for member in members
             if member.address not in (*addresses, local_member.address)
         )
-        await client.join(_find_leader(members, through), raft_id, local_member.address)
-        log.info("manager.joined", through=through)
+        await client.join(_find_leader(members, address), raft_id, local_member.address)
+        log.info("manager.joined", through=address)
 
     await _retry_on_any_manager(addresses, attempt, clock, "manager.not_joined_yet")
 
 
 async def _retry_on_any_manager(
-    managers: list[str], attempt: Callable[[str], Awaitable[T]], clock: Clock, event: str
+    managers: list[str], attempt: Callable[[str], Awaitable[T]], clock: Clock, log_event: str
 ) -> T:
     """Try the managers in turn, with a back-off between rounds; return the first result.
 
@@ -82,11 +82,11 @@ async def _retry_on_any_manager(
     """
     attempts = 0
     while True:
-        for through in managers:
+        for address in managers:
             try:
-                return await attempt(through)
+                return await attempt(address)
             except (Unavailable, Expired) as error:
-                log.info(event, through=through, reason=error.message)
+                log.info(log_event, through=address, reason=error.message)
         attempts += 1
         await clock.sleep(_BACKOFF.wait_s(attempts, 0.5))
 

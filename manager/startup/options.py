@@ -1,4 +1,4 @@
-"""A manager's command line, and its input for an init."""
+"""The manager's command-line options, and the JSON configuration for `--init`."""
 
 from __future__ import annotations
 
@@ -23,12 +23,11 @@ _PORT_LIMIT = 65536
 class ManagerOptions:
     """Where a manager keeps its state, where it serves, and how it starts.
 
-    join:    managers of the cluster to join; none if the state is complete.
-    peers:   addresses of all managers, including this one, if no agent manages this manager: it
-             then starts by itself, as standalone/bootstrap.py describes. The first of them may
-             create the cluster.
+    join:    addresses of managers to join through; empty if this manager has already joined.
+    peers:   in standalone mode, the addresses of all managers, including this manager. The first
+             peer may create the cluster; see standalone/bootstrap.py.
     init_config_file:  the file with the `InitConfig` of a standalone manager (`--orders`).
-    hosts:   further addresses for the Docker API, besides the socket.
+    hosts:   TCP addresses on which to serve the Docker API, in addition to the socket.
     health:  address for health and metrics without TLS.
     """
 
@@ -51,9 +50,9 @@ class ManagerOptions:
 
 
 class InitConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """The input of an init on standard input, as JSON.
+    """The configuration of a new cluster, which `--init` reads as JSON from standard input.
 
-    Backup: the path of a backup to start from instead of an empty cluster, and its key.
+    Backup, BackupKey: the path and key of a backup to restore, instead of starting empty.
     """
 
     Request: SwarmInitRequest = SwarmInitRequest()

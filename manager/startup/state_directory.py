@@ -31,11 +31,12 @@ from process.tasks import finish_in_thread
 log = structlog.get_logger(__name__)
 
 RAFT_FILE = "raft.db"
-# Marks state that the next start removes. Only standalone managers use it: an agent does the same.
+# Marks incomplete state, to be removed at the next startup. Only standalone managers use this
+# marker; on other nodes the agent does the cleanup.
 _UNFINISHED_MARKER = "cluster.unfinished"
 # An operator creates this file to force a new cluster on a standalone manager.
 _FORCE_MARKER = "force-new-cluster"
-_RAFT_IDS = 1 << 63
+_RAFT_ID_LIMIT = 1 << 63
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +69,7 @@ class StateDirectory:
         self._is_uncommitted = False
 
     async def is_locked(self) -> bool:
-        """Open the keys if they need no unlock key; return whether they need one."""
+        """Try to decrypt the keys; return True if that requires an unlock key."""
         try:
             return not await asyncio.to_thread(self.keys.open)
         except FileNotFoundError:
@@ -92,7 +93,10 @@ class StateDirectory:
         return await asyncio.to_thread(self.certificates.load, self.keys.ring.node_key)
 
     async def unencrypted_credentials(self) -> Credentials:
-        """Return the credentials of a node without a manager's keys. Errors: UnusableKey."""
+        """Return the credentials of a joining manager, whose key is not encrypted yet.
+
+        Errors:  UnusableKey.
+        """
         return await asyncio.to_thread(self.certificates.load)
 
     async def create_cluster(
@@ -123,12 +127,12 @@ class StateDirectory:
         return await self.open(local_member)
 
     def mark_unfinished(self) -> None:
-        """Make the next start remove the state, unless `commit` is called before."""
+        """Mark the state for removal at the next startup, unless `commit` is called first."""
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         replace_file(self._unfinished, b"")
 
     def clear_unfinished(self) -> None:
-        """Remove the state of a cluster whose creation was interrupted before it was reported."""
+        """Remove the state if it is marked as unfinished."""
         if self._unfinished.exists():
             self._remove()
 
@@ -141,7 +145,7 @@ class StateDirectory:
         self.directory.joinpath(_FORCE_MARKER).unlink(missing_ok=True)
 
     def commit(self) -> None:
-        """Keep the new state from now on: its creation has been reported."""
+        """Make the new state permanent. Called just before the manager reports that it is ready."""
         self._is_uncommitted = False
         if self._unfinished.exists():
             self._unfinished.unlink()
@@ -191,7 +195,9 @@ class StateDirectory:
         return self.directory / RAFT_FILE
 
     async def _create_log(self) -> tuple[SqliteRaftStorage, StoredLog]:
-        await create_log(self._path, self.cipher, random.SystemRandom().randrange(1, _RAFT_IDS))
+        await create_log(
+            self._path, self.cipher, random.SystemRandom().randrange(1, _RAFT_ID_LIMIT)
+        )
         return await open_log(self._path, self.cipher)
 
     async def _check_unused(self) -> None:

@@ -1,7 +1,7 @@
 """The replicated store: views, updates, batches and watches.
 
 Reads never wait: a view is an immutable state. Writes are functions of a transaction and run on the
-leader; while one log entry is being committed, waiting writes are collected into the next.
+leader. While one Raft entry is being committed, waiting writes are batched into the next entry.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class _Stopped(NotDone):
 
 class _TooManyConflicts(NotDone):
     def __init__(self) -> None:
-        super().__init__("the state changed under this change again and again")
+        super().__init__("the transaction conflicted with concurrent changes too many times")
 
 
 class ReplicatedStore:
@@ -66,14 +66,15 @@ class ReplicatedStore:
         self._reader = FieldReader()
         self._watchers = Watchers(self._state.version)
         self._queue = _Queue()
+        # Indexes of recent entries that had no effect, because they were built on a stale state.
         self._void_indexes: deque[int] = deque(maxlen=64)
         self.changes = 0
-        """The number of objects changed since the start."""
+        """The number of object changes since startup."""
         self._in_flight: EntryBuilder | None = None
-        self._gathered: list[_Batch] = []
+        self._in_flight_batches: list[_Batch] = []
 
     def now_ns(self) -> int:
-        """Return the time to stamp changes with, which is never before any earlier stamp."""
+        """Return the wall-clock time for changes, never earlier than a previous timestamp."""
         return self._time.now_ns(self._clock_ns())
 
     # Reading
@@ -83,17 +84,17 @@ class ReplicatedStore:
         return View(self._state)
 
     def watch(
-        self, *matches: WatchFilter[Any], since: int | None = None, limit: int = PENDING_EVENTS
+        self, *filters: WatchFilter[Any], since: int | None = None, limit: int = PENDING_EVENTS
     ) -> StoreWatch:
         """Watch changes from now on, or after the version `since`. The caller closes the watch.
 
         To miss nothing, pass the version of a view as `since`, or call `view` and `watch` without
         an await between them. Errors: LaggedBehind if the history starts after `since`.
         """
-        return StoreWatch(self._watchers, matches, since, limit)
+        return StoreWatch(self._watchers, filters, since, limit)
 
     def states_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
-        """Return an object's states from one of its recent versions until now; else []."""
+        """Return an object's states from `version` until now; [] if the history is too short."""
         current = self.view().rows(table).get(object_id)
         if current is None:
             return []
@@ -110,12 +111,12 @@ class ReplicatedStore:
         The change may run repeatedly, so it must only read and write its transaction. If it raises,
         nothing is written, and the error is raised here. After a change without writes, this
         returns only when its reads are known to be current.
-        Errors:  those of the change; ChangeTooLarge; NotDone (including NotLeader): the change was
+        Errors:  any from the change; ChangeTooLarge; NotDone (including NotLeader): the change was
                  not made; OutcomeUnknown: it may have been made, or may still be; Unavailable.
         """
         batch = _Batch(iter((change,)))
         self._queue.add(batch)
-        results: list[R] = await batch.done
+        results: list[R] = await batch.future
         return results[0]
 
     async def batch(self, changes: Iterable[Change[R]]) -> list[R]:
@@ -127,7 +128,7 @@ class ReplicatedStore:
         """
         batch = _Batch(iter(changes))
         self._queue.add(batch)
-        return await batch.done
+        return await batch.future
 
     async def run(self, proposer: Proposer) -> None:
         """Commit waiting changes until cancelled; then fail the remaining ones."""
@@ -139,28 +140,28 @@ class ReplicatedStore:
             self._queue.close()
 
     async def _commit(self, proposer: Proposer) -> None:
-        """Collect an entry, propose it, and report the outcome to its callers."""
+        """Build an entry from the waiting changes, propose it, and report the outcome."""
         base = self._state
         builder = EntryBuilder(base, self.now_ns(), self._limits, self._reader)
-        self._gathered = gathered = self._queue.gather(builder)
-        if not gathered:
+        self._in_flight_batches = batches = self._queue.fill_entry(builder)
+        if not batches:
             return
         try:
             is_valid = await self._propose_entry(proposer, builder, base)
         except SkepError as error:
-            for batch in gathered:
+            for batch in batches:
                 batch.fail(error)
             return
         except BaseException:
-            for batch in gathered:
+            for batch in batches:
                 batch.fail(OutcomeUnknown())
             raise
-        for batch in gathered:
+        for batch in batches:
             if is_valid:
-                batch.settle()
+                batch.mark_committed()
             else:
                 batch.retry()
-        self._queue.requeue([batch for batch in gathered if not batch.done.done()])
+        self._queue.requeue([batch for batch in batches if not batch.future.done()])
 
     async def _propose_entry(
         self, proposer: Proposer, builder: EntryBuilder, base: StoreState
@@ -177,7 +178,7 @@ class ReplicatedStore:
             self._in_flight = None
         return index not in self._void_indexes
 
-    # The state machine of consensus
+    # Implementation of `StateMachine`
 
     def apply(self, index: int, data: bytes) -> None:
         """Apply a committed command. Errors: UnreadableState; the manager must then stop."""
@@ -188,9 +189,9 @@ class ReplicatedStore:
             self._void_indexes.append(index)
         self._state = applied.state
         if applied is adopted:
-            # The entry is applied, so the callers need not wait for the end of the proposal.
-            for batch in self._gathered:
-                batch.settle()
+            # The entry is applied, so the callers need not wait for `propose` to return.
+            for batch in self._in_flight_batches:
+                batch.mark_committed()
         self._watchers.publish(index, applied.events)
         self.changes += len(applied.events)
 
@@ -206,8 +207,8 @@ class ReplicatedStore:
     def load(self, chunks: Iterable[bytes]) -> Callable[[int], None]:
         """Read a snapshot, in any thread; return a function that installs it at a log index.
 
-        Watchers must then read the state again.
-        Errors:  UnreadableState; the state has not changed then.
+        Installing it makes all watchers resync.
+        Errors:  UnreadableState, which leaves the state unchanged.
         """
         gc.disable()
         try:
@@ -234,13 +235,13 @@ class StoreWatch:
     def __init__(
         self,
         watchers: Watchers,
-        matches: tuple[WatchFilter[Any], ...],
+        filters: tuple[WatchFilter[Any], ...],
         since: int | None,
         limit: int,
     ) -> None:
         self._watchers = watchers
         self._wakeup = asyncio.Event()
-        self._mailbox: Mailbox = watchers.add(matches, self._wakeup.set, since=since, limit=limit)
+        self._mailbox: Mailbox = watchers.add(filters, self._wakeup.set, since=since, limit=limit)
 
     def __enter__(self) -> StoreWatch:
         return self
@@ -263,7 +264,7 @@ class StoreWatch:
         return events
 
     def poll(self) -> list[StoreEvent]:
-        """Return the next list without waiting; [] if there is none."""
+        """Return the next list of events without waiting; [] if there is none."""
         return self._mailbox.take()
 
     def close(self) -> None:
@@ -272,13 +273,13 @@ class StoreWatch:
 
 
 class _Batch:
-    """Changes waiting in order, the ones in the current entry, and the results so far."""
+    """The changes of one `update` or `batch` call, their progress, and the caller's future."""
 
     def __init__(self, changes: Iterator[Change[Any]]) -> None:
-        self.done: asyncio.Future[list[Any]] = asyncio.get_running_loop().create_future()
+        self.future: asyncio.Future[list[Any]] = asyncio.get_running_loop().create_future()
         self._changes = changes
-        self._next: deque[Change[Any]] = deque()
-        self._ran: list[Change[Any]] = []
+        self._pending_changes: deque[Change[Any]] = deque()
+        self._in_flight_changes: list[Change[Any]] = []
         self._results: list[Any] = []
         self._committed: list[Any] = []
         self._error: Exception | None = None
@@ -296,47 +297,47 @@ class _Batch:
         except Exception as error:
             self._error = error
             return False
-        self._ran.append(self._next.popleft())
+        self._in_flight_changes.append(self._pending_changes.popleft())
         self._results.append(result)
         return self._peek() is not None
 
-    def settle(self) -> None:
+    def mark_committed(self) -> None:
         """Mark the entry's changes as committed; finish if none remain. Idempotent."""
         self._committed += self._results
-        self._ran, self._results, self._attempts = [], [], 0
-        if self.done.done():
+        self._in_flight_changes, self._results, self._attempts = [], [], 0
+        if self.future.done():
             return
         if self._error is not None:
-            self.done.set_exception(self._error)
-        elif not self._next:
-            self.done.set_result(self._committed)
+            self.future.set_exception(self._error)
+        elif not self._pending_changes:
+            self.future.set_result(self._committed)
 
     def retry(self) -> None:
         """Retry the changes on the current state."""
         self._attempts += 1
         if self._attempts >= MAX_ATTEMPTS:
             self.fail(_TooManyConflicts())
-        self._next.extendleft(reversed(self._ran))
-        self._ran, self._results, self._error = [], [], None
+        self._pending_changes.extendleft(reversed(self._in_flight_changes))
+        self._in_flight_changes, self._results, self._error = [], [], None
 
     def fail(self, error: Exception) -> None:
         """Finish with an error."""
-        if not self.done.done():
-            self.done.set_exception(error)
+        if not self.future.done():
+            self.future.set_exception(error)
 
     def _peek(self) -> Change[Any] | None:
         """Return the next change.
 
         If the caller's iterator raises, the returned change raises the same.
         """
-        if not self._next:
+        if not self._pending_changes:
             try:
-                self._next.append(next(self._changes))
+                self._pending_changes.append(next(self._changes))
             except StopIteration:
                 return None
             except Exception as error:
-                self._next.append(_failing_change(error))
-        return self._next[0]
+                self._pending_changes.append(_failing_change(error))
+        return self._pending_changes[0]
 
 
 def _failing_change(error: Exception) -> Change[Any]:
@@ -347,7 +348,7 @@ def _failing_change(error: Exception) -> Change[Any]:
 
 
 class _Queue:
-    """Batches waiting for a commit, in order of arrival; large ones take turns."""
+    """The FIFO queue of batches. A batch that does not fit into one entry is requeued."""
 
     def __init__(self) -> None:
         self._waiting: deque[_Batch] = deque()
@@ -365,14 +366,14 @@ class _Queue:
     async def wait(self) -> None:
         await self._wakeup.wait()
 
-    def gather(self, builder: EntryBuilder) -> list[_Batch]:
+    def fill_entry(self, builder: EntryBuilder) -> list[_Batch]:
         """Run waiting changes until the entry is full; return the batches in it."""
-        gathered = []
+        batches = []
         while self._waiting and not builder.is_full:
             batch = self._waiting.popleft()
-            if batch.done.done():
+            if batch.future.done():
                 continue
-            gathered.append(batch)
+            batches.append(batch)
             try:
                 while batch.run_next(builder):
                     if builder.is_full:
@@ -381,7 +382,7 @@ class _Queue:
                 break
         if not self._waiting:
             self._wakeup.clear()
-        return gathered
+        return batches
 
     def requeue(self, batches: list[_Batch]) -> None:
         """Move unfinished batches to the end of the queue."""

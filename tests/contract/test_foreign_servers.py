@@ -33,9 +33,9 @@ async def url(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
     context.load_cert_chain(keys / "below.pem", keys / "below-key.pem")
     server = RawTestServer(echo, host="127.0.0.1")
     await server.start_server(ssl=context)
-    http_client._context.cache_clear()
+    http_client._create_ssl_context.cache_clear()
     yield f"https://127.0.0.1:{server.port}{TARGET}"
-    http_client._context.cache_clear()
+    http_client._create_ssl_context.cache_clear()
     await server.close()
 
 

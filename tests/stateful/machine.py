@@ -35,7 +35,7 @@ from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets_and_configs import create_contents, remove_contents
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
-from manager.cluster.services.revisions import return_to_revision
+from manager.cluster.services.revisions import roll_back_to_revision
 from manager.cluster.services.rollout import control_rollout, retry_rollout
 from manager.cluster.services.update import roll_back_service, update_service
 from manager.core.objects.service import Service
@@ -213,7 +213,7 @@ class ClusterMachine(RuleBasedStateMachine):
     def return_to_revision(self, pick: int, back: int, pause_s: float) -> None:
         service = self.pick(pick)
         revision = revisions_of(self.cluster.view, service.id)[-back - 1 :][0]
-        operation = return_to_revision(self.cluster.env, service.id, revision.number, "")
+        operation = roll_back_to_revision(self.cluster.env, service.id, revision.number, "")
         if self.attempt(operation, ReferencesMissing):
             self.min_values.pop(service.id, None)
             self.expect_new_run(service)

@@ -27,7 +27,7 @@ def create_root_ca(issuer: Issuer, config: CAConfig) -> RootCA:
     """Return the CA of a new cluster, with a new root or the one in the spec.
 
     The CACert of an external CA serves as root if the spec gives no other.
-    Errors:  InvalidSpec, also if nobody could sign for a root without a key.
+    Errors:  InvalidSpec, including for a root that has neither a key nor an external CA.
     """
     config = normalise_ca_config(issuer, config)
     external_roots = [ca.CACert for ca in config.ExternalCAs if ca.CACert]
@@ -39,14 +39,14 @@ def create_root_ca(issuer: Issuer, config: CAConfig) -> RootCA:
         digest=issuer.digest(root.certificate),
         last_forced=config.ForceRotate,
     )
-    plan(root_ca, without_signing_key(config))
+    plan(root_ca, without_signing_key(config))  # only to validate the configuration
     return with_new_tokens(issuer, root_ca)
 
 
 def with_new_tokens(
     issuer: Issuer, root: RootCA, *, worker: bool = True, manager: bool = True
 ) -> RootCA:
-    """Return the CA with new tokens; the old ones become invalid."""
+    """Return the CA with new join tokens, which invalidates the old tokens."""
     if worker:
         root = replace(root, worker_token=issuer.new_token(root.certificate))
     if manager:
@@ -55,7 +55,7 @@ def with_new_tokens(
 
 
 def normalise_ca_config(issuer: Issuer, config: CAConfig) -> CAConfig:
-    """Return the spec with checked certificates in comparable form.
+    """Validate the certificates in a CA config, and normalise them so that they can be compared.
 
     Errors:  InvalidSpec.
     """
@@ -112,7 +112,7 @@ def complete_rotation(issuer: Issuer, root: RootCA) -> RootCA:
 async def _cross_sign(
     issuer: Issuer, external: ExternalIssuer, root: RootCA, config: CAConfig, new: str
 ) -> str:
-    """Return the new root, certified by the current one."""
+    """Return the new root certificate, cross-signed by the current root."""
     if root.key:
         return issuer.cross_sign(new, RootKeyPair(root.certificate, root.key))
     cas = external_cas_of(root.certificate, config.ExternalCAs, root.certificate)

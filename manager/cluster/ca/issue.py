@@ -44,33 +44,33 @@ class NodeCertificateChain:
 
 
 async def admit_node(
-    env: ClusterEnv, request: bytes, token: str, availability: str
+    env: ClusterEnv, csr: bytes, token: str, availability: str
 ) -> NodeCertificateChain:
-    """Make a joining node a member; return its certificate, with the token's role.
+    """Create a node for a join request; return its certificate, with the join token's role.
 
-    A repeated request gets the same node, since its first response may have been lost.
+    A retry with the same CSR gets the same node, since the first response may have been lost.
     Errors:  InvalidJoinToken, BadSigningRequest, InvalidArgument, ExternalIssuerFailed.
     """
     view = env.store.view()
     cluster = get_cluster(view.clusters)
     role = role_of_token(token, cluster.root)
-    public_key_of_csr(request)
-    if (existing := _find_node_by_request(view, request)) is not None:
-        return await renew_certificate(env, request, existing.id)
+    public_key_of_csr(csr)
+    if (existing := _find_node_by_csr(view, csr)) is not None:
+        return await renew_certificate(env, csr, existing.id)
     availability = availability.lower() or NodeAvailability.ACTIVE.value
     check_availability(availability)
     node_id = new_object_id()
-    chain = await _sign_for_node(env, cluster, request, node_id, role)
+    chain = await _sign_for_node(env, cluster, csr, node_id, role)
     node = Node(
         id=node_id,
         spec=NodeSpec(Role=role.value, Availability=availability),
         role=role,
-        certificate=_certificate(role, request, chain),
+        certificate=_issued_certificate(role, csr, chain),
     )
 
     def change(tx: Transaction) -> Cluster:
         current = get_cluster(tx.clusters)
-        role_of_token(token, current.root)  # the token may have been replaced meanwhile
+        role_of_token(token, current.root)  # the token may have been rotated meanwhile
         tx.nodes.create(node)
         return current
 
@@ -78,8 +78,8 @@ async def admit_node(
     return NodeCertificateChain(node_id, ROLES[role], chain, roots_pem(current.root))
 
 
-async def renew_certificate(env: ClusterEnv, request: bytes, node_id: str) -> NodeCertificateChain:
-    """Return a member's next certificate, with its current role.
+async def renew_certificate(env: ClusterEnv, csr: bytes, node_id: str) -> NodeCertificateChain:
+    """Issue a new certificate to an existing node, with the node's current role.
 
     Errors:  NotAMember, BadSigningRequest, ExternalIssuerFailed.
     """
@@ -88,13 +88,13 @@ async def renew_certificate(env: ClusterEnv, request: bytes, node_id: str) -> No
     member = view.nodes.get(node_id)
     if member is None:
         raise NotAMember(node_id)
-    chain = await _sign_for_node(env, cluster, request, node_id, member.role)
+    chain = await _sign_for_node(env, cluster, csr, node_id, member.role)
 
     def change(tx: Transaction) -> Cluster:
         node = tx.nodes.get(node_id)
         if node is None:
             raise NotAMember(node_id)
-        tx.nodes.update(replace(node, certificate=_certificate(member.role, request, chain)))
+        tx.nodes.update(replace(node, certificate=_issued_certificate(member.role, csr, chain)))
         return get_cluster(tx.clusters)
 
     current = await env.store.update(change)
@@ -102,19 +102,17 @@ async def renew_certificate(env: ClusterEnv, request: bytes, node_id: str) -> No
 
 
 async def _sign_for_node(
-    env: ClusterEnv, cluster: Cluster, request: bytes, node_id: str, role: NodeRole
+    env: ClusterEnv, cluster: Cluster, csr: bytes, node_id: str, role: NodeRole
 ) -> bytes:
     identity = Identity(node_id, ROLES[role], cluster.id)
     config = cluster.spec.CAConfig
-    return await sign(env.issuer, env.external_issuer, cluster.root, config, request, identity)
+    return await sign(env.issuer, env.external_issuer, cluster.root, config, csr, identity)
 
 
-def _certificate(role: NodeRole, request: bytes, chain: bytes) -> NodeCertificate:
-    return NodeCertificate(
-        role=role, state=IssuanceState.ISSUED, request=request, certificate=chain
-    )
+def _issued_certificate(role: NodeRole, csr: bytes, chain: bytes) -> NodeCertificate:
+    return NodeCertificate(role=role, state=IssuanceState.ISSUED, request=csr, certificate=chain)
 
 
-def _find_node_by_request(view: View, request: bytes) -> Node | None:
-    """Return the node that was created for exactly this request."""
-    return next((node for node in view.nodes if node.certificate.request == request), None)
+def _find_node_by_csr(view: View, csr: bytes) -> Node | None:
+    """Return the node whose certificate was issued for this CSR."""
+    return next((node for node in view.nodes if node.certificate.request == csr), None)

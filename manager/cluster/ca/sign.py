@@ -15,24 +15,23 @@ async def sign(
     external: ExternalIssuer,
     root: RootCA,
     config: CAConfig,
-    request: bytes,
+    csr: bytes,
     identity: Identity,
 ) -> bytes:
-    """Return the PEM chain of a new certificate for the request's key and this identity.
+    """Sign a CSR for the given identity; return the PEM chain.
 
-    External CAs sign if the spec names any for the signing root, else the cluster's own
-    key.
+    Uses the external CAs configured for the signing root, if any, and otherwise the root's key.
     Errors:  BadSigningRequest; ExternalIssuerFailed.
     """
     signer = signer_of(root)
     cas = external_cas_of(signer.certificate, config.ExternalCAs, root.certificate)
     if cas or not signer.key:
-        chain = await external.issue(cas, signer.certificate, request, identity)
+        chain = await external.issue(cas, signer.certificate, csr, identity)
         return chain + signer.cross_signed.encode()
     life_ns = config.NodeCertExpiry or DEFAULT_CERTIFICATE_LIFE_NS
-    return issuer.issue(signer, request, identity, life_ns)
+    return issuer.issue(signer, csr, identity, life_ns)
 
 
 def roots_pem(root: RootCA) -> bytes:
-    """Return the trusted roots in PEM, the signing one last."""
+    """Return the trusted root certificates in PEM, with the signing root last."""
     return "".join(trusted_roots(root)).encode()

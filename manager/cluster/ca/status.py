@@ -29,21 +29,19 @@ class CertificateStatus:
 
 
 def certificate_status(
-    env: ClusterEnv, caller: Identity, node_id: str, request: bytes
+    env: ClusterEnv, caller: Identity, node_id: str, csr: bytes
 ) -> CertificateStatus:
-    """Return a node's last certificate ("" for the caller's own), as this manager knows it.
+    """Return the last certificate issued to a node; an empty `node_id` means the caller's node.
 
-    Managers may ask for any node; a joining node identifies itself by its signing request.
+    Managers may query any node. A joining node identifies itself by its CSR.
     Errors:  NotAMember, NotYours.
     """
     view = env.store.view()
     node_id = node_id or caller.node_id
     node = view.nodes.get(node_id)
-    is_own = caller.role is not CertificateRole.JOIN and caller.node_id == node_id
-    has_matching_request = (
-        node is not None and bool(request) and request == node.certificate.request
-    )
-    if caller.role is not CertificateRole.MANAGER and not is_own and not has_matching_request:
+    is_own_node = caller.role is not CertificateRole.JOIN and caller.node_id == node_id
+    has_matching_csr = node is not None and bool(csr) and csr == node.certificate.request
+    if caller.role is not CertificateRole.MANAGER and not is_own_node and not has_matching_csr:
         raise NotYours
     if node is None:
         raise NotAMember(node_id)

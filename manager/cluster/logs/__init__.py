@@ -1,1 +1,1 @@
-"""Logs of services and tasks, read wherever they run."""
+"""`docker service logs`: read the logs of services and tasks on any node."""

@@ -27,7 +27,7 @@ class NoStreamSelected(InvalidArgument):
 
 
 class LogStream:
-    """The chunks of a log, and whether they are plain text from a terminal."""
+    """A stream of log output. With `has_terminal` it is raw text, otherwise multiplexed."""
 
     def __init__(self, chunks: AsyncIterator[bytes], *, has_terminal: bool) -> None:
         self.chunks = chunks
@@ -35,7 +35,7 @@ class LogStream:
 
 
 def read_service_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStream:
-    """Return the logs of all tasks of a service. Errors: NoSuchService, NoStreamChosen."""
+    """Return the logs of all tasks of a service. Errors: NoSuchService, NoStreamSelected."""
     _check_options(options)
     service = resolve_service(env.store.view().services, ref)
     selection = LogSelector(service_ids=frozenset({service.id}))
@@ -43,14 +43,14 @@ def read_service_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStre
 
 
 def read_task_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStream:
-    """Return the log of one task. Errors: NoSuchTask, AmbiguousRef, NoStreamChosen."""
+    """Return the log of one task. Errors: NoSuchTask, AmbiguousRef, NoStreamSelected."""
     _check_options(options)
     task = resolve_task(env.store.view().tasks, ref)
     return _open_stream(env, LogSelector(task_ids=frozenset({task.id})), options, task.spec)
 
 
 def parse_since_ns(text: str) -> int:
-    """Return `since` in nanoseconds, from seconds with a fraction or RFC 3339; "" is 0.
+    """Parse `since` (a Unix timestamp or RFC 3339) into nanoseconds; "" gives 0.
 
     Errors:  InvalidArgument.
     """
@@ -64,7 +64,7 @@ def parse_since_ns(text: str) -> int:
 
 
 def parse_tail(text: str) -> int | None:
-    """Return the number in `tail`; None, for all lines, if it is not a number."""
+    """Parse `tail`. Return None, meaning all lines, if it is not a number."""
     return int(text) if _COUNT.fullmatch(text) else None
 
 

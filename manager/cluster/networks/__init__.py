@@ -1,1 +1,1 @@
-"""Networks that span the cluster."""
+"""Operations on swarm-scoped networks."""

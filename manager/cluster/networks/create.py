@@ -1,4 +1,4 @@
-"""Create a network of the cluster."""
+"""Create a swarm-scoped network."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Ipv4Required(InvalidArgument):
 
 
 async def create_network(env: ClusterEnv, request: NetworkCreateRequest) -> NetworkCreateResponse:
-    """Create a network, with its subnets and VXLAN ids.
+    """Create a network, and allocate its subnets and VXLAN ids (VNIs).
 
     Errors:  InvalidSpec, InternalLabel, Ipv4Required, NetworkNameTaken, IngressExists;
              SubnetOverlaps, PoolsExhausted, VnisExhausted, VniTaken; Unimplemented for drivers

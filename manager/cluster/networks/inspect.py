@@ -1,4 +1,4 @@
-"""Show one network of the cluster."""
+"""Inspect a swarm-scoped network."""
 
 from __future__ import annotations
 
@@ -34,14 +34,16 @@ from manager.core.store.tables import NETWORKS
 
 
 async def inspect_network(env: ClusterEnv, ref: str, *, is_verbose: bool) -> Network:
-    """Return the network with this id, name or id prefix; on request with its services and tasks.
+    """Return a network by id, name or id prefix; `is_verbose` adds its services and tasks.
 
     Errors:  NoSuchNetwork, AmbiguousRef.
     """
     view = env.store.view()
     network = resolve(NETWORKS, view.networks, ref)
     tasks = [task for task in view.tasks.by(network=network.id) if _is_attached(task)]
-    response = replace(to_api(network), Peers=_peers(view, tasks), Status=_status(view, network))
+    response = replace(
+        to_api(network), Peers=_list_peers(view, tasks), Status=_compute_status(view, network)
+    )
     if not is_verbose:
         return response
     by_service: dict[str, list[Task]] = {}
@@ -61,8 +63,8 @@ def _is_attached(task: Task) -> bool:
     return bool(task.node_id) and task.status.State <= TaskState.RUNNING
 
 
-def _status(view: View, network: StoredNetwork) -> NetworkStatus:
-    """Count the addresses of tasks, services, nodes and gateways in each subnet."""
+def _compute_status(view: View, network: StoredNetwork) -> NetworkStatus:
+    """Return the IPAM status: count the addresses of tasks, VIPs, nodes and gateways per subnet."""
     tasks = (
         task for task in view.tasks.by(network=network.id) if task.status.State <= TaskState.RUNNING
     )
@@ -96,7 +98,7 @@ def _status(view: View, network: StoredNetwork) -> NetworkStatus:
     return NetworkStatus(IPAMStatus(subnets))
 
 
-def _peers(view: View, tasks: list[Task]) -> list[PeerInfo]:
+def _list_peers(view: View, tasks: list[Task]) -> list[PeerInfo]:
     nodes = [view.nodes.get(node_id) for node_id in sorted({task.node_id for task in tasks})]
     return [
         PeerInfo(Name=node.description.Hostname or node.id, IP=node.data_path_address)
@@ -108,11 +110,11 @@ def _peers(view: View, tasks: list[Task]) -> list[PeerInfo]:
 def _service_info(
     view: View, service: Service | None, tasks: list[Task], network_id: str
 ) -> ServiceInfo:
-    """Return a service's part of a network; without a service, that of standalone containers."""
+    """Return a service's VIP, ports and tasks on a network; None means standalone containers."""
     endpoint = service.endpoint if service is not None else Endpoint()
-    virtual = bare_vips_by_network(endpoint.VirtualIPs).get(network_id, ())
+    vips = bare_vips_by_network(endpoint.VirtualIPs).get(network_id, ())
     return ServiceInfo(
-        VIP=virtual[0] if virtual else "",
+        VIP=vips[0] if vips else "",
         Ports=[
             f"Target: {port.TargetPort}, Publish: {port.PublishedPort}" for port in endpoint.Ports
         ],
@@ -120,7 +122,7 @@ def _service_info(
             NetworkTaskInfo(
                 Name=next(iter(names_of(task, network_id)), task.id),
                 EndpointID=task.id,
-                EndpointIP=_address(task, network_id),
+                EndpointIP=_task_address(task, network_id),
                 Info={"Host IP": _host_address(view, task)},
             )
             for task in tasks
@@ -133,7 +135,7 @@ def _host_address(view: View, task: Task) -> str:
     return node.data_path_address if node is not None else ""
 
 
-def _address(task: Task, network_id: str) -> str:
+def _task_address(task: Task, network_id: str) -> str:
     addresses = [
         attachment.addresses for attachment in task.networks if attachment.network_id == network_id
     ]

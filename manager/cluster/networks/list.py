@@ -1,4 +1,4 @@
-"""List the networks of the cluster."""
+"""List the swarm-scoped networks."""
 
 from __future__ import annotations
 
@@ -8,5 +8,5 @@ from manager.cluster.networks.render import to_api
 
 
 async def list_networks(env: ClusterEnv) -> list[Network]:
-    """Return all networks; agents filter them together with their own."""
+    """Return all swarm-scoped networks. The agent adds its local networks, and applies filters."""
     return [to_api(network) for network in env.store.view().networks]

@@ -1,4 +1,4 @@
-"""Remove a network of the cluster."""
+"""Remove a swarm-scoped network."""
 
 from __future__ import annotations
 

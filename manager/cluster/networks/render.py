@@ -1,4 +1,4 @@
-"""Networks of the cluster as GET /networks shows them."""
+"""Convert stored networks to their API form."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from process.times import to_api_time
 
 
 def to_api(network: Network) -> ApiNetwork:
-    """Return a network without its containers."""
+    """Return a network in its API form, without the `Containers` field."""
     spec, ipam = network.spec, network.ipam
     driver = ipam.Driver if ipam is not None else None
     return ApiNetwork(

@@ -1,1 +1,1 @@
-"""Nodes, as users see and configure them."""
+"""Operations on nodes: list, inspect, update and remove."""

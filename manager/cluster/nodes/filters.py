@@ -1,4 +1,4 @@
-"""Filters of nodes."""
+"""The filters of `docker node ls`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Show one node."""
+"""Inspect a node."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.swarm_spec import DEFAULT_CERTIFICATE_LIFE_NS
 
-# A certificate may have been issued just before, by a manager whose clock is ahead.
+# Allowance for a certificate that was just issued by a manager whose clock is ahead.
 _CLOCK_SKEW_NS = 3600 * 1_000_000_000
 
 
@@ -36,7 +36,7 @@ async def remove_node(env: ClusterEnv, ref: str, *, force: bool) -> None:
         tx.nodes.remove(node.id)
         for cluster in tx.clusters:
             expiry_ns = latest_expiry_ns(cluster, tx.now_ns)
-            removed = {**_still_valid(cluster.removed_nodes, tx.now_ns), node.id: expiry_ns}
+            removed = {**_without_expired(cluster.removed_nodes, tx.now_ns), node.id: expiry_ns}
             tx.clusters.update(replace(cluster, removed_nodes=removed))
 
     await env.store.update(change)
@@ -48,6 +48,6 @@ def latest_expiry_ns(cluster: Cluster, now_ns: int) -> int:
     return now_ns + life_ns + _CLOCK_SKEW_NS
 
 
-def _still_valid(removed: Mapping[str, int], now_ns: int) -> dict[str, int]:
+def _without_expired(removed: Mapping[str, int], now_ns: int) -> dict[str, int]:
     """Return the removed nodes whose certificates have not expired yet."""
     return {node_id: expiry_ns for node_id, expiry_ns in removed.items() if expiry_ns > now_ns}

@@ -23,26 +23,27 @@ from manager.core.validate.nodes import check_node_spec
 
 
 async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -> None:
-    """Replace a node's spec. The role loop then carries out a change of its role.
+    """Replace a node's spec. A role change is then carried out by loops/roles.py.
 
     Errors:  InvalidArgument, NoSuchNode, AmbiguousRef, StaleVersion; LastManager and QuorumLoss for
              a manager that cannot be demoted; NodeWithoutEngine for a node that must stay drained.
     """
     spec = replace(spec, Role=spec.Role.lower(), Availability=spec.Availability.lower())
     check_node_spec(spec)
-    stored = [node.spec.Labels for node in env.store.view().nodes.lookup(ref)]
-    check_and_log_labels(spec.Labels, LabelScope.NODE, stored)
+    stored_labels = [node.spec.Labels for node in env.store.view().nodes.lookup(ref)]
+    check_and_log_labels(spec.Labels, LabelScope.NODE, stored_labels)
     members = await env.members.list_from_leader()
 
     def change(tx: Transaction) -> None:
         node = resolve(NODES, tx.nodes, ref)
         if spec.Availability != NodeAvailability.DRAIN and not has_engine(node.description):
             raise NodeWithoutEngine
-        current = node.meta.version_index
-        may_be_older = 0 < version < current and _changes_only_role(node.spec, spec)
+        current_version = node.meta.version_index
+        allows_stale_version = 0 < version < current_version and _changes_only_role(node.spec, spec)
         base_version = effective_version(env.store, NODES, node, version, attrgetter("spec"))
         updated = tx.nodes.update(
-            replace(node, spec=spec), version=current if may_be_older else base_version
+            replace(node, spec=spec),
+            version=current_version if allows_stale_version else base_version,
         )
         if _is_demotion(node, updated):
             _check_demotion(node, tx, members)
@@ -51,10 +52,10 @@ async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -
 
 
 def _changes_only_role(before: NodeSpec, after: NodeSpec) -> bool:
-    """Return whether an update may be based on an older version.
+    """Return whether an update changes only the role, so that a stale version is acceptable.
 
-    The leader changes a node several times while it carries out a role, so a promotion right after
-    a demotion rarely has the current version. No other operator's change is lost by it.
+    The leader updates a node several times during a role change, so a promotion right after a
+    demotion rarely has the current version. Such an update cannot overwrite another user's change.
     """
     return before.Role != after.Role and before == replace(after, Role=before.Role)
 
@@ -64,7 +65,7 @@ def _is_demotion(before: Node, after: Node) -> bool:
 
 
 def _check_demotion(node: Node, tx: Transaction, members: Sequence[RaftMember]) -> None:
-    """Refuse a demotion that would cost the quorum; the new spec is already written.
+    """Reject a demotion that would lose the quorum. `tx` already contains the new spec.
 
     A manager without a Raft member can always be demoted: it was removed, or has not joined yet.
     """

@@ -1,1 +1,1 @@
-"""Services: users' descriptions of the tasks to run."""
+"""Operations on services, their revisions and their rollouts."""

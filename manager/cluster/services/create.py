@@ -25,7 +25,8 @@ async def create_service(
 ) -> ServiceCreateResponse:
     """Create a service, which the leader's loops then start. A missing name is generated.
 
-    registry_auth: credentials for the image, in the form of X-Registry-Auth. author: the user.
+    registry_auth:  registry credentials, encoded as in the X-Registry-Auth header.
+    author:         the user to record in the service's revision history.
     Errors:  InvalidArgument, ServiceExists, ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
     """
     service_id = new_object_id()

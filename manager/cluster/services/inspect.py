@@ -1,4 +1,4 @@
-"""Show one service."""
+"""Inspect a service."""
 
 from __future__ import annotations
 

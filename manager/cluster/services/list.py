@@ -11,7 +11,7 @@ from manager.cluster.services.render import compute_service_status, to_api
 
 
 async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool) -> list[Service]:
-    """Return the matching services, on request with counts of their tasks.
+    """Return the matching services; `with_status` adds their task counts.
 
     Errors:  InvalidFilter.
     """
@@ -36,7 +36,7 @@ async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool)
 
 
 def mode_name(mode: ServiceMode) -> str:
-    """Return a mode's name in the filter."""
+    """Return the name of a service mode, as used in the `mode` filter."""
     if mode.Global is not None:
         return "global"
     if mode.ReplicatedJob is not None:

@@ -29,7 +29,7 @@ _Port = tuple[str, int]
 
 
 class LocalNetwork(Forbidden):
-    """The network belongs to one node, and cannot connect tasks on several."""
+    """The network is local-scoped, so it cannot connect tasks on different nodes."""
 
     def __init__(self, name: str) -> None:
         super().__init__(
@@ -77,29 +77,31 @@ def _name_of(stored: Secret | Config | None) -> str | None:
 
 
 def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
-    """Refuse ports that another service publishes on all nodes, and host names that it has.
+    """Reject ingress ports and gateway host names that another service already uses.
 
-    Ports published only on a task's own node may be shared: the scheduler separates the tasks.
+    Host-mode ports may be shared: the scheduler places their tasks on different nodes.
     Errors:  PublishedPortTaken, HostTaken, GatewayPortTaken.
     """
     check_hosts(tx, spec, service_id)
     ports = [] if spec.EndpointSpec is None else spec.EndpointSpec.Ports
     ports = [*ports, *health_ports(spec)]
-    ingress_ports = {_key(port) for port in ports if port.PublishedPort and not _is_host(port)}
-    host_ports = {_key(port) for port in ports if port.PublishedPort and _is_host(port)}
+    ingress_ports = {
+        _port_key(port) for port in ports if port.PublishedPort and not _is_host_mode(port)
+    }
+    host_ports = {_port_key(port) for port in ports if port.PublishedPort and _is_host_mode(port)}
     if not ingress_ports and not host_ports:
         return
     for other in tx.services:
         if other.id != service_id and not other.is_removed:
-            _check_against(tx, other, ingress_ports, host_ports)
+            _check_port_conflicts(tx, other, ingress_ports, host_ports)
 
 
-def _check_against(
+def _check_port_conflicts(
     tx: Transaction, other: Service, ingress_ports: set[_Port], host_ports: set[_Port]
 ) -> None:
     for port in _published_ports(tx, other):
-        key = _key(port)
-        if _is_host(port):
+        key = _port_key(port)
+        if _is_host_mode(port):
             if key in ingress_ports:
                 raise PublishedPortTaken(
                     port.PublishedPort, other.spec.Name, other.id, "a host-published"
@@ -117,11 +119,11 @@ def _published_ports(tx: Transaction, service: Service) -> Iterable[PortConfig]:
     return (port for port in ports if port.PublishedPort)
 
 
-def _key(port: PortConfig) -> _Port:
+def _port_key(port: PortConfig) -> _Port:
     return (port.Protocol or "tcp", port.PublishedPort)
 
 
-def _is_host(port: PortConfig) -> bool:
+def _is_host_mode(port: PortConfig) -> bool:
     return port.PublishMode == PublishMode.HOST
 
 
@@ -130,13 +132,14 @@ def _resolve_attachments(
 ) -> list[NetworkAttachmentConfig]:
     return [
         replace(
-            attachment, Target=node_network(attachment.Target) or _network_id(tx, attachment.Target)
+            attachment,
+            Target=node_network(attachment.Target) or _resolve_network_id(tx, attachment.Target),
         )
         for attachment in attachments
     ]
 
 
-def _network_id(tx: Transaction, ref: str) -> str:
+def _resolve_network_id(tx: Transaction, ref: str) -> str:
     network = resolve(NETWORKS, tx.networks, ref)
     if network.spec.Ingress:
         raise IngressAttachment(network.spec.Name)

@@ -1,4 +1,4 @@
-"""Show a service's history, and return to an earlier revision."""
+"""List a service's revision history, and roll back to an earlier revision."""
 
 from __future__ import annotations
 
@@ -57,12 +57,12 @@ async def list_revisions(env: ClusterEnv, ref: str) -> list[ServiceRevision]:
     ]
 
 
-async def return_to_revision(
+async def roll_back_to_revision(
     env: ClusterEnv, ref: str, number: int, author: str
 ) -> ServiceUpdateResponse:
-    """Return a service to an earlier revision, by its policy for rollbacks.
+    """Roll a service back to an earlier revision, following its rollback config.
 
-    The number of tasks and the service's labels stay.
+    The replica count and the service's labels are preserved.
     Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken.
     """
 
@@ -86,7 +86,7 @@ async def return_to_revision(
 def with_revision(
     tx: Transaction, service: Service, number: int, *, keeps_rotations: bool = False
 ) -> Service:
-    """Return the service, updated to a revision's spec for its tasks.
+    """Return the service with the task template and endpoint spec of a revision.
 
     keeps_rotations: use the newest versions of the revision's secrets and configs.
     Errors:  NoSuchRevision, ReferencesMissing, PublishedPortTaken.

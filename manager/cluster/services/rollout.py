@@ -1,4 +1,4 @@
-"""Show and control a service's rollout."""
+"""Inspect and control a service's canary or blue-green rollout: promote, pause, abort, retry."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from process.times import to_api_time
 
 
 class NoRollout(NotFound):
-    """The service has never had a rollout in steps."""
+    """The service has never had a canary or blue-green rollout."""
 
     def __init__(self, name: str) -> None:
         super().__init__(
@@ -42,7 +42,7 @@ class NoRollout(NotFound):
 def show_rollout(env: ClusterEnv, ref: str) -> RolloutStatus:
     """Return the status of a service's last rollout. Errors: NoSuchService, NoRollout."""
     view = env.store.view()
-    return _to_api(env, view, _rollout_of(view, ref))
+    return _to_api(env, view, _resolve_rollout(view, ref))
 
 
 def list_rollouts(env: ClusterEnv) -> list[RolloutStatus]:
@@ -58,8 +58,8 @@ def list_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
     results = [] if rollout is None else rollout.history[::-1]
     if rollout is not None and results and results[0].NewRevision == rollout.canary:
         # The final statistics are stored a moment after the rollout ends.
-        numbers = metrics_of(view, rollout, env.rollout_monitor())
-        results[0] = replace(results[0], Sides=numbers.sides, Checks=numbers.checks)
+        metrics = metrics_of(view, rollout, env.rollout_monitor())
+        results[0] = replace(results[0], Sides=metrics.sides, Checks=metrics.checks)
     return results
 
 
@@ -68,13 +68,13 @@ async def control_rollout(
 ) -> RolloutStatus:
     """Apply a user's command to a rollout.
 
-    revision, step: the ones that the user saw, 0 for any. So if two users promote concurrently,
-    only one succeeds.
-    Errors:  NoSuchService, NoRollout, NoSuchMove, RolloutWentOn, SmokeTestIncomplete.
+    revision, step: the expected current values, 0 for any. If two users promote concurrently,
+    only one of them succeeds.
+    Errors:  NoSuchService, NoRollout, NoSuchMove, StaleRollout, SmokeTestIncomplete.
     """
 
     def change(tx: Transaction) -> None:
-        rollout = _rollout_of(tx, ref)
+        rollout = _resolve_rollout(tx, ref)
         if revision not in (0, rollout.canary):
             raise StaleRollout("revision", revision, rollout.canary)
         if step not in (0, rollout.step + 1):
@@ -89,20 +89,20 @@ async def control_rollout(
 
 
 async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus:
-    """Repeat the last aborted rollout from the first step.
+    """Restart the last aborted rollout from its first step.
 
     Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec; those of `with_revision`.
     """
 
     def change(tx: Transaction) -> None:
-        rollout = _rollout_of(tx, ref)
+        rollout = _resolve_rollout(tx, ref)
         if rollout.state is not RolloutState.ABORTED:
             raise NothingToRetry(rollout.state)
         service = tx.services.need(rollout.id)
         after = with_revision(tx, service, rollout.canary, keeps_rotations=True)
         stored = tx.services.update(after)
         change_service(tx, service, stored, author)
-        # The service may have got a port or a network since, which the old revision lacks.
+        # The service may since have gained a port or a network that the old revision lacks.
         admit_rollout(tx, stored, rollout)
 
     await env.store.update(change)
@@ -110,7 +110,7 @@ async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus
 
 
 class NothingToRetry(Conflict):
-    """Only an aborted rollout can be repeated."""
+    """Only an aborted rollout can be retried."""
 
     def __init__(self, state: RolloutState) -> None:
         super().__init__(f"cannot retry a rollout that is {state}")
@@ -123,7 +123,7 @@ class StaleRollout(Conflict):
         super().__init__(f"the rollout is at {field} {actual}, not {expected}")
 
 
-def _rollout_of(view: View | Transaction, ref: str) -> Rollout:
+def _resolve_rollout(view: View | Transaction, ref: str) -> Rollout:
     service = resolve_service(view.services, ref)
     rollout = view.rollouts.get(service.id)
     if rollout is None:
@@ -133,10 +133,10 @@ def _rollout_of(view: View | Transaction, ref: str) -> Rollout:
 
 def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
     service = view.services.need(rollout.id)
-    new, old = split_sides(view, service)
+    canary_tasks, stable_tasks = split_sides(view, service)
     if rollout.state is RolloutState.ABORTED:  # the service has its old spec again
-        new, old = old, new
-    numbers = metrics_of(view, rollout, env.rollout_monitor())
+        canary_tasks, stable_tasks = stable_tasks, canary_tasks
+    metrics = metrics_of(view, rollout, env.rollout_monitor())
     return RolloutStatus(
         Service=service.spec.Name,
         Strategy=strategy_of(rollout),
@@ -148,13 +148,13 @@ def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
         StableRevision=rollout.stable,
         NewRevision=rollout.canary,
         Since=to_api_time(rollout.since_ns),
-        StableTasks=sum(map(_is_running, old)),
-        NewTasks=sum(map(_is_running, new)),
+        StableTasks=sum(map(_is_running, stable_tasks)),
+        NewTasks=sum(map(_is_running, canary_tasks)),
         IsHalted=is_halted(rollout),
         IsOutdated=not is_latest_update(service, rollout),
         NotificationError=rollout.notify_error,
-        Sides=numbers.sides,
-        Checks=numbers.checks,
+        Sides=metrics.sides,
+        Checks=metrics.checks,
     )
 
 

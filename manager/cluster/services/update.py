@@ -1,4 +1,4 @@
-"""Update a service, or reverse its last update."""
+"""Update a service, or roll back its last update."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ from process.times import to_api_time
 
 
 class AuthSource(StrEnum):
-    """The former credentials to keep if an update has none: `registryAuthFrom`."""
+    """`registryAuthFrom`: which stored credentials to use if an update includes none."""
 
     SPEC = "spec"
     PREVIOUS = "previous-spec"
@@ -57,9 +57,10 @@ async def update_service(
     registry_auth: str | AuthSource = AuthSource.SPEC,
     author: str = "",
 ) -> ServiceUpdateResponse:
-    """Replace a service's spec; the current one becomes the previous one.
+    """Replace a service's spec. The current spec becomes its `PreviousSpec`.
 
-    registry_auth: new credentials for the image, or which former ones to keep. author: the user.
+    registry_auth:  new registry credentials, or the source of the stored credentials to use.
+    author:         the user to record in the service's revision history.
     Errors:  NoSuchService, AmbiguousRef, StaleVersion, InvalidArgument; ServiceRename, ModeChange,
              OldNetworksChange; ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
     """
@@ -105,7 +106,7 @@ def _stored_specs(env: ClusterEnv, ref: str) -> list[ServiceSpec]:
 async def roll_back_service(
     env: ClusterEnv, ref: str, version: int, author: str = ""
 ) -> ServiceUpdateResponse:
-    """Exchange a service's current and previous spec. Aborts a rollout.
+    """Swap a service's current and previous spec; if a rollout is in progress, abort it instead.
 
     Errors:  NoSuchService, AmbiguousRef, StaleVersion, NoPreviousSpec, PublishedPortTaken,
              ReferencesMissing.
@@ -133,7 +134,7 @@ async def roll_back_service(
 
 
 def build_rollback_response(tx: Transaction, service_id: str) -> ServiceUpdateResponse:
-    """Return the response to a rollback, with a warning for each rotation that it undid."""
+    """Return the response to a rollback, with a warning for each secret rotation it undid."""
     warnings = describe_older_versions(tx, tx.services.need(service_id).spec.TaskTemplate)
     return ServiceUpdateResponse(Warnings=warnings) if warnings else ServiceUpdateResponse()
 
@@ -144,10 +145,10 @@ def _effective_version(env: ClusterEnv, service: Service, version: int) -> int:
 
 
 def _is_repeat_of_rotation(service: Service, new_spec: ServiceSpec) -> bool:
-    """Return whether an update only repeats the change that a rotation has made.
+    """Return whether an update only repeats the change that a secret rotation has made.
 
     `docker stack deploy` updates a secret and then its services. If that counted as a second
-    update, a rollback would no longer lead to the version from before the deploy.
+    update, a rollback would no longer restore the version from before the deploy.
     """
     previous = service.previous_spec
     if previous is None or service.job is not None or new_spec != service.spec:
@@ -157,7 +158,7 @@ def _is_repeat_of_rotation(service: Service, new_spec: ServiceSpec) -> bool:
 
 
 def _with_update_resumed(service: Service) -> Service:
-    """Return a service whose update continues, also if it was paused."""
+    """Return the service with its update resumed, even if the update was paused."""
     status = service.update_status
     is_updating = status is not None and status.State == UpdateState.UPDATING
     return service if is_updating else replace(service, update_status=None)
@@ -190,7 +191,7 @@ def _mode_flags(mode: ServiceMode) -> tuple[bool, ...]:
 
 
 def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
-    """Return a service with a new spec, and its current one as the previous one."""
+    """Return the service with a new spec; the current spec becomes the previous spec."""
     return replace(
         service,
         spec=spec,
@@ -204,9 +205,9 @@ def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
 
 
 def next_spec_version(service: Service) -> int:
-    """Return an unused id for a service's next spec.
+    """Return an unused version number for a service's next spec.
 
-    The object's version alone is not enough: it is provisional if one entry changes it twice.
+    The object's version is not sufficient: it is provisional if one Raft entry has two updates.
     """
     return max(service.meta.version_index, service.spec_version + 1)
 

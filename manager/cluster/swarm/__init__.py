@@ -1,1 +1,1 @@
-"""The swarm: its spec, tokens, keys and managers."""
+"""Operations on the swarm itself: init, inspect, update, leave, and the unlock key."""

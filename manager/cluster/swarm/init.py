@@ -1,4 +1,4 @@
-"""The first objects of a new cluster."""
+"""`docker swarm init`: build the cluster object and the first node, or adapt a restored backup."""
 
 from __future__ import annotations
 
@@ -88,10 +88,9 @@ def former_managers(nodes: Iterable[Node]) -> list[Node]:
 
 
 def find_former_node(managers: Sequence[Node], hostname: str, address: str) -> Node | None:
-    """Return the former node of the restored cluster's first manager, if there is one.
+    """Return the manager node in a restored backup that corresponds to this machine, if any.
 
-    It is identified by its host name, or else by its address (`host:port`). If two nodes match,
-    neither counts.
+    Matches by host name, or else by address (`host:port`). Returns None if the match is ambiguous.
     """
     named = [node for node in managers if node.description.Hostname == hostname]
     matches = named or [

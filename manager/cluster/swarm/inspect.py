@@ -1,4 +1,4 @@
-"""Show the swarm."""
+"""Inspect the swarm, and build the swarm section of `docker info`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from manager.cluster.swarm.cluster_object import get_cluster
 from manager.cluster.swarm.render import to_info, to_swarm
 
 _FRAGILE_MANAGER_COUNT = 2
-TWO_MANAGERS = (
+TWO_MANAGERS_WARNING = (
     "WARNING: Running Swarm in a two-manager configuration. This configuration provides no fault "
     "tolerance, and poses a high risk to lose control over the cluster: add a third manager."
 )
@@ -22,7 +22,7 @@ async def inspect_swarm(env: ClusterEnv) -> Swarm:
 
 
 async def describe_swarm(env: ClusterEnv) -> SwarmInfo:
-    """Return this manager's part of `docker info`, from its own memory; it never fails.
+    """Return the manager's part of `docker info` from local state, so it works without a leader.
 
     The agent adds its own address and state.
     """
@@ -41,5 +41,5 @@ async def describe_swarm(env: ClusterEnv) -> SwarmInfo:
         Nodes=len(view.nodes),
         Managers=len(managers),
         Cluster=cluster,
-        Warnings=[TWO_MANAGERS] if len(managers) == _FRAGILE_MANAGER_COUNT else UNSET,
+        Warnings=[TWO_MANAGERS_WARNING] if len(managers) == _FRAGILE_MANAGER_COUNT else UNSET,
     )

@@ -1,4 +1,4 @@
-"""Let a manager leave the cluster."""
+"""`docker swarm leave` on a manager."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ _OK = 200
 
 
 async def leave(env: ClusterEnv, call_api: CallApi, *, force: bool) -> None:
-    """Let this manager leave. With `force`, the cluster first makes it a worker, if it can.
+    """Prepare this manager to leave. With `force`, first try to demote it to a worker.
 
-    A manager that simply stopped would still count in the quorum. If the others refuse, or do not
-    respond within `DEMOTION_TIMEOUT_S`, it leaves anyway.
-    call_api: sends this manager's requests to the cluster, wherever the leader is.
+    A manager that simply stopped would still count towards the quorum. If the demotion is rejected
+    or takes longer than `DEMOTION_TIMEOUT_S`, the manager leaves anyway.
+    call_api: sends a request to this manager's API, which forwards it to the leader.
     Errors:  ManagerLeaves and its subclasses, without `force`.
     """
     if not force:
@@ -45,7 +45,7 @@ async def leave(env: ClusterEnv, call_api: CallApi, *, force: bool) -> None:
     try:
         async with asyncio.timeout(DEMOTION_TIMEOUT_S):
             if await _demote(env, call_api):
-                # A removed member gets no message, so it must poll.
+                # A removed member receives no more Raft messages, so it must poll.
                 while _is_member(env.node_id, await env.members.list_from_leader()):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_S)
     except (SkepError, TimeoutError) as error:
@@ -57,7 +57,7 @@ def _is_member(node_id: str, members: Sequence[RaftMember]) -> bool:
 
 
 def _leave_error(members: Sequence[RaftMember], own_id: str) -> ManagerLeaves:
-    """Return the reason why a manager should not leave, in Docker's words."""
+    """Return Docker's error for a manager that tries to leave without `force`."""
     if not any(member.node_id == own_id and member.is_reachable for member in members):
         return CutOffManagerLeaves()
     reachable = sum(bool(member.is_reachable) for member in members)
@@ -76,7 +76,7 @@ async def _demote(env: ClusterEnv, call_api: CallApi) -> bool:
         if node is None:
             return False
         spec = replace(node.spec, Role=NodeRole.WORKER.value)
-        reply = await call_api(
+        response = await call_api(
             ApiRequest(
                 method="POST",
                 path=f"/nodes/{node.id}/update",
@@ -85,9 +85,9 @@ async def _demote(env: ClusterEnv, call_api: CallApi) -> bool:
                 body=msgspec.json.encode(spec),
             )
         )
-        if reply.status == _OK:
+        if response.status == _OK:
             return True
-        if b"out of sequence" not in reply.body:
-            log.warning("leave.refused", answer=reply.body.decode(errors="replace"))
+        if b"out of sequence" not in response.body:
+            log.warning("leave.refused", answer=response.body.decode(errors="replace"))
             return False
         await asyncio.sleep(_POLL_S)

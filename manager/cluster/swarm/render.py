@@ -1,4 +1,4 @@
-"""The swarm as the API shows it."""
+"""Convert the stored cluster object to its API form."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from process.times import to_api_time
 
 
 def to_info(cluster: Cluster) -> ClusterInfo:
-    """Return the swarm without its tokens. Keys are never shown."""
+    """Return the swarm's public information, without join tokens or keys."""
     return ClusterInfo(
         ID=cluster.id,
         Version=ObjectVersion(Index=cluster.meta.version_index),

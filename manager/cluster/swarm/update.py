@@ -1,4 +1,4 @@
-"""Change the swarm: its spec, its tokens, its unlock key."""
+"""`docker swarm update`: change the spec, and rotate join tokens, the unlock key or the root CA."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from pki.tokens import new_unlock_key
 
 
 class Rotations(Struct, frozen=True, kw_only=True):
-    """The secrets of the cluster to replace."""
+    """Selects which of the cluster's tokens and keys to rotate."""
 
     worker_token: bool = False
     manager_token: bool = False
@@ -39,7 +39,7 @@ class Rotations(Struct, frozen=True, kw_only=True):
 async def update_swarm(
     env: ClusterEnv, version: int, spec: SwarmSpec, rotations: Rotations
 ) -> None:
-    """Update the swarm's spec and replace secrets. This may start a root rotation.
+    """Update the swarm's spec, and rotate the selected tokens. May start a root CA rotation.
 
     Errors:  InvalidArgument, StaleVersion, FeatureUnavailable; ExternalIssuerFailed.
     """
@@ -58,7 +58,7 @@ async def update_swarm(
         root=with_new_tokens(
             env.issuer, root, worker=rotations.worker_token, manager=rotations.manager_token
         ),
-        unlock_key=_unlock_key(cluster, new_spec, rotations),
+        unlock_key=_next_unlock_key(cluster, new_spec, rotations),
     )
 
     def change(tx: Transaction) -> None:
@@ -69,7 +69,7 @@ async def update_swarm(
 
 
 def _check_notifications(tx: Transaction, new_spec: SwarmSpec, stored: SwarmSpec) -> None:
-    """Refuse new labels for notifications that are invalid, or that an older manager ignores."""
+    """Reject changed notification labels if they are invalid, or if a manager is too old."""
     values = [new_spec.Labels.get(label) for label in notify_labels.LABELS]
     if values == [stored.Labels.get(label) for label in notify_labels.LABELS]:
         return
@@ -79,7 +79,7 @@ def _check_notifications(tx: Transaction, new_spec: SwarmSpec, stored: SwarmSpec
     check_named_secrets(tx, new_spec.Labels, stored.Labels)
 
 
-def _unlock_key(cluster: Cluster, new_spec: SwarmSpec, rotations: Rotations) -> bytes:
+def _next_unlock_key(cluster: Cluster, new_spec: SwarmSpec, rotations: Rotations) -> bytes:
     """Return the key that locks managers, b"" if autolock is off."""
     if not new_spec.EncryptionConfig.AutoLockManagers:
         return b""

@@ -1,1 +1,1 @@
-"""Tasks, read-only: the leader's loops create and change them."""
+"""Read-only operations on tasks; only the leader's loops create and update tasks."""

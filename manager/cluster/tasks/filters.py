@@ -1,4 +1,4 @@
-"""Filters of tasks."""
+"""The filters of GET /tasks (`docker service ps`, `docker node ps`)."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class InvalidStateFilter(InvalidArgument):
 class TaskFilters:
     """The filters of GET /tasks. Services and nodes are given by id, name or id prefix.
 
-    `name` matches the start of a task's full name. The docker command uses `_up-to-date` to show
+    `name` matches the start of a task's full name. The Docker CLI uses `_up-to-date` to show
     the progress of an update.
     """
 
@@ -55,7 +55,7 @@ class TaskFilters:
         self._only_up_to_date = bool(filters.get("_up-to-date"))
 
     def tasks(self) -> Iterable[Task]:
-        """Return the matching tasks, found by the narrowest index."""
+        """Return the matching tasks, using the most selective index."""
         candidates: Iterable[Task]
         if self._services:
             candidates = (
@@ -70,14 +70,15 @@ class TaskFilters:
         else:
             candidates = self._view.tasks
         matching = (task for task in candidates if self._matches(task))
-        return self._hold_back(matching) if self._only_up_to_date else matching
+        return self._hide_rollout_completion(matching) if self._only_up_to_date else matching
 
-    def _hold_back(self, tasks: Iterable[Task]) -> Iterator[Task]:
-        """Leave out one running task of a full set while its service is in a rollout.
+    def _hide_rollout_completion(self, tasks: Iterable[Task]) -> Iterator[Task]:
+        """Omit tasks so that the Docker CLI does not report convergence during a rollout.
 
-        The docker command reports success once every slot has a running, up-to-date task, whatever
-        the update's state. A full set of new tasks can still be aborted. For a global service it
-        takes any tasks that it sees for the full set, so it sees none.
+        The CLI reports success once every slot has a running, up-to-date task, regardless of the
+        update status, although the rollout can still be aborted. So omit one running task of a
+        replicated service. For a global service the CLI treats whichever tasks it sees as the
+        complete set, so omit all of them.
         """
         counts: Counter[str] = Counter()
         for task in tasks:
@@ -106,7 +107,7 @@ class TaskFilters:
     def _is_up_to_date(self, task: Task) -> bool:
         service = self._view.services.get(task.service_id)
         node = self._view.nodes.get(task.node_id)
-        # The docker command would otherwise wait for tasks on nodes that are down.
+        # The Docker CLI would otherwise wait for tasks on nodes that are down.
         is_reachable = not task.node_id or is_up(node)
         return service is not None and is_reachable and not is_dirty(service, task, node)
 

@@ -1,4 +1,4 @@
-"""List tasks, and show one."""
+"""List and inspect tasks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from manager.gateway.core.serving import serving_tasks
 async def list_tasks(
     env: ClusterEnv, filters: Filters, *, only_serving: bool = False
 ) -> list[Task]:
-    """Return the matching tasks; with `only_serving`, only those that get traffic.
+    """Return the matching tasks; with `only_serving`, only the tasks that receive traffic.
 
     Errors:  InvalidArgument, NoSuchService, NoSuchNode.
     """

@@ -1,4 +1,4 @@
-"""Tasks as the API shows them."""
+"""Convert stored tasks to their API form."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from process.times import to_api_time
 
 
 def to_api(task: StoredTask, view: View) -> Task:
-    """Return a task, with its networks from the view."""
+    """Return a task in its API form; its networks are looked up in `view`."""
     return Task(
         ID=task.id,
         Version=ObjectVersion(Index=task.meta.version_index),
@@ -27,7 +27,7 @@ def to_api(task: StoredTask, view: View) -> Task:
         ServiceID=task.service_id,
         Slot=task.api_slot,
         NodeID=task.node_id,
-        Status=_status_of(task, view.nodes.get(task.node_id)),
+        Status=_displayed_status(task, view.nodes.get(task.node_id)),
         DesiredState=task.desired_state,
         NetworksAttachments=[
             NetworkAttachment(
@@ -49,10 +49,10 @@ def to_api(task: StoredTask, view: View) -> Task:
     )
 
 
-def _status_of(task: StoredTask, node: Node | None) -> TaskStatus:
-    """Return the node's last report. A task that waits for a node that is down shows as pending.
+def _displayed_status(task: StoredTask, node: Node | None) -> TaskStatus:
+    """Return the last reported status, but PENDING for a task that is stuck on a down node.
 
-    It may still run there, but clients that count tasks would assume that it serves.
+    The task may still be running there, but clients would wrongly count it as available.
     """
     should_run = task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
     if node is None or not should_run or not is_temporarily_down(node):

@@ -31,7 +31,7 @@ from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_contents, remove_contents, update_contents
 from manager.cluster.services.create import create_service
-from manager.cluster.services.revisions import return_to_revision
+from manager.cluster.services.revisions import roll_back_to_revision
 from manager.cluster.services.rollout import control_rollout, retry_rollout
 from manager.cluster.services.update import roll_back_service, update_service, with_new_spec
 from manager.core.objects.network import Network
@@ -74,7 +74,7 @@ async def test_new_version_reaches_every_service_and_can_be_rolled_back() -> Non
 
         assert ["web"] == rotated.Services
         await cluster.settle(lambda: secret_values(cluster, service_id) == [b"new"])
-        await return_to_revision(env, "web", 1, "ann@host")
+        await roll_back_to_revision(env, "web", 1, "ann@host")
         await cluster.settle(lambda: secret_values(cluster, service_id) == [b"old"])
 
 

@@ -29,7 +29,7 @@ def test_member_is_added_promoted_moved_and_removed() -> None:
 
     assert {LARGE_ID: OLD_ADDRESS} == added.members == promoted.members
     assert "b:1" == moved.address(LARGE_ID)
-    assert LARGE_ID == moved.of_node("n1")
+    assert LARGE_ID == moved.find_raft_id("n1")
     assert Roster(removed=frozenset({LARGE_ID})) == removed
     assert removed.address(LARGE_ID) is None
 

@@ -134,7 +134,7 @@ async def test_snapshots_are_triggered_by_entries_and_by_bytes() -> None:
 def test_snapshot_that_lacks_a_member_is_withheld() -> None:
     harness = SnapshotHarness()
     requests: list[bool] = []
-    harness.cache.watch(lambda _: True, lambda: requests.append(True))
+    harness.cache.set_snapshot_callbacks(lambda _: True, lambda: requests.append(True))
 
     with pytest.raises(SnapshotUnavailable):
         harness.cache.snapshot()

@@ -26,7 +26,7 @@ class RespondsBeforeWrite(LogWriter):
         super().put(msgspec.structs.replace(message, responses=()))
 
     async def _write(self, messages: Sequence[Message]) -> None:
-        await self._log.write(WriteBatch(merge(messages)[1], self._latest))
+        await self._log.write(WriteBatch(merge(messages)[1], self._latest_hard_state))
 
 
 class ForgetsTheVote(LogWriter):
@@ -36,7 +36,9 @@ class ForgetsTheVote(LogWriter):
         return bool(message.entries or message.snapshot)
 
     async def _write(self, messages: Sequence[Message]) -> None:
-        self._latest = HardState(term=self._written.term, vote=0, commit=self._latest.commit)
+        self._latest_hard_state = HardState(
+            term=self._written_hard_state.term, vote=0, commit=self._latest_hard_state.commit
+        )
         await super()._write(messages)
 
 
@@ -45,8 +47,10 @@ class ForgetsTheCommitIndex(LogWriter):
 
     async def _write(self, messages: Sequence[Message]) -> None:
         with_state = [message for message in messages if message.term]
-        commit = with_state[-1].commit if with_state else self._written.commit
-        self._latest = HardState(term=self._latest.term, vote=self._latest.vote, commit=commit)
+        commit = with_state[-1].commit if with_state else self._written_hard_state.commit
+        self._latest_hard_state = HardState(
+            term=self._latest_hard_state.term, vote=self._latest_hard_state.vote, commit=commit
+        )
         await super()._write(messages)
 
 

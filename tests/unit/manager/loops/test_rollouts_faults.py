@@ -12,7 +12,7 @@ from api.errors import Conflict
 from api.types.services import UpdateConfig
 from api.types.tasks import Placement, RestartPolicy, TaskState
 from manager.cluster.services.remove import remove_service
-from manager.cluster.services.revisions import return_to_revision
+from manager.cluster.services.revisions import roll_back_to_revision
 from manager.cluster.services.rollout import control_rollout
 from manager.cluster.services.update import roll_back_service
 from manager.core.objects.node import Node
@@ -275,7 +275,7 @@ async def test_canary_ends_when_its_service_returns_to_the_revision_before_it() 
         await wait_for_state(cluster, service_id, R.PAUSED)
         old = task_ids_of(cluster, service_id, "old")
 
-        await return_to_revision(cluster.cluster.env, service_id, 1, "ann@host")
+        await roll_back_to_revision(cluster.cluster.env, service_id, 1, "ann@host")
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
 
         assert R.ABORTED is rollout(cluster, service_id).state
@@ -291,7 +291,7 @@ async def test_canary_ends_when_its_service_returns_to_a_still_older_revision() 
         await cluster.change(service_id, rollout_spec("new", **GATED))
         await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await return_to_revision(cluster.cluster.env, service_id, 1, "ann@host")
+        await roll_back_to_revision(cluster.cluster.env, service_id, 1, "ann@host")
 
         await cluster.settle(lambda: images(cluster, service_id) == {"oldest": 4})
         assert R.ABORTED is rollout(cluster, service_id).state

@@ -10,7 +10,7 @@ from api.filters import Filters
 from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.services import ServiceSpec
 from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, TaskState, TaskStatus
-from manager.cluster.services.revisions import return_to_revision
+from manager.cluster.services.revisions import roll_back_to_revision
 from manager.cluster.services.rollout import retry_rollout, show_rollout
 from manager.cluster.services.update import roll_back_service, update_service
 from manager.cluster.tasks.filters import TaskFilters
@@ -143,7 +143,7 @@ async def test_stack_image_label_follows_abort_retry_and_return() -> None:
         assert cluster.service(service_id).spec.Labels[STACK_IMAGE] == "old"
         await retry_rollout(env, service_id, "")
         assert cluster.service(service_id).spec.Labels[STACK_IMAGE] == "new"
-        await return_to_revision(env, service_id, 1, "")
+        await roll_back_to_revision(env, service_id, 1, "")
         assert cluster.service(service_id).spec.Labels[STACK_IMAGE] == "old"
 
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import pytest
 from msgspec import UNSET
 
-from manager.cluster.swarm.inspect import TWO_MANAGERS, describe_swarm
+from manager.cluster.swarm.inspect import TWO_MANAGERS_WARNING, describe_swarm
 from tests.fakes.small_cluster import small_cluster
 
 
-@pytest.mark.parametrize(("managers", "warnings"), [(1, UNSET), (2, [TWO_MANAGERS]), (3, UNSET)])
+@pytest.mark.parametrize(
+    ("managers", "warnings"), [(1, UNSET), (2, [TWO_MANAGERS_WARNING]), (3, UNSET)]
+)
 async def test_two_managers_cause_a_warning(managers: int, warnings: object) -> None:
     """Two managers tolerate no failure, and double the number of machines that can fail."""
     async with small_cluster(managers=managers) as cluster:
