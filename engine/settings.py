@@ -33,7 +33,7 @@ class RuntimeBinary:
 class BuilderSettings:
     """Builder limits; 0 means unlimited. A step is one Dockerfile command.
 
-    `rules` are the GC policy, applied to the cache after each build; None selects a default that
+    `rules` is the GC policy, applied to the cache after each build; None selects a default that
     depends on the disk size. Clients may use host networking and insecure mode only if the operator
     allows these entitlements.
     """
@@ -49,7 +49,7 @@ class BuilderSettings:
     rules: tuple[PruneRule, ...] | None = None
 
 
-# Values of `bridge`: "none" disables the default network.
+# Setting `bridge` to "none" disables the default bridge network.
 NO_BRIDGE = "none"
 DEFAULT_BRIDGE = "skep0"
 
@@ -64,7 +64,7 @@ class Settings:
     """The engine's configuration; names follow daemon.json, paths are absolute.
 
     `id_maps` are the ID maps that `userns_remap` resolves to, and `api_sockets` the real
-    paths of the API's unix sockets; both are determined at the daemon's start.
+    paths of the API's unix sockets; both are determined at startup.
     """
 
     data_root: Path = Path("/var/lib/skep")
@@ -135,13 +135,13 @@ class Settings:
 
     @property
     def firewall_families(self) -> frozenset[int]:
-        """Return the IP versions, 4 and 6, for which the host's firewall gets rules."""
+        """Return the IP versions (4, 6) for which the engine installs firewall rules."""
         enabled = {4: self.iptables, 6: self.ip6tables}
         return frozenset(family for family, is_enabled in enabled.items() if is_enabled)
 
 
 def container_root_ids(settings: Settings) -> tuple[int, int]:
-    """Return the host ids of the containers' root user, who owns the containers' files."""
+    """Return the host uid and gid of the containers' root user; 0, 0 without `userns-remap`."""
     return settings.id_maps.root if settings.id_maps else (0, 0)
 
 

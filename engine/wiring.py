@@ -142,17 +142,17 @@ class Engine:
 
 
 async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) -> Engine:
-    """Start the engine: repair its files and the kernel's state, and adopt running containers.
+    """Start the engine: recover on-disk and kernel state, and adopt running containers.
 
     `cluster` provides the node's swarm status for `/info` and `/_ping`.
 
     Errors:  Internal if a directory, the records, the bridge or the firewall cannot be set up;
-             nothing is left open then.
+             all resources are released.
     """
     async with AsyncExitStack() as resources:
         engine = await _create_engine(settings, resources, cluster or NoCluster())
         env = engine.containers
-        await engine.build.cache.load()  # keep its content when leftovers are deleted
+        await engine.build.cache.load()  # first, so that the image GC keeps the cache's layers
         await restore_images(env.images)
         await restore_builds(engine.build)
         await restore_volumes(env.volumes)

@@ -1,9 +1,9 @@
-"""The engine's records in SQLite.
+"""Store the engine's records in SQLite.
 
-One thread does all the writing. Changes that arrive while it is busy are committed together, so
-that a hundred containers started at once cost a few transactions and not hundreds. A transaction
-that changes one of `SYNCED_KINDS` ends with an fsync of the write-ahead log. Any other survives the
-death of the process; a power cut may lose it, but never leaves half of it.
+A single thread performs all writes. Changes that arrive while it is busy are committed together
+(group commit), so starting a hundred containers concurrently costs only a few transactions. A
+transaction that changes one of `SYNCED_KINDS` ends with an fsync of the write-ahead log. Other
+transactions survive a process crash; a power loss may lose them, but never applies them partially.
 """
 
 from __future__ import annotations
@@ -65,14 +65,14 @@ class DatabaseRecords:
         """
         if not changes:
             return
-        written: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting.append((changes, written))
+        committed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._waiting.append((changes, committed))
         if self._writer is None:
             self._writer = asyncio.create_task(self._drain(), name="records.writer")
-        await written
+        await committed
 
     async def sync_files(self) -> None:
-        """Flush blobs and layers to disk, before a record names them. Errors: Internal."""
+        """Flush blobs and layers to disk, before a record refers to them. Errors: Internal."""
         try:
             # Not in the writer's thread: this may take seconds, and other records must not wait.
             await asyncio.to_thread(sync_filesystems, *self._file_directories)
@@ -96,8 +96,8 @@ class DatabaseRecords:
                     await loop.run_in_executor(self._executor, self._write, changes)
                 except Internal as error:
                     failure = error
-                for _, written in batch:
-                    _complete(written, failure)
+                for _, committed in batch:
+                    _complete(committed, failure)
         finally:
             self._writer = None
 
@@ -112,7 +112,7 @@ class DatabaseRecords:
             raise _translate_error(self._engine, error) from error
 
     def _write(self, changes: Sequence[RecordChange]) -> None:
-        """Write in order; on a full disk, use the reserved space."""
+        """Commit the changes; if the disk is full, release the reserved space and retry."""
         try:
             try:
                 self._commit(changes)
@@ -126,10 +126,10 @@ class DatabaseRecords:
         self._reserve.allocate()
 
     def _commit(self, changes: Sequence[RecordChange]) -> None:
-        """Write all or nothing; successive changes of a kind become a single statement."""
+        """Commit the changes atomically; consecutive upserts or deletes share one statement."""
         synchronous = "FULL" if any(change.kind in SYNCED_KINDS for change in changes) else "NORMAL"
         with self._connection.begin():
-            # SQLite's own transaction begins with the first write, so it still accepts the pragma.
+            # SQLite begins the transaction at the first write, so the pragma is still allowed here.
             if synchronous != self._synchronous:
                 self._connection.exec_driver_sql(f"PRAGMA synchronous = {synchronous}")
                 self._synchronous = synchronous
@@ -145,9 +145,10 @@ class DatabaseRecords:
 async def open_records(path: Path, file_directories: Sequence[Path] = ()) -> DatabaseRecords:
     """Open the database; create or migrate it if necessary.
 
-    `file_directories` hold the files that records name; `sync_files` flushes them.
-    Errors:  Internal if the file is damaged, from a newer Skep, or cannot be opened. The file stays
-             unchanged, so that its content can still be rescued.
+    `file_directories` contain the files that records refer to; `sync_files` flushes them.
+
+    Errors:  Internal if the file is corrupt, was written by a newer Skep, or cannot be opened. The
+             file is left unchanged, so that its content can still be recovered.
     """
     executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="records")
     try:
@@ -159,8 +160,8 @@ async def open_records(path: Path, file_directories: Sequence[Path] = ()) -> Dat
 
 
 def _open(path: Path) -> tuple[Engine, Connection]:
-    # The executor never uses the connection concurrently. So the driver's own check, which
-    # would forbid closing it from another thread, is off.
+    # The connection is never used concurrently, so disable sqlite3's same-thread check, which
+    # would prevent closing it from another thread.
     engine = create_engine(f"sqlite:///{path}", connect_args={"check_same_thread": False})
     event.listen(engine, "connect", _set_pragmas)
     try:
@@ -208,13 +209,13 @@ def _group_statements(changes: Sequence[RecordChange]) -> list[tuple[str, list[t
     return batches
 
 
-def _complete(written: asyncio.Future[None], failure: Internal | None) -> None:
-    if written.done():  # the caller was cancelled
+def _complete(committed: asyncio.Future[None], failure: Internal | None) -> None:
+    if committed.done():  # the caller was cancelled
         return
     if failure is None:
-        written.set_result(None)
+        committed.set_result(None)
     else:
-        written.set_exception(failure)
+        committed.set_exception(failure)
 
 
 def _is_full(error: DBAPIError) -> bool:
@@ -223,9 +224,9 @@ def _is_full(error: DBAPIError) -> bool:
 
 def _corruption_error(path: Path | str, detail: str) -> Internal:
     msg = (
-        f"the engine's database {path} is damaged ({detail}). Nothing was changed: bring the file "
-        "back from a backup, or put an empty file in its place, without its -wal and -shm files, "
-        "to start without any containers, images and volumes known"
+        f"the engine's database {path} is damaged ({detail}). Nothing was changed: restore the "
+        "file from a backup, or replace it with an empty file and delete its -wal and -shm files "
+        "to start without any containers, images or volumes"
     )
     return Internal(msg)
 

@@ -1,7 +1,7 @@
-"""Reserved disk space, so that the engine can still free space on a full disk.
+"""Reserve disk space, so that objects can still be removed when the disk is full.
 
-Every removal has to be recorded first, which needs space. The reserve is released when nothing else
-is left, and allocated again when there is enough.
+A removal must be written to the database first, which itself needs space. The reserve is released
+when a write fails with a full disk, and allocated again once enough space is free.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _MIN_FREE_FACTOR = 8
 
 
 class DiskReserve:
-    """A file of 1 MiB without data; used by one thread."""
+    """A preallocated 1 MiB file. Not thread-safe."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -40,7 +40,7 @@ class DiskReserve:
             self._is_allocated = True
 
     def release(self) -> bool:
-        """Release the reserve, even an earlier process's; return False if there was none."""
+        """Delete the reserve file, even if an earlier process created it; False if none exists."""
         self._is_allocated = False
         try:
             self._path.unlink()

@@ -1,8 +1,9 @@
 """Set ext4's "top of directory hierarchy" flag, which marks subdirectories as unrelated.
 
-ext4 then puts each in a different part of the disk. Otherwise trees created soon after a deletion
-are slow: ext4 does not reuse an inode within five seconds of its deletion, and scans all recently
-deleted ones nearby for each new file (measured: 3,000 files in 0.2 s instead of 2 to 6 s).
+ext4 then spreads the subdirectories over different block groups. Without the flag, creating files
+soon after a deletion is slow: ext4 does not reuse an inode within five seconds of its deletion, and
+scans all recently deleted inodes of the group for each new file. Creating 3,000 files takes 0.2 s
+with the flag, and 2 to 6 s without.
 """
 
 from __future__ import annotations

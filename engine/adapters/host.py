@@ -35,7 +35,7 @@ _PLATFORMS = {
 }
 _CGROUP = Path("/sys/fs/cgroup")
 _INIT_BINARIES = ("docker-init", "tini", "catatonit")
-# Names as in Docker: ext2, ext3 and ext4 have a common one.
+# Docker reports ext2, ext3 and ext4 as "extfs".
 _FILESYSTEMS = {"ext2": "extfs", "ext3": "extfs", "ext4": "extfs"}
 
 
@@ -51,7 +51,7 @@ class LinuxHost:
     async def info(self) -> HostInfo:
         """Return the host's properties; cached until a reload changes the default runtime.
 
-        Concurrent callers share one lookup; a failed one is repeated.
+        Concurrent callers share one lookup; a failed lookup is retried by the next call.
         """
         runtime = self._settings.current.default_runtime
         if self._info is None or self._cached_runtime != runtime or _has_failed(self._info):
@@ -60,7 +60,7 @@ class LinuxHost:
         return await asyncio.shield(self._info)
 
     async def runtime_features(self, command: tuple[str, ...]) -> str:
-        """Return the JSON document of a runtime's `features` command, which runs only once."""
+        """Return the JSON output of a runtime's `features` command; the result is cached."""
         if command not in self._features:
             task = asyncio.create_task(_query_features(command), name="host.runtime_features")
             self._features[command] = task
@@ -128,7 +128,7 @@ def _read_host_info(data_root: Path) -> HostInfo:
 
 def _detect_limits_v2() -> SupportedLimits:
     controllers = set(_read(_CGROUP / "cgroup.controllers").split())
-    # The root cgroup has no memory.swap.max; its children have one if swap is accounted.
+    # The root cgroup has no memory.swap.max; child cgroups do if swap accounting is enabled.
     has_swap = any(_CGROUP.glob("*/memory.swap.max"))
     return SupportedLimits(
         memory="memory" in controllers,
@@ -155,7 +155,7 @@ def _detect_limits_v1() -> SupportedLimits:
 
 
 def _load_or_create_engine_id(path: Path) -> str:
-    """Return this engine's identity, generated at the first start and stored in the data root."""
+    """Return the engine's id, which is generated at the first startup and kept in the data root."""
     stored = _read(path)
     if stored:
         return stored
@@ -164,7 +164,7 @@ def _load_or_create_engine_id(path: Path) -> str:
         path.parent.mkdir(parents=True, exist_ok=True)
         replace_file(path, new_id.encode("ascii"))
     except OSError as error:
-        raise Internal(f"cannot keep the engine's identity in {path}: {error}") from error
+        raise Internal(f"cannot write the engine's id to {path}: {error}") from error
     return new_id
 
 
@@ -176,15 +176,15 @@ def _read_os_release() -> dict[str, str]:
 
 
 def _detect_filesystem(path: Path) -> str:
-    """Return the type of the file system under the path: the mount with the longest prefix."""
-    best, kind = "", "<unknown>"
+    """Return the type of the file system that contains the path (longest mount point prefix)."""
+    best_mount_point, fstype = "", "<unknown>"
     resolved = f"{path.resolve()}/"
     for line in _read(Path("/proc/self/mountinfo")).splitlines():
-        left, _, right = line.partition(" - ")
-        point = left.split(" ")[4].rstrip("/") + "/"
-        if resolved.startswith(point) and len(point) >= len(best):
-            best, kind = point, right.split(" ")[0]
-    return _FILESYSTEMS.get(kind, kind)
+        mount_fields, _, filesystem_fields = line.partition(" - ")
+        mount_point = mount_fields.split(" ")[4].rstrip("/") + "/"
+        if resolved.startswith(mount_point) and len(mount_point) >= len(best_mount_point):
+            best_mount_point, fstype = mount_point, filesystem_fields.split(" ")[0]
+    return _FILESYSTEMS.get(fstype, fstype)
 
 
 def _read(path: Path) -> str:
@@ -194,11 +194,11 @@ def _read(path: Path) -> str:
         return ""
 
 
-async def _query_version(program: str) -> ToolVersion:
+async def _query_version(binary: str) -> ToolVersion:
     """Run `--version`; the fields are empty if the binary is missing or times out."""
-    if not program:
+    if not binary:
         return ToolVersion()
-    output = await _run_for_output(program, "--version")
+    output = await _run_for_output(binary, "--version")
     version, commit = parse_version(output.decode("utf-8", "replace"))
     return ToolVersion(version=version, commit=commit)
 
@@ -212,18 +212,18 @@ async def _query_features(command: tuple[str, ...]) -> str:
     return msgspec.json.encode(features).decode()
 
 
-async def _run_for_output(program: str, *arguments: str) -> bytes:
+async def _run_for_output(binary: str, *arguments: str) -> bytes:
     """Return a command's stdout; b"" if the binary is missing or times out."""
     try:
         process = await asyncio.create_subprocess_exec(
-            program,
+            binary,
             *arguments,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
         )
     except OSError as error:
-        log.warning("host.program_missing", program=program, reason=error.strerror)
+        log.warning("host.program_missing", program=binary, reason=error.strerror)
         return b""
     try:
         async with asyncio.timeout(_VERSION_TIMEOUT_S):

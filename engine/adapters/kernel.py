@@ -23,7 +23,7 @@ from process import linux
 _CGROUP = Path("/sys/fs/cgroup")
 _BINFMT_MISC = Path("/proc/sys/fs/binfmt_misc")
 _SYSTEMD = Path("/run/systemd/system")  # sd_booted(3)
-# Capabilities by their numbers in the kernel's headers.
+# Capability names, in the order of their numbers in <linux/capability.h>.
 _CAPABILITY_NAMES = (
     "CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID KILL SETGID SETUID SETPCAP LINUX_IMMUTABLE "
     "NET_BIND_SERVICE NET_BROADCAST NET_ADMIN NET_RAW IPC_LOCK IPC_OWNER SYS_MODULE SYS_RAWIO "
@@ -46,9 +46,10 @@ class LinuxKernel:
         return self._features
 
     def is_slice_active(self, path: str) -> bool:
-        """Return whether systemd has created a slice; cgroup v1 has a separate hierarchy for it."""
-        own = (_CGROUP / "systemd", _CGROUP / "unified", _CGROUP)
-        return not _SYSTEMD.is_dir() or any((tree / path[1:]).is_dir() for tree in own)
+        """Return whether systemd has created the slice at this path; True without systemd."""
+        # With cgroup v1, systemd tracks its units in a separate hierarchy.
+        hierarchies = (_CGROUP / "systemd", _CGROUP / "unified", _CGROUP)
+        return not _SYSTEMD.is_dir() or any((root / path[1:]).is_dir() for root in hierarchies)
 
     async def list_devices(self) -> Sequence[Device]:
         """Return every device node below /dev, for a privileged container."""
@@ -63,11 +64,11 @@ class LinuxKernel:
         return await asyncio.to_thread(_read_binfmt_handlers)
 
     async def cdi_specs(self, directories: Sequence[Path]) -> Sequence[CdiSpec]:
-        """Return the device specifications (CDI) in these directories, in rising precedence."""
+        """Return the CDI device specifications in these directories, lowest precedence first."""
         return await asyncio.to_thread(read_specs, directories)
 
     async def propagation(self, path: str) -> tuple[str, str]:
-        """Return the mount point above a path, and its propagation: shared, slave or private."""
+        """Return the mount point containing a path, and its mode: shared, slave or private."""
         return await asyncio.to_thread(_read_propagation, path)
 
     @cached_property
@@ -118,7 +119,7 @@ def _read_capabilities() -> frozenset[str]:
 def _read_controllers(*, unified: bool) -> frozenset[str]:
     if unified:
         names = _read(_CGROUP / "cgroup.controllers").split()
-        # In version 2, devices and the freezer are not controllers, and are always available.
+        # In cgroup v2, devices and the freezer are not controllers, and are always available.
         return frozenset({_V2_NAMES.get(name, name) for name in names} | {"devices", "freezer"})
     lines = _read("/proc/self/cgroup").splitlines()
     return frozenset(
@@ -132,8 +133,8 @@ def _read_controllers(*, unified: bool) -> frozenset[str]:
 def _has_swap_limit(*, unified: bool) -> bool:
     if not unified:
         return (_CGROUP / "memory/memory.memsw.limit_in_bytes").exists()
-    own = _read("/proc/self/cgroup").strip().rpartition(":")[2]
-    return (_CGROUP / own.lstrip("/") / "memory.swap.max").exists() or any(
+    own_cgroup = _read("/proc/self/cgroup").strip().rpartition(":")[2]
+    return (_CGROUP / own_cgroup.lstrip("/") / "memory.swap.max").exists() or any(
         _CGROUP.glob("*/memory.swap.max")
     )
 
@@ -178,8 +179,8 @@ def _find_devices(path: str) -> list[Device]:
         reason = (error.strerror or "").lower()
         raise InvalidArgument(f'{_DEVICE_ERROR} "{path}": {reason}') from error
     if stat.S_ISDIR(info.st_mode):
-        below = _walk_devices(resolved)
-        return [_with_path(device, path + device.path.removeprefix(resolved)) for device in below]
+        devices = _walk_devices(resolved)
+        return [_with_path(device, path + device.path.removeprefix(resolved)) for device in devices]
     node = _to_device(path, info)
     if node is None:
         raise InvalidArgument(f'{_DEVICE_ERROR} "{path}": not a device node')
@@ -190,7 +191,7 @@ def _read_binfmt_handlers() -> list[str]:
     entries = []
     for path in _BINFMT_MISC.glob("*"):
         if path.name not in {"register", "status"}:
-            with suppress(OSError):  # just unregistered
+            with suppress(OSError):  # the handler was unregistered meanwhile
                 entries.append(path.read_text())
     return entries
 
@@ -239,15 +240,15 @@ def _read_propagation(path: str) -> tuple[str, str]:
     for line in _read("/proc/self/mountinfo").splitlines():
         fields = line.split()
         candidate = os.fsdecode(os.fsencode(fields[4]).decode("unicode_escape").encode("latin-1"))
-        inside = candidate in {"/", path} or path.startswith(candidate + "/")
-        if inside and len(candidate) >= len(mount_point):
+        contains_path = candidate in {"/", path} or path.startswith(candidate + "/")
+        if contains_path and len(candidate) >= len(mount_point):
             mount_point = candidate
-            optional = fields[6 : fields.index("-")]
+            optional_fields = fields[6 : fields.index("-")]
             mode = next(
                 (
                     kind
                     for kind in ("shared", "master")
-                    if any(o.startswith(kind) for o in optional)
+                    if any(field.startswith(kind) for field in optional_fields)
                 ),
                 "private",
             )

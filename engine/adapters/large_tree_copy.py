@@ -12,18 +12,18 @@ from engine.adapters.worker_launcher import (
 )
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-# Entries that a thread copies in less time than a process needs to start.
+# Up to this many entries, copying in a thread is faster than starting a process.
 _MAX_THREAD_ENTRIES = 500
 _TIMEOUT_S = 3600.0
 
 
 def is_large_tree(source: int, limit: int = _MAX_THREAD_ENTRIES) -> bool:
-    """Return whether an open directory has more entries than this; counting stops at the limit."""
+    """Return whether the tree under an open directory has more than `limit` entries."""
     return _count_entries(source, limit) > limit
 
 
 def copy_in_process(source: int, target: int) -> None:
-    """Copy as `tree_copy.copy_tree` does. Errors: OSError. Blocks: call it in a thread."""
+    """Run `tree_copy.copy_tree` in a worker. Errors: OSError. Blocks: call it in a thread."""
     try:
         result = subprocess.run(
             worker_command("copy", str(source), str(target)),
@@ -34,12 +34,12 @@ def copy_in_process(source: int, target: int) -> None:
             check=False,
         )
     except subprocess.TimeoutExpired as error:
-        raise TimeoutError("copying took too long") from error
+        raise TimeoutError("the copy timed out") from error
     if result.returncode != 0:
-        kind, _, text = parse_worker_error(result.stderr).partition(" ")
+        kind, _, message = parse_worker_error(result.stderr).partition(" ")
         if kind.isdigit():
-            raise OSError(int(kind), text)
-        raise OSError(f"the copying process ended with {result.returncode}")
+            raise OSError(int(kind), message)
+        raise OSError(f"the copy worker exited with code {result.returncode}")
 
 
 def _count_entries(directory: int, limit: int) -> int:
@@ -48,11 +48,11 @@ def _count_entries(directory: int, limit: int) -> int:
         for entry in entries:
             count += 1
             if stat.S_ISDIR(entry.stat(follow_symlinks=False).st_mode):
-                below = os.open(entry.name, _DIRECTORY, dir_fd=directory)
+                child = os.open(entry.name, _DIRECTORY, dir_fd=directory)
                 try:
-                    count += _count_entries(below, limit - count)
+                    count += _count_entries(child, limit - count)
                 finally:
-                    os.close(below)
+                    os.close(child)
             if count > limit:
                 break
     return count

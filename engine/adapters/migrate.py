@@ -1,7 +1,7 @@
-"""Migrate engine.db from the version in which it was written to this release's version.
+"""Migrate the schema of engine.db to this release's version.
 
-To add a step: append a function to `STEPS`. A released step never changes: databases exist that
-still need it.
+To add a migration, append a function to `STEPS`. Never change a released step: existing databases
+may still need it.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ STEPS: Sequence[Step] = (_create_tables,)
 def migrate(connection: Connection, steps: Sequence[Step] = STEPS) -> int:
     """Apply the outstanding steps in the caller's transaction; return the new version.
 
-    Errors:  Internal if a newer Skep wrote the database; nothing is changed then.
+    Errors:  Internal if a newer Skep wrote the database; the database is left unchanged.
     """
     version = _read_or_init_version(connection)
     if version > len(steps):
         msg = (
-            f"the engine's database has version {version}, this Skep knows up to {len(steps)}: "
-            "run the newer Skep that wrote it"
+            f"the engine's database has version {version}, but this Skep supports up to version "
+            f"{len(steps)}: run the newer Skep that wrote it"
         )
         raise Internal(msg)
     for step in steps[version:]:

@@ -9,7 +9,7 @@ from process import linux
 
 
 def detach(target: str | Path) -> None:
-    """Lazily unmount a path, if it is mounted; the kernel releases it after its last user."""
+    """Lazily unmount a path (MNT_DETACH); does nothing if it is not mounted."""
     try:
         linux.umount2(target, linux.MNT_DETACH)
     except OSError as error:
@@ -18,11 +18,11 @@ def detach(target: str | Path) -> None:
 
 
 def unshare_working_directory() -> None:
-    """Give the calling thread a working directory apart from the process's other threads."""
+    """Give the calling thread its own working directory (CLONE_FS)."""
     linux.unshare(linux.CLONE_FS)
 
 
 def unshare_mounts() -> None:
-    """Move the calling thread to a private mount namespace, which is destroyed with it."""
+    """Move the calling thread to a private mount namespace, which ends when the thread exits."""
     linux.unshare(linux.CLONE_NEWNS)
     linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE, None)

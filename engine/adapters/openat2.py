@@ -1,4 +1,4 @@
-"""Open a path inside a directory; no link, `..` or mount in it can lead outside."""
+"""Open paths with openat2(2), so that symlinks and `..` cannot escape from a directory."""
 
 from __future__ import annotations
 
@@ -17,22 +17,24 @@ def open_in_root(root: int, path: str, flags: int) -> int:
 
 
 def open_beneath(root: int, path: str, flags: int) -> int:
-    """Open an existing path below the directory `root`; absolute links lead outside as well.
+    """Open an existing path below the directory `root`; absolute symlinks are rejected.
 
-    Errors:  OSError, EXDEV for a path that leads outside; ValueError on a NUL in the path.
+    Errors:  OSError, EXDEV if the path escapes from `root`; ValueError on a NUL in the path.
     Source:  openat2(2), RESOLVE_BENEATH.
     """
     return _open(root, path, flags, linux.RESOLVE_BENEATH)
 
 
 def open_no_symlinks(root: int, path: str, flags: int) -> int:
-    """Open an existing path below the directory `root` that has no link in it.
+    """Open an existing path below the directory `root`, rejecting any symlink in it.
 
-    Errors:  OSError, ELOOP for a link; ValueError on a NUL in the path.
+    Errors:  OSError, ELOOP for a symlink; ValueError on a NUL in the path.
     Source:  openat2(2), RESOLVE_NO_SYMLINKS.
     """
     return _open(root, path, flags, linux.RESOLVE_BENEATH | linux.RESOLVE_NO_SYMLINKS)
 
 
-def _open(root: int, path: str, flags: int, rule: int) -> int:
-    return linux.openat2(root, path, flags | os.O_CLOEXEC, rule | linux.RESOLVE_NO_MAGICLINKS)
+def _open(root: int, path: str, flags: int, resolve_flags: int) -> int:
+    return linux.openat2(
+        root, path, flags | os.O_CLOEXEC, resolve_flags | linux.RESOLVE_NO_MAGICLINKS
+    )

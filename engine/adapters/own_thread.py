@@ -1,4 +1,4 @@
-"""Run work that changes its namespaces in a disposable thread."""
+"""Run a function in a disposable thread, so that it may call setns(2) or unshare(2)."""
 
 from __future__ import annotations
 

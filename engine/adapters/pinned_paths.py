@@ -1,4 +1,8 @@
-"""Bind mounts of open descriptors, below `<exec root>/mounts/<container>`."""
+"""Pin subpaths of volumes and images by bind-mounting their open file descriptors.
+
+A container cannot redirect such a mount by swapping in a symlink after the path was validated.
+The mounts are at `<exec root>/mounts/<container id>/<number>`.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +58,7 @@ class BoundPaths:
 
 
 async def _run(work: Callable[[], T]) -> T:
-    """Run blocking work; a cancelled call waits for it, so that no mount follows `release`."""
+    """Run `work` in a thread. Cancellation waits for it, so no mount can race with `release`."""
     try:
         return await finish_in_thread(work)
     except OSError as error:
@@ -66,16 +70,16 @@ def _pin(base: Path, subpath: str, target: Path, *, is_root: bool) -> None:
     try:
         is_file = not stat.S_ISDIR(os.fstat(descriptor).st_mode)
         _recreate_mount_point(target, is_file=is_file)
-        # The kernel's link in /proc/self/fd leads to the open file, even after a rename.
+        # The magic link in /proc/self/fd refers to the open file, even after a rename.
         mount(f"/proc/self/fd/{descriptor}", target, "", MS_BIND, "")
     finally:
         os.close(descriptor)
 
 
 def _open(base: Path, subpath: str, *, is_root: bool) -> int:
-    top = os.open(base, _DIRECTORY)
+    base_fd = os.open(base, _DIRECTORY)
     try:
-        return (open_in_root if is_root else open_beneath)(top, subpath, os.O_PATH)
+        return (open_in_root if is_root else open_beneath)(base_fd, subpath, os.O_PATH)
     except (FileNotFoundError, NotADirectoryError) as error:
         raise NotFound(f"cannot access path {base / subpath}: no such file or directory") from error
     except OSError as error:
@@ -84,7 +88,7 @@ def _open(base: Path, subpath: str, *, is_root: bool) -> int:
     except ValueError as error:
         raise InvalidArgument(f"cannot access path {base / subpath}: {error}") from error
     finally:
-        os.close(top)
+        os.close(base_fd)
 
 
 def _recreate_mount_point(target: Path, *, is_file: bool) -> None:

@@ -1,7 +1,7 @@
 """The tables of engine.db.
 
-Documents are JSON of the Structs in api/ and engine/. Only their kind and key are columns: the
-database is read once, at start, and all lists and filters are served from memory.
+Each record is a JSON-encoded Struct from api/ or engine/. Only its kind and key have their own
+columns, because the database is read once at startup, and all queries are served from memory.
 """
 
 from __future__ import annotations

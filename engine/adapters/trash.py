@@ -14,7 +14,7 @@ log = structlog.get_logger(__name__)
 
 
 class Trash:
-    """Deletes trees one after another in a thread; `sweep` deletes the remains of a crash."""
+    """Deletes trees sequentially in a background thread; `sweep` cleans up after a crash."""
 
     def __init__(self, directory: Path) -> None:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -22,7 +22,7 @@ class Trash:
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="trash")
 
     def discard(self, path: Path) -> None:
-        """Move a tree to the trash, if it exists; it is deleted soon. Errors: OSError."""
+        """Move a tree to the trash, if it exists, and schedule its deletion. Errors: OSError."""
         target = self._directory / secrets.token_hex(8)
         try:
             path.rename(target)
@@ -50,10 +50,13 @@ def _delete_logged(path: Path) -> None:
 
 
 def delete_tree_or_raise(top: Path) -> None:
-    """Delete a tree of any depth; it must not change meanwhile. Symbolic links are not followed.
+    """Delete a file or a tree of any depth, and raise at the first error.
 
-    Directories are moved up next to `top` before they are emptied, so that neither path length
-    nor recursion limits their depth.
+    Symlinks are not followed, and the tree must not change meanwhile. Subdirectories are renamed
+    into the parent of `top` before they are emptied, so neither PATH_MAX nor the recursion limit
+    restricts the depth. To continue after errors, use `tree_delete.delete_tree_best_effort`.
+
+    Errors:  OSError, also if `top` does not exist.
     """
     if not stat.S_ISDIR(top.lstat().st_mode):
         top.unlink()
@@ -62,15 +65,15 @@ def delete_tree_or_raise(top: Path) -> None:
     pending = [str(top)]
     while pending:
         directory = pending[-1]
-        before = len(pending)
+        pending_count = len(pending)
         with os.scandir(directory) as entries:
-            for item in entries:
-                if item.is_dir(follow_symlinks=False):
-                    moved = str(parent / f"{secrets.token_hex(8)}")
-                    os.rename(item.path, moved)
-                    pending.append(moved)
+            for entry in entries:
+                if entry.is_dir(follow_symlinks=False):
+                    moved_path = str(parent / f"{secrets.token_hex(8)}")
+                    os.rename(entry.path, moved_path)
+                    pending.append(moved_path)
                 else:
-                    os.unlink(item.path)
-        if len(pending) == before:
+                    os.unlink(entry.path)
+        if len(pending) == pending_count:
             os.rmdir(directory)
             pending.pop()

@@ -1,8 +1,8 @@
-"""Copy a directory tree on the same machine, without following links.
+"""Copy a directory tree on the same machine, without following symlinks.
 
-Both sides may be hostile: the source is an image's content, the target a volume that a running
-container can change meanwhile. So every step names a single entry of an open directory, and never
-follows a link.
+Neither side is trusted: the source is an image's content, and the target is a volume that a running
+container can modify concurrently. So every system call takes a directory descriptor and a single
+path component.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
 _CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _CHUNK = 16 << 20
-_SMALL_BYTES = 64 << 10  # copied through memory by two system calls
+_SMALL_BYTES = 64 << 10  # files up to this size are copied with one read and one write
 _FICLONE = 0x40049409  # ioctl_ficlone(2)
 _BLOCK = 512  # unit of st_blocks, on every file system
-# Each level needs three descriptors; real images are far less deep.
+# Each level needs three descriptors. Real images are much shallower.
 _MAX_DEPTH = 128
-# Belongs to the overlay mount, not to the content.
+# These xattrs are overlayfs metadata, and are not copied.
 _OVERLAY_XATTR_PREFIXES = ("trusted.overlay.", "user.overlay.")
 _XATTR_UNSUPPORTED_ERRNOS = {errno.ENOTSUP, errno.EPERM, errno.ENODATA}
 
@@ -38,10 +38,9 @@ class _FirstLink(NamedTuple):
 def copy_tree(source: int, target: int) -> None:
     """Copy the content of the directory `source`, and its own owner, mode and times, to `target`.
 
-    Both are open directories. Preserved: owner, mode, extended attributes, hard links within the
-    tree, symbolic links, devices, pipes, holes, access and change times. Sockets are skipped, as
-    tar does.
-    Errors:  OSError; files copied so far stay. Blocks: call it in a thread.
+    Both are directory descriptors. The copy preserves owners, modes, xattrs, hard links within the
+    tree, symlinks, devices, FIFOs, holes, atime and mtime. Sockets are skipped, as in tar.
+    Errors:  OSError; files that were already copied remain. Blocks: call it in a thread.
     """
     links: dict[tuple[int, int], _FirstLink] = {}
     open_directories: list[int] = []
@@ -119,56 +118,56 @@ def _copy_leaf(source: int, target: int, name: str, info: os.stat_result) -> Non
 
 def _copy_file(source: int, target: int, name: str) -> None:
     with contextlib.ExitStack() as stack:
-        read = _open(stack, name, _READ, source)
-        info = os.fstat(read)
+        source_fd = _open(stack, name, _READ, source)
+        info = os.fstat(source_fd)
         if not stat.S_ISREG(info.st_mode):
             raise OSError(errno.ESTALE, f"{name!r} changed while it was copied")
-        write = _open(stack, name, _CREATE, target, 0o600)
-        copy_content(read, write, info)
-        copy_metadata(read, write, info)
+        target_fd = _open(stack, name, _CREATE, target, 0o600)
+        copy_content(source_fd, target_fd, info)
+        copy_metadata(source_fd, target_fd, info)
 
 
-def copy_content(read: int, write: int, info: os.stat_result) -> None:
+def copy_content(source_fd: int, target_fd: int, info: os.stat_result) -> None:
     """Copy the data of an open file to an empty one, and preserve holes."""
     size = info.st_size
     if size <= _SMALL_BYTES and info.st_blocks * _BLOCK >= size:
-        os.write(write, os.read(read, size))
+        os.write(target_fd, os.read(source_fd, size))
         return
-    if _reflink(read, write):
+    if _reflink(source_fd, target_fd):
         return
     position = 0
     while position < size:
         try:
-            position = os.lseek(read, position, os.SEEK_DATA)
+            position = os.lseek(source_fd, position, os.SEEK_DATA)
         except OSError as error:
             if error.errno != errno.ENXIO:
                 raise
             break
-        end = os.lseek(read, position, os.SEEK_HOLE)
-        os.lseek(write, position, os.SEEK_SET)
+        end = os.lseek(source_fd, position, os.SEEK_HOLE)
+        os.lseek(target_fd, position, os.SEEK_SET)
         while position < end:
-            sent = os.sendfile(write, read, position, min(end - position, _CHUNK))
+            sent = os.sendfile(target_fd, source_fd, position, min(end - position, _CHUNK))
             if sent == 0:
                 break
             position += sent
-        if position < end:  # it shrank meanwhile
+        if position < end:  # the source was truncated meanwhile
             break
-    os.ftruncate(write, size)
+    os.ftruncate(target_fd, size)
 
 
-def _reflink(read: int, write: int) -> bool:
-    """Share blocks between file and copy until one is written; return False if impossible."""
+def _reflink(source_fd: int, target_fd: int) -> bool:
+    """Clone a file with FICLONE (copy-on-write); return False if that is not supported."""
     try:
-        fcntl.ioctl(write, _FICLONE, read)
+        fcntl.ioctl(target_fd, _FICLONE, source_fd)
     except OSError:
         return False  # not on xfs or btrfs, or across file systems
     return True
 
 
 def copy_metadata(source: int, target: int, info: os.stat_result) -> None:
-    """Copy owner, attributes, mode and times to an open file or directory.
+    """Copy the owner, xattrs, mode and times to an open file or directory.
 
-    In this order: a change of owner drops file capabilities (an attribute) and set-user-id.
+    The owner is set first, because chown(2) clears file capabilities (an xattr) and the setuid bit.
     """
     os.fchown(target, info.st_uid, info.st_gid)
     for name in _list_xattrs(source):
@@ -188,7 +187,7 @@ def _list_xattrs(source: int) -> list[str]:
 
 
 def _set_xattr(target: int, name: str, value: bytes) -> None:
-    """Set an attribute, if the target's file system supports it."""
+    """Set an xattr, if the target's file system supports it."""
     try:
         os.setxattr(target, name, value)
     except OSError as error:
@@ -197,7 +196,7 @@ def _set_xattr(target: int, name: str, value: bytes) -> None:
 
 
 def _copy_metadata_by_name(name: str, info: os.stat_result, directory: int) -> None:
-    """Set owner, mode and times of a link, device or pipe, which must not be opened."""
+    """Set the owner, mode and times of a symlink, device or FIFO, which must not be opened."""
     os.chown(name, info.st_uid, info.st_gid, dir_fd=directory, follow_symlinks=False)
     if not stat.S_ISLNK(info.st_mode):
         with contextlib.ExitStack() as stack:
@@ -213,13 +212,13 @@ def _copy_metadata_by_name(name: str, info: os.stat_result, directory: int) -> N
 
 
 def _open(stack: contextlib.ExitStack, name: str, flags: int, directory: int, mode: int = 0) -> int:
-    opened = os.open(name, flags, mode, dir_fd=directory)
-    stack.callback(os.close, opened)
-    return opened
+    fd = os.open(name, flags, mode, dir_fd=directory)
+    stack.callback(os.close, fd)
+    return fd
 
 
 def main(arguments: list[str]) -> str | None:
-    """Run the worker `copy SOURCE_FD TARGET_FD`; the kind of its error is the errno."""
+    """Run the worker `copy SOURCE_FD TARGET_FD`; return an error as `ERRNO MESSAGE`."""
     try:
         copy_tree(int(arguments[0]), int(arguments[1]))
     except OSError as error:

@@ -12,10 +12,11 @@ _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 def delete_tree_best_effort(path: Path) -> OSError | None:
-    """Delete a file or tree, if it exists. Return the first error, after trying all other entries.
+    """Delete as much of a file or tree as possible; return the first error instead of raising it.
 
-    Recursion and open descriptors do not grow with the depth, which a container may have chosen.
-    The tree must not change meanwhile. Blocks: call it in a thread.
+    A missing path is not an error. The walk uses no recursion and a single descriptor, because a
+    container can nest directories arbitrarily deep. The tree must not change meanwhile.
+    Blocks: call it in a thread.
     """
     try:
         if not stat.S_ISDIR(path.lstat().st_mode):
@@ -37,7 +38,7 @@ def delete_tree_best_effort(path: Path) -> OSError | None:
 
 
 class _Walk:
-    """One descriptor, moved down and up the tree, with the remaining directories of each level."""
+    """A depth-first walk with one descriptor, and a stack of each level's pending directories."""
 
     def __init__(self, path: Path) -> None:
         self._current = os.open(path, _DIRECTORY)

@@ -21,7 +21,7 @@ class TtlCache(Generic[Key, Value]):
         self._entries: dict[Key, tuple[float, Value]] = {}
 
     def put(self, key: Key, value: Value, ttl_s: float | None = None) -> None:
-        """Store a value, for `ttl_s` if given."""
+        """Store a value; `ttl_s` overrides the default TTL."""
         self._entries.pop(key, None)
         while len(self._entries) >= _MAX_ENTRIES:
             self._entries.pop(next(iter(self._entries)))

@@ -39,10 +39,10 @@ _RESOLVE_TIMEOUT_S = 10.0
 class LocalVolumeDisk:
     """Implements `VolumeDisk` below one directory, `<data root>/volumes`.
 
-    Modes as in Docker: 0701 for the root and for each volume, so that other users of the host
-    cannot run a container's set-user-id files; content is 0755 or as in the image. Names that begin
-    with a dot are Skep's own, since volume names never do. Content belongs to `owner`, the host ids
-    of the containers' root user, until an image or a container changes it.
+    As in Docker, the root and each volume's directory have mode 0701, so that other host users
+    cannot run a container's setuid files. `_data` has mode 0755, or the mode from the image. It
+    initially belongs to `owner`, the host uid and gid of the containers' root user. Volume names
+    cannot start with a dot, so `.trash` and `.staging` never collide with a volume.
     """
 
     def __init__(self, root: Path, owner: tuple[int, int] = (0, 0)) -> None:
@@ -57,7 +57,7 @@ class LocalVolumeDisk:
         return self._root / name / "_data"
 
     async def has_files(self, name: str) -> bool:
-        """Return whether there are files; an interrupted creation leaves only directories."""
+        """Return whether the volume's directory contains more than an empty `_data`."""
         with _translate_errors(f"create {name}"):
             return await asyncio.to_thread(_contains_files, self._root / name)
 
@@ -67,7 +67,7 @@ class LocalVolumeDisk:
             await finish_in_thread(self._create, name)
 
     async def remove(self, name: str) -> None:
-        """Move a volume to the trash, if it exists, to be deleted soon. Errors: Internal."""
+        """Move a volume to the trash, if it exists, and delete it later. Errors: Internal."""
         with _translate_errors(f"remove {name}"):
             discarded = await finish_in_thread(self._discard, self._root / name)
         if discarded is not None:
@@ -76,7 +76,7 @@ class LocalVolumeDisk:
             deletion.add_done_callback(self._deletions.discard)
 
     async def mount(self, name: str, options: Mapping[str, str]) -> None:
-        """Mount the device that the options name, unless mounted. Errors: Internal."""
+        """Mount the device in the volume's options, unless already mounted. Errors: Internal."""
         plan = plan_mount(options)
         if plan is None:
             return
@@ -110,7 +110,7 @@ class LocalVolumeDisk:
         return await asyncio.to_thread(_measure_usage, self.mountpoint(name))
 
     async def sweep(self) -> None:
-        """Delete the remains of interrupted removals and copies."""
+        """Delete the leftovers of interrupted removals and copies."""
 
         def delete_leftovers() -> None:
             for directory in (self._trash, self._staging):
@@ -144,7 +144,8 @@ class LocalVolumeDisk:
             path.rename(discarded)
         except FileNotFoundError:
             return None
-        fsync_paths(self._root)  # files that outlived their record would block the name
+        # Persist the rename: a directory without a record would block reuse of the name.
+        fsync_paths(self._root)
         return discarded
 
     def _copy_up(
@@ -152,11 +153,11 @@ class LocalVolumeDisk:
     ) -> None:
         with contextlib.ExitStack() as stack:
             content = stack.enter_context(_open_directory(self.mountpoint(name), None))
-            top = stack.enter_context(_open_directory(root, None))
+            root_fd = stack.enter_context(_open_directory(root, None))
             try:
                 if subpath:
                     content = stack.enter_context(_open_directory(Path(subpath), content))
-                source = stack.enter_context(_open_directory(Path(destination), top))
+                source = stack.enter_context(_open_directory(Path(destination), root_fd))
             except (FileNotFoundError, NotADirectoryError):
                 return
             if os.listdir(content):
@@ -167,13 +168,14 @@ class LocalVolumeDisk:
                 _copy(source, content)
 
     def _copy_staged(self, source: int, target: Path) -> None:
-        """Copy to a temporary directory, which then replaces the empty one."""
+        """Copy into a staging directory, then atomically rename it over the empty target."""
         staged = self._staging / token_hex(8)
         staged.mkdir(mode=0o700, parents=True)
         try:
-            with _open_directory(staged, None) as opened:
-                _copy(source, opened)
-            sync_filesystems(staged)  # a volume with empty files would never be filled again
+            with _open_directory(staged, None) as staged_fd:
+                _copy(source, staged_fd)
+            # Sync first: a power loss could leave empty files, and only empty volumes are filled.
+            sync_filesystems(staged)
             staged.rename(target)
         except BaseException:
             _delete(staged)
@@ -198,16 +200,16 @@ def _copy(source: int, target: int) -> None:
 
 
 @contextlib.contextmanager
-def _open_directory(path: Path, inside: int | None) -> Iterator[int]:
-    """Open a directory for the block; with `inside`, the path cannot lead out of that directory."""
-    if inside is None:
-        opened = os.open(path, _DIRECTORY)
+def _open_directory(path: Path, root_fd: int | None) -> Iterator[int]:
+    """Open a directory for the block; the descriptor `root_fd`, if given, acts as a chroot."""
+    if root_fd is None:
+        fd = os.open(path, _DIRECTORY)
     else:
-        opened = open_in_root(inside, str(path), _DIRECTORY)
+        fd = open_in_root(root_fd, str(path), _DIRECTORY)
     try:
-        yield opened
+        yield fd
     finally:
-        os.close(opened)
+        os.close(fd)
 
 
 def _mount_if_needed(plan: MountPlan, target: Path) -> None:
@@ -216,13 +218,13 @@ def _mount_if_needed(plan: MountPlan, target: Path) -> None:
 
 
 async def _with_address(plan: MountPlan) -> MountPlan:
-    """Resolve the server's name of a network file system, at each mount."""
+    """Resolve the server's host name for a network file system; this is repeated at each mount."""
     server = find_server(plan)
     return with_server_address(plan, await _resolve(server)) if server else plan
 
 
 async def _resolve(host: str) -> str:
-    """Return a host's address, an IPv4 address first. Errors: Internal."""
+    """Return a host's address, preferring IPv4. Errors: Internal."""
     loop = asyncio.get_running_loop()
     try:
         async with asyncio.timeout(_RESOLVE_TIMEOUT_S):
@@ -234,7 +236,7 @@ async def _resolve(host: str) -> str:
 
 
 def _delete(path: Path) -> None:
-    """Delete a tree; log failures, and leave the rest in the trash for the next start."""
+    """Delete a tree and log any failure; the next startup retries what is left."""
     failure = delete_tree_best_effort(path)
     if failure is not None:
         log.warning("volume.not_deleted", path=str(path), reason=str(failure))
@@ -243,10 +245,10 @@ def _delete(path: Path) -> None:
 def _measure_usage(path: Path) -> int:
     total = 0
     seen: set[tuple[int, int]] = set()
-    for _top, _directories, files, opened in os.fwalk(path, follow_symlinks=False):
+    for _top, _directories, files, directory_fd in os.fwalk(path, follow_symlinks=False):
         for name in files:
             with contextlib.suppress(FileNotFoundError):
-                info = os.stat(name, dir_fd=opened, follow_symlinks=False)
+                info = os.stat(name, dir_fd=directory_fd, follow_symlinks=False)
                 if info.st_nlink > 1:
                     if (info.st_dev, info.st_ino) in seen:
                         continue
@@ -265,5 +267,5 @@ def _translate_errors(operation: str) -> Iterator[None]:
 
 def _reason(error: OSError) -> str:
     reason = os.strerror(error.errno) if error.errno else str(error)
-    where = f" {error.filename}" if error.filename and error.errno != errno.ENODEV else ""
-    return f"{reason.lower()}{where}"
+    path_suffix = f" {error.filename}" if error.filename and error.errno != errno.ENODEV else ""
+    return f"{reason.lower()}{path_suffix}"

@@ -1,4 +1,4 @@
-"""Mount and unmount the devices of volumes, by system calls."""
+"""Mount and unmount the devices of volumes with mount(2) and umount2(2)."""
 
 from __future__ import annotations
 
@@ -14,9 +14,11 @@ _PAGE_BYTES = 4096
 
 
 def mount_device(plan: MountPlan, target: Path) -> None:
-    """Mount; a read-only bind needs a second call, since the kernel ignores `ro` in the first.
+    """Mount a volume's device on `target`.
 
-    Errors:  OSError; nothing stays mounted then.
+    A read-only bind mount needs a remount, since the kernel ignores `ro` in the initial call.
+
+    Errors:  OSError; nothing is left mounted.
     """
     _mount(plan.device, target, plan.fstype, plan.flags & ~_PROPAGATION, plan.data)
     try:
@@ -58,7 +60,7 @@ def _mount(device: str, target: Path, fstype: str, flags: int, data: str) -> Non
 
 
 def _escape(path: str) -> str:
-    """Write a path as mountinfo does: octal for space, tab, newline and backslash."""
+    """Escape a path as mountinfo does: octal for space, tab, newline and backslash."""
     for character in ("\\", " ", "\t", "\n"):
         path = path.replace(character, f"\\{ord(character):03o}")
     return path

@@ -1,7 +1,7 @@
 """Start worker processes (see `worker_main.py`), and read their errors.
 
-Workers take CPU-bound work and chroot(2) out of the daemon. `-I -S` skips site-packages and the
-environment, so a worker starts in milliseconds.
+Workers run CPU-bound work, and work that needs chroot(2), outside the daemon. `-I -S` skips
+site-packages and environment variables, so a worker starts in milliseconds.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def worker_command(name: str, *arguments: str) -> list[str]:
 
 
 def parse_worker_error(stderr: bytes) -> str:
-    """Return a failed worker's error as `KIND TEXT`; a crash has the kind `io`."""
+    """Return a failed worker's error as `KIND TEXT`; after a crash, KIND is `io`."""
     _, prefix, error = stderr.partition(worker_main.ERROR_PREFIX)
     if prefix:
         return os.fsdecode(error)
@@ -56,7 +56,8 @@ class RunnerKilled(Exception):
 class ProcessRunner:
     """Runs low-priority processes one at a time from a thread; the event loop may `kill` them.
 
-    A thread starts them because asyncio would fork, which blocks all clients for 10 ms.
+    Processes are spawned from a thread because asyncio would fork on the event loop, which blocks
+    all clients for 10 ms.
     """
 
     def __init__(self) -> None:
@@ -101,7 +102,7 @@ class ProcessRunner:
         return process.returncode, stdout, stderr
 
     def kill(self) -> None:
-        """Kill the current process, with its group if it has its own, and start no more."""
+        """Kill the current process, or its process group if it leads one; refuse new processes."""
         with self._lock:
             self._is_killed = True
             if self._process is None or self._process.returncode is not None:
@@ -123,5 +124,5 @@ async def run_with_processes(executor: Executor, work: Callable[[ProcessRunner],
         runner.kill()
         await run_to_completion(asyncio.wait([future]))
         if not future.cancelled():
-            future.exception()  # or asyncio logs it as never retrieved
+            future.exception()  # otherwise asyncio logs "exception was never retrieved"
         raise

@@ -1,1 +1,1 @@
-"""The engine's decisions: pure code that uses no clock, socket or disk."""
+"""The engine's pure logic, which uses no clock, socket or disk."""

@@ -1,4 +1,4 @@
-"""Errors that the engine handles itself, besides reporting them."""
+"""Errors that the engine catches and handles specially, in addition to reporting them."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ from api.errors import Internal, InvalidArgument
 
 
 class RuntimeFailed(InvalidArgument):
-    """The OCI runtime failed: its message, and the exit code that Docker gives the container.
+    """The OCI runtime failed to create or start a process.
 
-    126 if the command cannot be executed, 127 if it does not exist, 128 otherwise.
+    `exit_code` follows Docker: 126 if the command cannot be executed, 127 if it does not exist, and
+    128 otherwise.
     """
 
     def __init__(self, message: str, exit_code: int = 128) -> None:

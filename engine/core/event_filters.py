@@ -1,4 +1,4 @@
-"""Filters of GET /events."""
+"""Match events against the filters of `GET /events` (`docker events --filter`)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from api.types.events import EventMessage
 
 EventFilters = Mapping[str, Collection[str]]
 
-# Actions with a command after a colon; a filter by the action alone matches them too.
+# These actions have a suffix, as in "exec_start: sh"; a filter matches them without it too.
 _ACTIONS_WITH_DETAIL = frozenset({"health_status", "exec_create", "exec_start"})
 _OBJECT_FILTER_KEYS = (
     "daemon",
@@ -26,8 +26,8 @@ _OBJECT_FILTER_KEYS = (
 def compile_filters(filters: EventFilters) -> Callable[[EventMessage], bool]:
     """Return a predicate for events: every filter key must match, with any of its values.
 
-    Objects are named by id, unique id prefix or name; an image also selects the events of its
-    containers, with or without tag. Unknown keys have no effect.
+    Objects match by a prefix of their id or name. An `image` filter, with or without a tag, also
+    selects the events of that image's containers. Unknown keys are ignored.
     Source:  Engine API 1.56, GET /events.
     """
     predicates: list[Callable[[EventMessage], bool]] = []

@@ -1,7 +1,4 @@
-"""Timestamps in requests and log lines.
-
-They are converted to nanoseconds since the epoch; nothing here reads a clock.
-"""
+"""Parse and format the timestamps of requests and log lines, as nanoseconds since the epoch."""
 
 from __future__ import annotations
 
@@ -23,9 +20,10 @@ _RFC3339 = re.compile(
 
 
 def parse_timestamp(text: str) -> int:
-    """Return the nanoseconds of `since` and `until`: unix seconds with fraction, or RFC 3339.
+    """Parse a `since` or `until` value: Unix seconds with an optional fraction, or RFC 3339.
 
-    A date without zone is UTC; the time of day, or its minutes or seconds, may be left out.
+    The default time zone is UTC. The time of day, or its minutes or seconds, may be omitted.
+
     Errors:  InvalidArgument.
     """
     if match := _SECONDS.fullmatch(text):
@@ -38,7 +36,7 @@ def parse_timestamp(text: str) -> int:
 
 
 def parse_until(text: str, now_ns: int) -> int:
-    """Return the time of the filter `until`: a timestamp, or a duration before now ("1h30m").
+    """Parse an `until` filter: a timestamp, or a duration before now, such as "1h30m".
 
     Errors:  InvalidArgument.
     """
@@ -53,7 +51,7 @@ def _from_parts(text: str, match: re.Match[str]) -> int:
     try:
         parsed = datetime(
             int(year), int(month), int(day), int(hour or 0), int(minute or 0), int(second or 0),
-            tzinfo=_zone(zone),
+            tzinfo=_parse_zone(zone),
         )  # fmt: skip
         seconds = (parsed - _EPOCH) // timedelta(seconds=1)
     except (ValueError, OverflowError) as error:
@@ -61,7 +59,7 @@ def _from_parts(text: str, match: re.Match[str]) -> int:
     return seconds * _NS + int((fraction or "").ljust(9, "0"))
 
 
-def _zone(text: str | None) -> timezone:
+def _parse_zone(text: str | None) -> timezone:
     if text is None or text == "Z":
         return UTC
     offset = timedelta(hours=int(text[1:3]), minutes=int(text[4:6]))
@@ -69,9 +67,10 @@ def _zone(text: str | None) -> timezone:
 
 
 def format_utc(time_ns: int) -> str:
-    """Return RFC 3339 in UTC with nine digits and no zone, so that texts sort by time.
+    """Format a time as RFC 3339 in UTC, with nine fractional digits and no zone suffix.
 
-    Years before 1 and after 9999 become the nearest year that can be written.
+    The fixed width makes the strings sort chronologically. Times outside the years 1 to 9999 are
+    clamped.
     """
     seconds, nanoseconds = divmod(min(time_ns, _MAX_NS), _NS)
     try:

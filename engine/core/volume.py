@@ -1,4 +1,4 @@
-"""Names and options of volumes: rules of the `local` driver."""
+"""Validate the names and options of `local` volumes, and convert the options to a mount."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ _FLAGS: Mapping[str, tuple[int, int]] = {
 }
 MS_BIND = 0x1000
 
-# The options from which network file systems read their server's address; we write the first.
+# The mount options that hold the server's address, by file system type. The engine sets the first.
 _ADDRESS_OPTIONS = {
     "nfs": ("addr",),
     "nfs4": ("addr",),
@@ -74,7 +74,7 @@ class InvalidVolumeName(InvalidArgument):
 
 @dataclass(frozen=True, slots=True)
 class MountPlan:
-    """A mount(2) call: type of file system, device, flag bits, and the file system's options."""
+    """The arguments of a mount(2) call; `data` holds the file-system-specific options."""
 
     fstype: str
     device: str
@@ -95,9 +95,9 @@ def check_name(name: str) -> None:
 
 
 def check_options(options: Mapping[str, str]) -> None:
-    """Validate the driver's options: none, or a device with its type and mount options.
+    """Validate the driver options `type`, `device` and `o`.
 
-    Errors:  InvalidArgument on an unknown or a missing one.
+    Errors:  InvalidArgument if an option is unknown, or a required option is missing.
     """
     for key in options:
         if key == "size":
@@ -128,9 +128,9 @@ def plan_mount(options: Mapping[str, str]) -> MountPlan | None:
 
 
 def find_server(plan: MountPlan) -> str:
-    """Return the server of a network file system, by name or address; "" for other file systems.
+    """Return the host name or address of an NFS or CIFS server; "" for other file systems.
 
-    The option `addr` names it, or else the device does: `server:/export`, `//server/share`.
+    It is taken from the `addr` option, or else from the device: `server:/export`, `//server/share`.
     """
     keys = _ADDRESS_OPTIONS.get(plan.fstype)
     if keys is None:

@@ -1,4 +1,4 @@
-"""Filters of volumes for list and prune."""
+"""Filters of `docker volume ls` and `docker volume prune`."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ class EventSubscription:
 
 
 class EventBus:
-    """All events of this engine, in order of time. For use from the event loop only."""
+    """The engine's events, in chronological order. Use it only from the event loop."""
 
     def __init__(
         self,
@@ -76,7 +76,7 @@ class EventBus:
         return len(self._subscriptions)
 
     def now_ns(self) -> int:
-        """Return the time of the clock that stamps events."""
+        """Return the current time of the clock that timestamps events."""
         return self._clock.now_ns()
 
     def publish(

@@ -21,11 +21,11 @@ _TYPES_WITH_LEGACY_FIELDS = frozenset({"container", "image"})
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EventQuery:
-    """A client's request; times are nanoseconds since the epoch, None where not given.
+    """The parameters of `GET /events`; times are nanoseconds since the epoch, or None.
 
-    `legacy` repeats action and actor as `status`, `id` and `from` (API before 1.52).
-    `is_sequence` puts a record separator in front of each line (RFC 7464).
-    `hides_image_create` leaves out the events that API 1.46 added.
+    `legacy` adds the `status`, `id` and `from` fields of API versions before 1.52.
+    `is_sequence` prefixes each line with a record separator (JSON text sequences, RFC 7464).
+    `hides_image_create` omits the image `create` events, which API 1.46 added.
     """
 
     since_ns: int | None = None
@@ -37,13 +37,14 @@ class EventQuery:
 
 
 class EventStream:
-    """JSON lines: past events from `since` on, then new ones, until `until`.
+    """Streams events as JSON lines: past events from `since`, then live events up to `until`.
 
-    Without `since` there is no history; an `until` in the past ends the stream after it.
-    The stream subscribes when it is created, before the response headers are sent, so the client
-    misses no later event. The history is read in the same step, so no event is lost or repeated in
-    between. The stream ends if the client falls behind. Close it with `aclose`.
-    Errors:  InvalidArgument when `since` is after `until`.
+    Without `since`, no past events are sent. If `until` is in the past, only past events are sent.
+    The constructor subscribes and reads the history atomically, before the response headers are
+    sent, so no event is lost or duplicated. The stream ends if the client falls too far behind.
+    Close it with `aclose`.
+
+    Errors:  InvalidArgument if `since` is after `until`.
     """
 
     def __init__(self, bus: EventBus, clock: Clock, query: EventQuery) -> None:
@@ -116,8 +117,8 @@ def _encode(messages: Iterable[EventMessage], query: EventQuery) -> bytes:
 def _with_legacy_fields(message: EventMessage) -> EventMessage:
     if message.Type not in _TYPES_WITH_LEGACY_FIELDS:
         return message
-    repeated: dict[str, str] = {"status": message.Action, "id": message.Actor.ID}
+    legacy_fields: dict[str, str] = {"status": message.Action, "id": message.Actor.ID}
     image = message.Actor.Attributes.get("image")
     if message.Type == "container" and image:
-        repeated["from_"] = image
-    return msgspec.structs.replace(message, **repeated)
+        legacy_fields["from_"] = image
+    return msgspec.structs.replace(message, **legacy_fields)

@@ -18,10 +18,12 @@ from engine.images.tag_index import tag_index
 
 
 async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str]) -> ImageRecord:
-    """Tag an image. If the last name has images for other platforms, tag an index of all of them.
+    """Tag an image, and keep the tag's existing images for other platforms.
 
-    The repository's digest references then point to the index too, and are removed with its last
-    tag.
+    If the last of `names` already has such images, the names point to a new index that lists them
+    and this image. The repository's digest references then point to that index too, and are
+    removed with its last tag.
+
     Errors:  NoSpaceLeft, Internal.
     """
     name = names[-1]
@@ -49,7 +51,7 @@ async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str])
 async def _other_platform_entries(
     env: ImagesEnv, platform: OciPlatform, name: str, holds: ExitStack
 ) -> list[IndexEntry]:
-    """Return a name's index entries for other platforms, including attestations."""
+    """Return a reference's index entries for other platforms, including their attestations."""
     index, image = env.store.indexes.get(name), env.store.find(env.store.target(name) or "")
     if index is not None:
         holds.enter_context(env.store.holding(index.blobs))

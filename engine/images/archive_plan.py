@@ -31,7 +31,7 @@ from engine.ports.storage import StagedArchive
 
 @dataclass(frozen=True, slots=True)
 class PlannedEntry:
-    """A manifest that an index in the archive lists, and whose blobs are all in the archive."""
+    """An index entry whose manifest and blobs are all present in the archive."""
 
     descriptor: Descriptor
     manifest: Manifest
@@ -65,7 +65,7 @@ class PlannedIndex:
 
 @dataclass(frozen=True, slots=True)
 class PlannedImage:
-    """An image in the archive: names of its members, and its full references.
+    """An image in the archive: the member names of its blobs, and its normalized references.
 
     `index` is the multi-platform index that lists the image; the references apply to both.
     """
@@ -86,7 +86,7 @@ def plan_archive(
 ) -> list[PlannedImage]:
     """Return the images to load; from an index, select the image for one platform.
 
-    Unless a platform is requested, a complete index is loaded with all its images.
+    If no platform is requested and the archive has all blobs of an index, the whole index is kept.
     Errors:  InvalidArgument.
     """
     names = staging.names()
@@ -119,10 +119,10 @@ def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:
     planned = []
     for item in items:
         references = []
-        for text in item.RepoTags or []:
-            reference = parse_normalized(text)
+        for repo_tag in item.RepoTags or []:
+            reference = parse_normalized(repo_tag)
             if not reference.tag or reference.digest:
-                raise InvalidReference(f'invalid tag "{text}"')
+                raise InvalidReference(f'invalid tag "{repo_tag}"')
             references.append(str(check_not_ambiguous(reference)))
         planned.append(PlannedImage(item.Config, item.Layers, references))
     return planned
@@ -131,14 +131,14 @@ def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:
 def _has_index(staging: StagedArchive) -> bool:
     """Return whether an OCI layout lists an index, which manifest.json cannot represent.
 
-    Errors:  InvalidArgument when the index or a part of it is damaged.
+    Errors:  InvalidArgument if the index or one of its blobs is corrupt.
     """
     if "index.json" not in staging.names():
         return False
     try:
         layout = read_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
     except InvalidArgument:
-        return False  # manifest.json is enough
+        return False  # fall back to manifest.json
     descriptors = layout.manifests if isinstance(layout, ImageIndex) else []
     return any(
         _plan_index(staging, descriptor)
@@ -183,7 +183,7 @@ def _plan_oci(
             )
         )
     if not planned:
-        raise InvalidArgument("invalid archive: it holds no image for this platform")
+        raise InvalidArgument("invalid archive: it contains no image for this platform")
     return planned
 
 
@@ -206,9 +206,9 @@ def _select_manifest(
 
 
 def _plan_index(staging: StagedArchive, descriptor: Descriptor) -> PlannedIndex | None:
-    """Plan a complete index; return None for another manifest, or if a blob is missing.
+    """Plan the load of an index; return None if it is not an index, or if a blob is missing.
 
-    Errors:  InvalidArgument: malformed, or wrong digests.
+    Errors:  InvalidArgument if a manifest is malformed or a digest does not match.
     """
     names = staging.names()
     if blob_member(descriptor.digest) not in names:

@@ -13,10 +13,11 @@ from engine.images.upload import PushTarget
 async def fetch_attested_index(
     env: ImagesEnv, target: PushTarget, image: ImageRecord
 ) -> tuple[bytes, str] | None:
-    """Return the tag's index and its media type, if it holds just this image and attestations.
+    """Fetch the remote tag's index if it lists only this image and its attestations.
 
-    Returns None for any other tag. A plain push would drop the attestations, and older versions of
-    buildx push the result of a build a second time.
+    Returns the index document and its media type, or None for any other tag. Older versions of
+    buildx push the result of a build a second time, and that push would otherwise replace the index
+    and drop the attestations.
     """
     prefix = f"{target.reference.bare()}@"
     repo_digests = [name for name in env.store.references(image.id) if name.startswith(prefix)]

@@ -28,13 +28,17 @@ from engine.images.release import release
 from engine.ports.storage import Layer
 from process.times import to_api_time
 
-# The digest of a tar without members: such a layer is left out, as in Docker's history.
+# The digest of an empty tar. As in Docker, such a layer is omitted and marked `empty_layer`.
 _EMPTY_TAR = "sha256:5f70bf18a086007016e948b04aed3b82103a36bea41755b6cddfaf10ace3c6ef"
 
 
 @dataclass(frozen=True, slots=True)
 class CommitSpec:
-    """Properties of the new image; `reference` in full or "", `command` the container's."""
+    """Properties of the new image.
+
+    `reference` is normalized, or "" for an untagged image. `command` is the container's command,
+    which becomes `created_by` in the history.
+    """
 
     parent_id: str
     config: ContainerConfig
@@ -45,7 +49,7 @@ class CommitSpec:
 
 
 def parse_commit_reference(repository: str, tag: str) -> str:
-    """Return the full reference of a new image, "" for none. Errors: InvalidArgument."""
+    """Return the new image's normalized reference, "" if untagged. Errors: InvalidArgument."""
     return str(parse_new_tag(repository, tag)) if repository else ""
 
 
@@ -54,32 +58,34 @@ async def commit_image(
 ) -> ImageRecord:
     """Store the layer's tar, register the image, and publish events.
 
-    write: writes the tar into an open file.
+    `write` receives a file descriptor, and writes the tar to it.
     Errors:  NoSuchImage (the parent), InvalidArgument (too many layers), Internal (disk).
     """
     parent = env.store.resolve(spec.parent_id)
-    top = parent.chain_ids[-1] if parent.chain_ids else None
+    parent_chain = parent.chain_ids[-1] if parent.chain_ids else None
     digest, _ = await env.blobs.ingest_written(write)
-    chain = chain_id(top, digest)
+    chain = chain_id(parent_chain, digest)
     config_digest = ""
     try:
         with env.store.holding([digest, chain, parent.id, *parent.chain_ids]):
-            added = [] if digest == _EMPTY_TAR else [await _unpack(env, parent, top, digest)]
-            document = _build_config(env, spec, parent, added)
+            new_layers = (
+                [] if digest == _EMPTY_TAR else [await _unpack(env, parent, parent_chain, digest)]
+            )
+            document = _build_config(env, spec, parent, new_layers)
             config_digest, _ = await env.blobs.ingest(single_chunk(document))
             image = await register_image(
                 env,
                 config_digest,
                 "",
-                [*_get_layers(env, parent), *added],
-                [*parent.layer_digests, *(layer.diff_id for layer in added)],
+                [*_get_layers(env, parent), *new_layers],
+                [*parent.layer_digests, *(layer.diff_id for layer in new_layers)],
                 [spec.reference] if spec.reference else [],
                 parent.id,
             )
     except BaseException:
         await release(env, filter(None, [digest, config_digest]), [chain])
         raise
-    if not added:
+    if not new_layers:
         await release(env, [digest], [])
     publish_event(env, "create", image)
     if spec.reference:
@@ -87,10 +93,12 @@ async def commit_image(
     return image
 
 
-async def _unpack(env: ImagesEnv, parent: ImageRecord, top: str | None, digest: str) -> Layer:
+async def _unpack(
+    env: ImagesEnv, parent: ImageRecord, parent_chain: str | None, digest: str
+) -> Layer:
     if len(parent.chain_ids) >= MAX_LAYERS:
         raise InvalidArgument("max depth exceeded")
-    return await unpack_layer(env, top, LayerBlob(digest, digest))
+    return await unpack_layer(env, parent_chain, LayerBlob(digest, digest))
 
 
 def _get_layers(env: ImagesEnv, image: ImageRecord) -> list[Layer]:
@@ -102,7 +110,7 @@ def _get_layers(env: ImagesEnv, image: ImageRecord) -> list[Layer]:
 
 
 def _build_config(
-    env: ImagesEnv, spec: CommitSpec, parent: ImageRecord, added: list[Layer]
+    env: ImagesEnv, spec: CommitSpec, parent: ImageRecord, new_layers: list[Layer]
 ) -> bytes:
     created = to_api_time(env.clock.now_ns())
     step = History(
@@ -110,7 +118,7 @@ def _build_config(
         created_by=spec.command,
         author=spec.author,
         comment=spec.comment,
-        empty_layer=not added,
+        empty_layer=not new_layers,
     )
     parent_config = read_config(env.blobs.read(parent.id))
     return encode_config(
@@ -123,7 +131,7 @@ def _build_config(
             os=parent_config.os,
             os_version=parent_config.os_version,
             config=_without_container_fields(spec.config),
-            rootfs=ConfigRootFS([*parent.diff_ids, *(layer.diff_id for layer in added)]),
+            rootfs=ConfigRootFS([*parent.diff_ids, *(layer.diff_id for layer in new_layers)]),
             history=[*parent_config.history, step],
         )
     )

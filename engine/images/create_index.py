@@ -1,4 +1,8 @@
-"""Create a multi-platform OCI image index."""
+"""Create a multi-platform OCI image index.
+
+These functions add a hold for each blob to the caller's `holds` stack. A hold protects the blob
+from garbage collection until the stack is closed, which must happen after the index is tagged.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ from engine.images.register import single_chunk
 class PlatformImage:
     """An image for one platform, and its attestation manifests: see `store_attestation`.
 
-    The index lists the image's layers as they are stored.
+    The index refers to the image's stored layer blobs, without recompressing them.
     """
 
     image: ImageRecord
@@ -40,7 +44,7 @@ class IndexSpec:
 
 
 async def create_index(env: ImagesEnv, spec: IndexSpec, holds: ExitStack) -> IndexRecord:
-    """Store the documents of an index; `holds` keeps all its blobs from being removed.
+    """Store an index and the manifests of its images; return the index's record.
 
     Errors:  NoSpaceLeft, Internal.
     """
@@ -96,7 +100,7 @@ async def store_attestation(
 
 
 async def store_document(env: ImagesEnv, document: bytes, holds: ExitStack) -> str:
-    """Store a small blob, kept from being removed by `holds`; return its digest."""
+    """Store a small blob, and hold it in `holds`; return its digest."""
     digest = digest_of(document)
     holds.enter_context(env.store.holding([digest]))
     env.store.indexes.gc_candidates.add(digest)

@@ -13,7 +13,7 @@ log = structlog.get_logger(__name__)
 def parse_credentials(header: str) -> AuthConfig | None:
     """Parse an X-Registry-Auth header; return None if it is empty or malformed.
 
-    Docker ignores malformed headers too, and clients rely on it; public images need none.
+    Docker ignores malformed headers too, and clients rely on that to pull public images.
     """
     try:
         return auth_from_header(header)

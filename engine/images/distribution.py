@@ -1,4 +1,4 @@
-"""Describe an image in its registry, without pulling it."""
+"""Inspect an image in its registry without pulling it (`GET /distribution/{name}/json`)."""
 
 from __future__ import annotations
 
@@ -16,33 +16,33 @@ from engine.core.images.registry_errors import RegistryUnreachable
 from engine.images.env import ImagesEnv
 
 TIMEOUT_S = 20.0
-"""Timeout for all responses of the registry: `docker service create` waits for them first.
+"""Total timeout for the registry's responses, which `docker service create` blocks on.
 
-Docker gives the first response 15 seconds.
+Docker allows 15 seconds for the first response.
 """
 
 
 class DistributionInspect(Struct, frozen=True):
-    """The manifest that a name has in its registry, and its platforms."""
+    """The descriptor of a remote manifest or index, and the platforms that it supports."""
 
     descriptor: Descriptor = field(name="Descriptor")
     platforms: list[OciPlatform] = field(name="Platforms")
 
 
 async def inspect_distribution(
-    env: ImagesEnv, name: str, auth: AuthConfig | None, limit_s: float = TIMEOUT_S
+    env: ImagesEnv, name: str, auth: AuthConfig | None, timeout_s: float = TIMEOUT_S
 ) -> DistributionInspect:
     """Return the descriptor of a tag or digest and its platforms.
 
-    Errors:  NotFound, InvalidArgument, Internal (registry unreachable, refusing or too slow).
+    Errors:  NotFound, InvalidArgument, Internal (registry error, network error or timeout).
     """
     reference = parse_normalized(name).with_default_tag()
     try:
-        async with asyncio.timeout(limit_s):
+        async with asyncio.timeout(timeout_s):
             return await _inspect(env, reference, auth)
     except TimeoutError as error:
         url = f"https://{reference.domain}/v2/{reference.path}/"
-        raise RegistryUnreachable(url, f"no answer within {limit_s:g} seconds") from error
+        raise RegistryUnreachable(url, f"no answer within {timeout_s:g} seconds") from error
 
 
 async def _inspect(

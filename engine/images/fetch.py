@@ -24,7 +24,7 @@ async def fetch_layer(
     auth: AuthConfig | None,
     progress: ProgressOutput,
 ) -> Layer:
-    """Return the layer, unpacked; its blob is in the store.
+    """Download a layer's blob if it is missing, unpack it, and return the layer.
 
     Errors:  InvalidArgument (wrong digest), and errors of the registry and the snapshotter.
     """
@@ -50,10 +50,10 @@ async def fetch_layer(
 def _create_download(
     env: ImagesEnv, reference: Reference, blob: Descriptor, auth: AuthConfig | None
 ) -> Callable[[ReportBytes], Awaitable[None]]:
-    """Return the work of one transfer.
+    """Return a function that downloads and verifies a blob, for `Transfers.share`.
 
     A resumed download with a wrong digest is retried once from the start: the earlier partial
-    download may have been damaged.
+    download may have been corrupt.
     """
 
     async def work(report: ReportBytes) -> None:

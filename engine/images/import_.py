@@ -37,20 +37,22 @@ class ImportSpec:
     platform: OciPlatform | None = None
 
 
-def check_source(text: str) -> None:
+def check_source(source: str) -> None:
     """Reject every source except `-`, the request body.
 
     Errors:  Unsupported for a URL, InvalidArgument for anything else.
     """
-    if text == "-":
+    if source == "-":
         return
     try:
-        parts = urlsplit(text if "://" in text else f"http://{text}")
+        parts = urlsplit(source if "://" in source else f"http://{source}")
         is_url = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
     except ValueError:
         is_url = False
-    if not is_url or not text.isprintable() or " " in text or _BAD_ESCAPE.search(text):
-        raise InvalidArgument(f"invalid source {text[:200]!r}: it is neither - nor an http address")
+    if not is_url or not source.isprintable() or " " in source or _BAD_ESCAPE.search(source):
+        raise InvalidArgument(
+            f"invalid source {source[:200]!r}: it is neither - nor an http address"
+        )
     raise Unsupported("importing from a URL is not supported: fetch the tar and send it as -")
 
 

@@ -10,8 +10,9 @@ from engine.images.record import IndexRecord
 class Indexes:
     """Maps references to indexes. A reference points to an image, and optionally to an index.
 
-    An image that an index lists needs no reference of its own: it is kept while the index has one.
-    `gc_candidates` are blobs of new or former indexes, which `release` deletes if they are unused.
+    An image listed in an index needs no reference of its own: it is kept as long as the index is
+    referenced. `gc_candidates` are the blobs of new and of replaced indexes; `release` deletes
+    them if they are unused.
     """
 
     def __init__(self) -> None:
@@ -20,15 +21,15 @@ class Indexes:
         self.gc_candidates: set[str] = set()
 
     def get(self, name: str) -> IndexRecord | None:
-        """Return the index that a full reference names."""
+        """Return the index that a normalized reference points to, if any."""
         return self._by_name.get(name)
 
     def all(self) -> Mapping[str, IndexRecord]:
-        """Return every index by full reference. Callers must not modify the mapping."""
+        """Return all indexes by normalized reference. Callers must not modify the mapping."""
         return self._by_name
 
     def references_listing(self, image_id: str) -> Collection[str]:
-        """Return the references whose index lists an image, except direct references to it."""
+        """Return the references that keep an image alive only through their index."""
         return [
             name
             for name in self._names_by_image.get(image_id, ())
@@ -36,7 +37,7 @@ class Indexes:
         ]
 
     def listed_only_by(self, names: Iterable[str]) -> list[str]:
-        """Return the images that are listed by indexes of these references and by no others."""
+        """Return the images that no index would list once these references are removed."""
         removed = set(names)
         images = (
             image
@@ -51,24 +52,24 @@ class Indexes:
         ]
 
     def digests(self) -> set[str]:
-        """Return the blobs that all indexes need."""
+        """Return the digests of all blobs that the indexes use."""
         return {digest for index in self._by_name.values() for digest in index.blobs}
 
     def put(self, name: str, index: IndexRecord | None) -> None:
-        """Point a reference to an index, or to none."""
-        before = self._by_name.pop(name, None)
-        for image_id in before.images if before else ():
+        """Point a reference to an index; None removes its index."""
+        previous = self._by_name.pop(name, None)
+        for image_id in previous.images if previous else ():
             names = self._names_by_image[image_id]
             names.discard(name)
             if not names:
                 del self._names_by_image[image_id]
-        self.gc_candidates.update(before.blobs if before else ())
+        self.gc_candidates.update(previous.blobs if previous else ())
         if index is not None:
             self._by_name[name] = index
             for image_id in index.images:
                 self._names_by_image.setdefault(image_id, set()).add(name)
 
     def _non_native_images(self, name: str) -> list[str]:
-        """Return the images that an index lists besides the one that its reference names."""
+        """Return the images of an index, except the image that the reference points to."""
         index = self._by_name[name]
         return [image for image in index.images if image != index.image]

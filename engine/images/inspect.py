@@ -29,15 +29,15 @@ def inspect(
     platform: OciPlatform | None = None,
     manifests: bool = False,
 ) -> ImageInspect:
-    """Return an image in the form of an API version.
+    """Return the `docker image inspect` response for an API version.
 
-    With `manifests`, its manifests are included, with the parts that exist here.
+    With `manifests`, the response includes a summary of each locally stored manifest.
 
-    Errors:  NoSuchImage; NotFound when it is for another platform than requested.
+    Errors:  NoSuchImage; NotFound if the image does not match the requested platform.
     """
     image = choose_image(env, ref, *filter(None, [platform]))
     names = [parse_normalized(reference) for reference in env.store.references(image.id)]
-    is_old = version < _CONTAINER_FIELDS_REMOVED_IN
+    has_container_fields = version < _CONTAINER_FIELDS_REMOVED_IN
     return ImageInspect(
         Id=image.id,
         RepoTags=[name.familiar for name in names if name.tag and not name.digest],
@@ -58,14 +58,14 @@ def inspect(
         or ("" if version < _LEGACY_BUILDER_FIELDS_REMOVED_IN else UNSET),
         DockerVersion="" if version < _LEGACY_BUILDER_FIELDS_REMOVED_IN else UNSET,
         VirtualSize=image.size if version < _VIRTUAL_SIZE_REMOVED_IN else UNSET,
-        Container="" if is_old else UNSET,
-        ContainerConfig=ContainerConfig() if is_old else UNSET,
+        Container="" if has_container_fields else UNSET,
+        ContainerConfig=ContainerConfig() if has_container_fields else UNSET,
         Manifests=manifest_summaries(env, image, env.store.index_of(ref)) if manifests else UNSET,
     )
 
 
 def find_parent_id(env: ImagesEnv, image: ImageRecord) -> str:
-    """Return the id of the image that a commit was based on, "" once it is deleted."""
+    """Return the id of a committed image's parent; "" if it has none or it was deleted."""
     return image.parent if env.store.find(image.parent) else ""
 
 

@@ -1,8 +1,8 @@
 """Choose one compression for all layers of an image in an archive.
 
-Readers of manifest.json such as crane and syft inspect the first layer, and assume that all layers
-are plain tar, or all gzip. The store keeps each layer as it arrived, so an image may have both, or
-zstd.
+Tools that read manifest.json, such as crane and syft, inspect only the first layer and assume that
+all layers are uncompressed, or all are gzip. The store keeps each layer as it was received, so an
+image may mix uncompressed, gzip and zstd layers.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from engine.images.upload import detect_layer_compression
 
 
 def layers_to_decompress(env: ImagesEnv, layers: Iterable[LayerBlob]) -> dict[str, str]:
-    """Return the diff ids of an image's compressed layers by digest; none if all are gzip."""
+    """Map the digest of each compressed layer to its diff id; empty if all layers are gzip."""
     kinds = {layer: detect_layer_compression(env, layer.digest) for layer in layers}
     if set(kinds.values()) == {"gzip"}:
         return {}

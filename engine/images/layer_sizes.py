@@ -6,7 +6,7 @@ from engine.images.env import ImagesEnv
 
 
 def layer_sizes(env: ImagesEnv) -> tuple[int, int]:
-    """Return the bytes of all layers, and of the layers of images with containers."""
+    """Return the size in bytes of all layers, and of the layers that containers use."""
     in_use = {use.image_id for use in env.container_image_refs()}
     chains = {chain for image in env.store.all() if image.id in in_use for chain in image.chain_ids}
     sizes = {layer.chain_id: layer.size for layer in env.store.layer_records()}

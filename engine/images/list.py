@@ -41,10 +41,10 @@ def list_images(
     counts_containers: bool = True,
     version: tuple[int, int],
 ) -> list[ImageSummary]:
-    """Return the images that the filters select, the newest first; read from memory.
+    """Return the images that match the filters, newest first.
 
-    Images that only an index refers to are omitted: an index is shown as its image for this host's
-    platform.
+    A multi-platform index appears once, as its image for the host's platform; its other images are
+    omitted unless they have their own references.
 
     Errors:  InvalidArgument (filter), NoSuchImage (before, since).
     """
@@ -53,8 +53,8 @@ def list_images(
     before = min(_creation_times(env, filters, "before"), default=None)
     since = max(_creation_times(env, filters, "since"), default=None)
     until_ns = read_until(filters, env.clock.now_ns())
-    counts = Counter(use.image_id for use in env.container_image_refs())
-    shared = _shared_layer_sizes(env) if shared_size else None
+    container_counts = Counter(ref.image_id for ref in env.container_image_refs())
+    shared_sizes = _shared_layer_sizes(env) if shared_size else None
     rows: list[tuple[int, ImageSummary]] = []
     for image in env.store.all():
         fields = ImageFilterFields(image.created, image.config.Labels or {})
@@ -74,10 +74,14 @@ def list_images(
             continue
         if (dangling and any(name.tag for name in names)) or (dangling is False and not names):
             continue
-        size = -1 if shared is None else sum(shared.get(chain, 0) for chain in image.chain_ids)
+        size = (
+            -1
+            if shared_sizes is None
+            else sum(shared_sizes.get(chain, 0) for chain in image.chain_ids)
+        )
         index = next(filter(None, map(env.store.indexes.get, references)), None)
         containers = sum(
-            counts[image_id] for image_id in {image.id, *(index.images if index else ())}
+            container_counts[image_id] for image_id in {image.id, *(index.images if index else ())}
         )
         row = _to_summary(
             image, matching_names, created, containers if counts_containers else -1, size, version
@@ -92,17 +96,24 @@ def list_images(
 
 
 def cached_image_list(env: ImagesEnv, version: tuple[int, int]) -> bytes:
-    """Return the list without filters as a line of JSON, cached until something changes."""
-    counts = version >= COUNTS_CONTAINERS_SINCE
-    key = ("listing", version < _NONE_TAGS_REMOVED_IN, version < _VIRTUAL_SIZE_REMOVED_IN, counts)
-    uses = env.container_image_refs()
-    cached_uses, content = env.store.view_cache.get(key, (None, b""))
-    if cached_uses is not uses:
+    """Return the unfiltered list as encoded JSON, cached until an image or container changes."""
+    counts_containers = version >= COUNTS_CONTAINERS_SINCE
+    key = (
+        "listing",
+        version < _NONE_TAGS_REMOVED_IN,
+        version < _VIRTUAL_SIZE_REMOVED_IN,
+        counts_containers,
+    )
+    image_refs = env.container_image_refs()
+    cached_refs, content = env.store.view_cache.get(key, (None, b""))
+    if cached_refs is not image_refs:
         content = (
-            msgspec.json.encode(list_images(env, {}, counts_containers=counts, version=version))
+            msgspec.json.encode(
+                list_images(env, {}, counts_containers=counts_containers, version=version)
+            )
             + b"\n"
         )
-        env.store.view_cache[key] = (uses, content)
+        env.store.view_cache[key] = (image_refs, content)
     return bytes(content)
 
 

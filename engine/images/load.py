@@ -26,7 +26,7 @@ from engine.ports.storage import StagedArchive
 
 @dataclass(frozen=True, slots=True)
 class LoadedImage:
-    """An image from an archive, with its full references there."""
+    """A loaded image, with the normalized references that the archive gave it."""
 
     image: ImageRecord
     references: Sequence[str]
@@ -38,9 +38,9 @@ async def load(
     platform: OciPlatform | None = None,
     progress: ProgressOutput = NO_PROGRESS,
 ) -> AsyncIterator[LoadedImage]:
-    """Load the images of an archive, and yield each.
+    """Load the images of an archive, and yield each image once it is registered.
 
-    The archive is unpacked while it arrives; a refused archive leaves nothing behind.
+    The archive is unpacked while it arrives; a rejected archive leaves no files behind.
     Errors:  InvalidArgument (malformed archive, wrong digests), Internal (disk).
     """
     staging = await env.blobs.stage(chunks)
@@ -92,8 +92,8 @@ async def _load_image(
         with env.store.holding([*digests, *diff_ids, *chains]):
             for name in members:
                 await staging.commit(name)
-            bars = _progress_reporter(staging, planned, diff_ids, progress)
-            layers = await unpack_layers(env, blobs, bars)
+            report_progress = _progress_reporter(staging, planned, diff_ids, progress)
+            layers = await unpack_layers(env, blobs, report_progress)
             image = await register_image(
                 env,
                 digests[0],
@@ -110,7 +110,7 @@ async def _load_image(
 
 
 async def _ensure_pushable(env: ImagesEnv, blob: LayerBlob) -> str:
-    """Decompress a layer that registries would not accept; return the digest of its blob."""
+    """Decompress a bzip2 or xz layer, which registries reject; return the digest to use."""
     if not has_legacy_compression(env, blob):
         return blob.digest
     digest, _ = await env.blobs.ingest_plain(env.blobs.chunks(blob.digest))
@@ -150,7 +150,7 @@ async def _load_index(
 def _progress_reporter(
     staging: StagedArchive, planned: PlannedImage, diff_ids: Sequence[str], progress: ProgressOutput
 ) -> Callable[[int, int], None]:
-    """Return a function that reports the bytes read of a layer, by its index."""
+    """Return a progress callback that takes a layer's position and the bytes read so far."""
     sizes = [staging.size(name) for name in planned.layers]
     names = [short_id(diff_id) for diff_id in diff_ids]
 

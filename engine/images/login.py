@@ -10,6 +10,6 @@ from engine.images.env import ImagesEnv
 async def login(env: ImagesEnv, auth: AuthConfig) -> AuthResponse:
     """Return the registry's response to the credentials, which are not stored.
 
-    Errors:  LoginFailed (401), Internal (no response).
+    Errors:  LoginFailed (401), Internal (registry unreachable).
     """
     return AuthResponse("Login Succeeded", await env.registry.login(expand_auth_field(auth)))

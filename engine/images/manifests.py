@@ -31,17 +31,17 @@ _HEAD_BYTES = 4
 
 
 def get_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, bytes]:
-    """Return the manifest that lists the blobs as they are stored here, with its descriptor."""
+    """Return an image's manifest and its descriptor: the original if valid, else a new manifest."""
     return stored_manifest(env, image) or new_manifest(env, image, {})
 
 
 def stored_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, bytes] | None:
-    """Return the manifest that the image arrived with, if it still lists the stored layers."""
+    """Return the pulled or loaded manifest of an image, if it still matches the stored layers."""
     if not image.manifest_digest or not env.blobs.has(image.manifest_digest):
         return None
     document = env.blobs.read(image.manifest_digest)
     manifest = read_manifest(document)
-    # A load of an image that was pulled before replaces the layers' blobs.
+    # Loading a previously pulled image replaces its layer blobs, so the manifest may be stale.
     layers = manifest.layers if isinstance(manifest, Manifest) else []
     if [layer.digest for layer in layers] != image.layer_digests:
         return None
@@ -53,7 +53,7 @@ def stored_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, byt
 def new_manifest(
     env: ImagesEnv, image: ImageRecord, replaced: Mapping[str, Descriptor]
 ) -> tuple[Descriptor, bytes]:
-    """Return an OCI manifest for an image; `replaced` has substitutes for layers, by digest."""
+    """Generate an OCI manifest for an image; `replaced` overrides layer descriptors by digest."""
     document = encode_manifest(
         Manifest(
             schemaVersion=2,
@@ -80,18 +80,18 @@ def _descriptor(env: ImagesEnv, media_type: str, digest: str) -> Descriptor:
 def manifest_summaries(
     env: ImagesEnv, image: ImageRecord, index: IndexRecord | None
 ) -> list[ImageManifestSummary]:
-    """Return a summary for each manifest of an index, or for the image's own."""
+    """Summarize each manifest of an index or, without an index, the image's manifest."""
     if index is None:
         descriptor, document = get_manifest(env, image)
         blobs = {image.id, *image.layer_digests}
-        content = len(document) + sum(env.blobs.size(digest) for digest in blobs)
-        return [_image_summary(env, image, descriptor, content)]
+        content_bytes = len(document) + sum(env.blobs.size(digest) for digest in blobs)
+        return [_image_summary(env, image, descriptor, content_bytes)]
     summaries = []
     for entry in index.entries:
-        content = sum(env.blobs.size(digest) for digest in {*entry.blobs})
+        content_bytes = sum(env.blobs.size(digest) for digest in {*entry.blobs})
         entry_image = env.store.find(entry.image)
         if entry_image is not None:
-            summaries.append(_image_summary(env, entry_image, entry.descriptor, content))
+            summaries.append(_image_summary(env, entry_image, entry.descriptor, content_bytes))
             continue
         subject = attested_digest(entry.descriptor)
         summaries.append(
@@ -99,7 +99,7 @@ def manifest_summaries(
                 ID=entry.descriptor.digest,
                 Descriptor=entry.descriptor,
                 Available=True,
-                Size=ManifestSize(Total=content, Content=content),
+                Size=ManifestSize(Total=content_bytes, Content=content_bytes),
                 Kind="attestation" if subject else "unknown",
                 AttestationData=AttestationManifestData(subject) if subject else UNSET,
             )
@@ -108,7 +108,7 @@ def manifest_summaries(
 
 
 def _image_summary(
-    env: ImagesEnv, image: ImageRecord, descriptor: Descriptor, content: int
+    env: ImagesEnv, image: ImageRecord, descriptor: Descriptor, content_bytes: int
 ) -> ImageManifestSummary:
     data = ImageManifestData(
         Platform=descriptor.platform or image.platform,
@@ -121,6 +121,6 @@ def _image_summary(
         ID=descriptor.digest,
         Descriptor=descriptor,
         Available=True,
-        Size=ManifestSize(Total=content + image.size, Content=content),
+        Size=ManifestSize(Total=content_bytes + image.size, Content=content_bytes),
         ImageData=data,
     )

@@ -1,4 +1,4 @@
-"""Progress reports of long operations on images."""
+"""Progress reporting for pull, push and load."""
 
 from __future__ import annotations
 
@@ -43,9 +43,10 @@ NO_PROGRESS = _NullProgress()
 
 @dataclass(frozen=True, slots=True)
 class ProgressBar:
-    """Listens to one layer's transfer, and reports it as `action` (Downloading, Pushing).
+    """Implements `TransferListener`: reports one layer's transfer as a progress bar.
 
-    `final_status` is the step reported after all of `total` bytes, "" for none.
+    `action` labels the bar ("Downloading", "Pushing"). `final_status`, if set, is reported once all
+    `total` bytes are transferred.
     """
 
     progress: ProgressOutput
@@ -55,7 +56,7 @@ class ProgressBar:
     final_status: str = ""
 
     def on_queued(self) -> None:
-        """Report that the transfer waits for a free slot."""
+        """Report that the transfer is waiting because of the concurrency limit."""
         self.progress.report_step("Waiting", self.item)
 
     def on_progress(self, current: int) -> None:

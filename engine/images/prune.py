@@ -33,7 +33,7 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
     reclaimed = 0
     for image in env.store.all():
         if env.store.find(image.id) is None or env.store.indexes.references_listing(image.id):
-            continue  # deleted with an index, or kept by one
+            continue  # already deleted with its index, or still listed in an index
         names = [parse_normalized(reference) for reference in env.store.references(image.id)]
         is_dangling = not any(name.tag for name in names)
         fields = ImageFilterFields(image.created, image.config.Labels or {})

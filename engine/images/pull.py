@@ -36,7 +36,7 @@ from process.error_groups import unwrap_group
 
 
 class PlatformMismatch(NotFound):
-    """The image is for another platform than requested."""
+    """The image does not match the requested platform."""
 
     def __init__(self, reference: Reference, requested: OciPlatform, actual: OciPlatform) -> None:
         super().__init__(
@@ -105,7 +105,7 @@ async def pull(
 
 
 def parse_pull_reference(reference: str, tag: str) -> Reference:
-    """Return the reference that fromImage and tag form together. Errors: InvalidReference."""
+    """Combine the `fromImage` and `tag` parameters into a reference. Errors: InvalidReference."""
     base_reference = check_not_ambiguous(parse_normalized(reference.removesuffix(":")))
     if not tag:
         return base_reference
@@ -147,7 +147,7 @@ async def _pull_one(
     request: _PullRequest,
     progress: ProgressOutput,
 ) -> tuple[ImageRecord, bool]:
-    """Pull one image; return whether the reference named another image, or none, before."""
+    """Pull one image; return its record, and whether the reference is new or has changed."""
     resolved = await _resolve(env, reference, fetched, request)
     manifest = resolved.manifest
     config = read_config(resolved.config)
@@ -163,7 +163,7 @@ async def _pull_one(
     names = [str(reference.bare().with_digest(fetched.digest))]
     if reference.tag and not reference.digest:
         names.append(str(reference))
-    before = env.store.target(names[-1])
+    previous_id = env.store.target(names[-1])
     record = await _fetch_image(env, reference, resolved, plans, names, request, progress)
     env.events.publish(
         "image",
@@ -171,7 +171,7 @@ async def _pull_one(
         reference.familiar,
         {**(record.config.Labels or {}), "name": reference.familiar_name},
     )
-    return record, before != record.id
+    return record, previous_id != record.id
 
 
 async def _fetch_image(
@@ -186,30 +186,32 @@ async def _fetch_image(
     """Fetch the missing blobs, and register the image.
 
     A failure leaves no new unpacked layers. Complete blobs are kept for the next attempt, unless
-    the registry sent wrong data or the disk is full.
+    the registry sent invalid data or the disk is full.
     """
     config_digest = resolved.manifest.config.digest
     blobs = [resolved.digest, config_digest, *(plan.blob.digest for plan in plans)]
     chains = [plan.chain_id for plan in plans]
     try:
         with env.store.holding([*blobs, *chains]):
-            sources = _layer_blob_digests(env, plans)
-            layers = await _fetch_layers(env, reference, plans, sources, request, progress)
+            layer_digests = _layer_blob_digests(env, plans)
+            layers = await _fetch_layers(env, reference, plans, layer_digests, request, progress)
             await env.blobs.ingest(
                 single_chunk(resolved.config), config_digest, len(resolved.config)
             )
             await env.blobs.ingest(
                 single_chunk(resolved.document), resolved.digest, len(resolved.document)
             )
-            matches_manifest = sources == [plan.blob.digest for plan in plans]
+            matches_manifest = layer_digests == [plan.blob.digest for plan in plans]
             manifest_digest = resolved.digest if matches_manifest else ""
             if request.keep_other_platforms:
                 async with rollback_on_failure(env):
                     image = await register_image(
-                        env, config_digest, manifest_digest, layers, sources, []
+                        env, config_digest, manifest_digest, layers, layer_digests, []
                     )
                     return await add_platform(env, image, names)
-            return await register_image(env, config_digest, manifest_digest, layers, sources, names)
+            return await register_image(
+                env, config_digest, manifest_digest, layers, layer_digests, names
+            )
     except BaseException as error:
         discard_blobs = isinstance(error, InvalidArgument | NoSpaceLeft)
         await release(env, blobs if discard_blobs else [], chains)
@@ -231,7 +233,7 @@ async def _resolve(
         manifest = read_manifest(inner.document)
         check_media_type(reference.familiar, inner.media_type, manifest)
         if isinstance(manifest, ImageIndex) or len(inner.document) != entry.size:
-            raise InvalidArgument(f"{entry.digest} is not what the manifest list promised")
+            raise InvalidArgument(f"{entry.digest} does not match its entry in the manifest list")
         digest, document = inner.digest, inner.document
     check_image(manifest)
     return _ResolvedImage(
@@ -254,10 +256,10 @@ async def _fetch_config(
 
 
 def _layer_blob_digests(env: ImagesEnv, plans: list[LayerPlan]) -> list[str]:
-    """Return the blob that is stored for each layer.
+    """Return the digest of the blob to use for each layer.
 
-    An unpacked layer may be stored as another blob (loaded, or compressed differently): that
-    blob is used then, and nothing is downloaded.
+    If a layer is already unpacked from a different blob (loaded from an archive, or compressed
+    differently), that blob is reused and nothing is downloaded.
     """
     reusable = {plan.chain_id for plan in plans if plan.unpacked and not plan.fetched}
     stored = {
@@ -273,16 +275,16 @@ async def _fetch_layers(
     env: ImagesEnv,
     reference: Reference,
     plans: list[LayerPlan],
-    sources: list[str],
+    layer_digests: list[str],
     request: _PullRequest,
     progress: ProgressOutput,
 ) -> list[Layer]:
-    """Return all layers, unpacked; missing ones are fetched in parallel."""
+    """Return all layers unpacked, fetching the missing layers in parallel."""
     layers: dict[int, Layer] = {}
     missing: list[int] = []
     for index, plan in enumerate(plans):
         record = env.store.layer(plan.chain_id)
-        if plan.unpacked and record is not None and env.blobs.has(sources[index]):
+        if plan.unpacked and record is not None and env.blobs.has(layer_digests[index]):
             layers[index] = Layer(record.diff_id, record.chain_id, record.size)
             progress.report_step("Already exists", short_id(plan.blob.digest))
         else:

@@ -38,7 +38,7 @@ from process.error_groups import unwrap_group
 
 
 class NoLocalImage(NotFound):
-    """No image has a name in this repository."""
+    """No local image has a reference in this repository."""
 
     def __init__(self, reference: Reference) -> None:
         name = reference.familiar_name
@@ -53,8 +53,8 @@ class NoSuchTag(NotFound):
 
 
 ManifestHook = Callable[[PushTarget, bytes, str], Awaitable[tuple[bytes, str]]]
-"""Called with an image's manifest and its media type, after the blobs are pushed. It may push more,
-and returns the document and the media type that the tag should point to instead."""
+"""Called with an image's manifest and its media type, after the blobs are pushed. It may push
+further blobs, and returns the document and the media type that the tag should point to instead."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,9 +83,9 @@ async def push(
     progress: ProgressOutput = NO_PROGRESS,
     manifest_hook: ManifestHook | None = None,
 ) -> list[PushResult]:
-    """Push one tag, or without a tag in either argument all of the repository; return them.
+    """Push a tag, or all tags of the repository if neither argument has one.
 
-    Errors:  InvalidArgument, NotFound, Internal (registry unreachable or refusing).
+    Errors:  InvalidArgument, NotFound, Internal (the registry is unreachable or returns an error).
     """
     base_reference = parse_normalized(name)
     if tag:
@@ -162,8 +162,8 @@ async def _push_one(
     progress.report_aux({"Tag": tag, "Digest": digest, "Size": len(document)})
     if env.store.find(image.id) is not None:
         name = str(target.reference.bare().with_digest(digest))
-        is_complete = index is not None and all(map(env.store.find, index.images))
-        await env.store.put(image, [], [name], index if is_complete else None)
+        has_all_images = index is not None and all(map(env.store.find, index.images))
+        await env.store.put(image, [], [name], index if has_all_images else None)
     env.events.publish(
         "image",
         "push",

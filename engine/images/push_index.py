@@ -57,7 +57,7 @@ async def push_index(
 
 
 def _list_layers(env: ImagesEnv, target: PushTarget, entry: IndexEntry) -> Iterator[PushedLayer]:
-    """Yield the layers of an image; an attestation's layers get no progress, so yield none."""
+    """Yield the layers of an image entry; none for an attestation, which reports no progress."""
     image = env.store.find(entry.image)
     for digest, diff_id in zip(entry.layers, image.diff_ids if image else (), strict=False):
         kind = detect_layer_compression(env, digest) or _PLAIN

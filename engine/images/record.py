@@ -11,11 +11,11 @@ from engine.core.images.manifest import Descriptor, OciPlatform
 class ImageRecord(Struct, frozen=True, kw_only=True):
     """A complete image: all its layers are unpacked.
 
-    `id` is the digest of the configuration blob, `sha256:<64 hex>`; where the manifest names that
-    blob by another algorithm, `config_digest` is its name there. `layer_digests` name the blobs
-    as stored (maybe compressed), `diff_ids` and `chain_ids` the same layers, base first. `size`
-    is the sum of the unpacked layers in bytes. `created` is RFC 3339.
-    `parent` is the id of the image that a commit was based on.
+    `id` is the sha256 digest of the config blob. `config_digest` is set only if the manifest uses
+    another digest algorithm for that blob. `layer_digests` identify the stored, possibly compressed
+    blobs; `diff_ids` and `chain_ids` identify the same layers. All three lists start at the base
+    layer. `size` is the total size of the unpacked layers in bytes. `created` is RFC 3339. `parent`
+    is the id of a committed image's parent.
     """
 
     id: str
@@ -43,7 +43,7 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
 
     @property
     def blobs(self) -> list[str]:
-        """The blobs that the image needs."""
+        """The digests of the image's config, manifest and layers."""
         others = (self.config_digest, self.manifest_digest, *self.layer_digests)
         return [self.id, *filter(None, others)]
 
@@ -61,15 +61,15 @@ class IndexEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def layers(self) -> list[str]:
-        """The layers as they are stored, base first."""
+        """The digests of the stored layer blobs, base first."""
         return self.blobs[2:]
 
 
 class IndexRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The multi-platform index that a reference points to, in addition to the image `image`.
+    """A multi-platform index. Its reference also points to `image`, the host platform's image.
 
-    `descriptor` describes the index's blob. If the reference points to another image than `image`,
-    the record is stale: an older release has moved the tag.
+    `descriptor` describes the index's blob. If the reference points to a different image, the
+    record is stale: a release without index support has moved the tag.
     """
 
     image: str
@@ -78,12 +78,12 @@ class IndexRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def images(self) -> list[str]:
-        """The ids of the images that it lists."""
+        """The ids of the images in the index."""
         return [entry.image for entry in self.entries if entry.image]
 
     @property
     def blobs(self) -> list[str]:
-        """The blobs that it needs, its own document included."""
+        """The digests of the index document and of all blobs of its entries."""
         listed = (digest for entry in self.entries for digest in entry.blobs)
         return [self.descriptor.digest, *listed]
 
@@ -96,7 +96,7 @@ class CompressedForm(Struct, frozen=True):
 
 
 class LayerRecord(Struct, frozen=True):
-    """An unpacked layer: uncompressed digest, chain id, bytes of its files."""
+    """An unpacked layer: its diff id, its chain id, and the size of its files in bytes."""
 
     diff_id: str
     chain_id: str

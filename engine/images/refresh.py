@@ -9,13 +9,13 @@ from engine.images.env import ImagesEnv
 from engine.images.pull import pull
 
 _TIMEOUT_S = 5.0
-"""The node has an image to fall back on, so a task does not wait long for a silent registry."""
+"""A short timeout: if the registry does not respond, the task can use the local image."""
 
 
 async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> None:
     """Pull a local image again if its registry has a different image under the tag.
 
-    Ids and digests cannot move, and need no request.
+    Image ids and digest references are immutable, so they are not checked.
     Errors:  as `inspect_distribution` and `pull`; the local image is then unchanged.
     """
     if name.startswith("sha256:") or name == env.store.resolve_id(name).removeprefix("sha256:"):
@@ -30,7 +30,7 @@ async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> Non
 
 
 def _is_local_only(env: ImagesEnv, reference: Reference) -> bool:
-    """Return whether a name without a registry was never pulled or pushed here.
+    """Return whether a Docker Hub repository name was never pulled or pushed on this node.
 
     Such an image was built or loaded, and Docker Hub's image of that name is unrelated.
     """

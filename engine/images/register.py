@@ -34,10 +34,11 @@ async def unpack_layer(
     """Unpack one layer over its parent chain, or return the existing one.
 
     Layers of one image may be unpacked in any order and in parallel: the parent need not exist
-    yet. Concurrent requests for the same chain unpack it once. `progress` gets the bytes read of
-    the blob.
-    Callers must hold the blob and the chain id meanwhile: `env.store.holding`.
-    Errors:  InvalidArgument when the blob is malformed or unpacks to another diff id.
+    yet. Concurrent requests for the same chain unpack it once. `progress` receives the number of
+    blob bytes read.
+    The caller must protect the blob and the chain id from garbage collection with
+    `env.store.holding`.
+    Errors:  InvalidArgument if the blob is malformed or its diff id does not match.
     """
     chain = chain_id(parent, blob.diff_id)
     with env.store.chain_lock(chain) as lock:
@@ -92,10 +93,10 @@ async def register_image(
 ) -> ImageRecord:
     """Register an image with a stored configuration, unpacked layers and references.
 
-    Its id is always a sha256, also if the configuration is named by another algorithm.
-    `references` are in full (`str(Reference)` with tag or digest), and are moved from other images.
-    `layer_digests` are of the blobs as stored, base first. The caller publishes events.
-    Errors:  InvalidArgument when the configuration is malformed or lists other layers.
+    The image id is always a sha256 digest, even if `config_digest` uses another algorithm.
+    `references` are normalized and have a tag or digest; they are moved from other images if
+    necessary. `layer_digests` identify the stored blobs, base first. The caller publishes events.
+    Errors:  InvalidArgument if the configuration is malformed or its diff ids do not match.
     """
     document = env.blobs.read(config_digest)
     config = read_config(document)
@@ -124,8 +125,8 @@ async def register_image(
         size=sum(layer.size for layer in layers),
         tagged_ns=env.clock.now_ns() if references else (existing.tagged_ns if existing else 0),
     )
-    rows = [LayerRecord(layer.diff_id, layer.chain_id, layer.size) for layer in layers]
-    await env.store.put(record, rows, references)
+    layer_records = [LayerRecord(layer.diff_id, layer.chain_id, layer.size) for layer in layers]
+    await env.store.put(record, layer_records, references)
     return record
 
 

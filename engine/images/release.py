@@ -1,4 +1,7 @@
-"""Garbage collection: delete unused blobs and layers."""
+"""Garbage collection: delete unused blobs and layers.
+
+Content that is held (see `ImageStore.hold`) by a running operation or the build cache is kept.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from engine.images.env import ImagesEnv
 async def release(env: ImagesEnv, digests: Iterable[str], chain_ids: Iterable[str]) -> list[str]:
     """Delete these blobs and layers, unless an image, a container or an operation uses them.
 
-    Unused blobs of former indexes are deleted too.
+    Unused blobs of replaced or removed indexes are deleted too.
     Returns the chain ids of the deleted layers, in the order given.
     """
     used_chains = env.store.chains_in_use()
@@ -40,7 +43,7 @@ async def release_unused_layers(env: ImagesEnv) -> None:
 
 
 async def _forget_incomplete_indexes(env: ImagesEnv) -> None:
-    """Forget indexes that lack blobs: a release without index support has deleted them."""
+    """Forget indexes whose blobs were garbage-collected by a release without index support."""
     incomplete = [
         name
         for name, index in env.store.indexes.all().items()
@@ -51,9 +54,9 @@ async def _forget_incomplete_indexes(env: ImagesEnv) -> None:
 
 
 async def restore(env: ImagesEnv) -> None:
-    """Load the records; delete partial and unreferenced blobs and layers that a crash left.
+    """Load the records at startup, and delete partial or unreferenced blobs and layers.
 
-    Blobs and layers that are held, as by the build cache, are kept.
+    Blobs and layers that are held, for example by the build cache, are kept.
     """
     await env.store.load()
     await _forget_incomplete_indexes(env)

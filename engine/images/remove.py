@@ -20,11 +20,11 @@ from engine.images.select_platform import check_platform, is_id, match_entries
 async def remove(
     env: ImagesEnv, ref: str, *, force: bool = False, platforms: Sequence[OciPlatform] = ()
 ) -> list[ImageDeleteItem]:
-    """Remove a name of an image, and delete the image and its layers when it was the last use.
+    """Untag an image, and delete it and its unshared layers if that was its last reference.
 
-    With `platforms`, the image must match one of them. An index is removed with its name, and so
-    are its images that have no other reference.
-    Errors:  NoSuchImage, NotFound (another platform), Conflict (in use, several names).
+    With `platforms`, the image must match one of them. Removing the reference of an index also
+    deletes the index, and any of its images that have no other reference.
+    Errors:  NoSuchImage, NotFound (platform mismatch), Conflict (in use, or multiple tags).
     """
     image = env.store.resolve(ref)
     if platforms:
@@ -58,16 +58,19 @@ async def remove(
     return items + await delete_image(env, image, len(plan.untag))
 
 
-async def delete_image(env: ImagesEnv, image: ImageRecord, names: int) -> list[ImageDeleteItem]:
-    """Delete an image with all its names, layers and blobs; return the deleted items.
+async def delete_image(
+    env: ImagesEnv, image: ImageRecord, untag_count: int
+) -> list[ImageDeleteItem]:
+    """Delete an image with all its references, layers and blobs; return the deleted items.
 
-    Images that only indexes of these names list are deleted too.
+    Images that were kept only by the indexes of those references are deleted too. `untag_count` is
+    the number of `untag` events to publish.
     """
     orphans = _orphaned_images(env, env.store.references(image.id))
     layers = image.chain_ids[::-1]
     unused = [chain for chain in layers if not _is_layer_shared(env, image, chain)]
     await env.store.drop(image.id, unused)
-    for _ in range(names):
+    for _ in range(untag_count):
         publish_event(env, "untag", image)
     publish_event(env, "delete", image)
     deleted_layers = await release(env, image.blobs, unused)
@@ -88,8 +91,8 @@ def _check_platforms(
         check_platform(image, ref, *platforms)
     elif selected != {*index.images}:
         raise Conflict(
-            f"conflict: {ref} names images for several platforms, which are removed together: "
-            "leave the platform out, or name all of them"
+            f"conflict: {ref} is a multi-platform image, and can only be removed as a whole: "
+            "omit the platform, or specify all of its platforms"
         )
 
 
@@ -98,8 +101,8 @@ def _check_not_in_index(env: ImagesEnv, image: ImageRecord) -> None:
     if index_names := env.store.indexes.references_listing(image.id):
         name = parse_normalized(min(index_names)).familiar
         raise Conflict(
-            f"conflict: unable to delete {short_id(image.id)} (cannot be forced) - image is one of "
-            f"those for several platforms that {name} names: remove that name"
+            f"conflict: unable to delete {short_id(image.id)} (cannot be forced) - image is "
+            f"part of the multi-platform image {name}: remove that reference instead"
         )
 
 
@@ -127,7 +130,7 @@ def _is_layer_shared(env: ImagesEnv, image: ImageRecord, chain: str) -> bool:
 
 
 def _stored_reference(env: ImagesEnv, ref: str) -> Reference:
-    """Return the stored reference of a name; if it has a tag and a digest, the digest wins."""
+    """Return the stored form of a reference; a digest takes precedence over a tag."""
     reference = parse_normalized(ref)
     if reference.digest and env.store.target(f"{reference.name}@{reference.digest}"):
         return reference.bare().with_digest(reference.digest)

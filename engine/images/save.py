@@ -1,6 +1,6 @@
-"""Save images as an archive for `load`: an OCI layout with Docker's manifest.json.
+"""Save images as a tar (`docker save`): an OCI layout that also has Docker's manifest.json.
 
-The same images give the same bytes: members are sorted, times are zero.
+The output is reproducible: members are sorted, and their timestamps are zero.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class SavedIndex:
 
 @dataclass(slots=True)
 class SavedImage:
-    """An image to save, with the requested names, and the index that they also point to."""
+    """An image to save, with its requested tags and their index, if any."""
 
     image: ImageRecord
     names: list[Reference] = field(default_factory=list)
@@ -55,10 +55,10 @@ class SavedImage:
 
 @dataclass(frozen=True, slots=True)
 class _ArchiveEntry:
-    """An image as the archive lists it.
+    """An image's entry in the archive.
 
-    index.json names `document`, and manifest.json names `layers`. `stored` are the blobs that are
-    copied unchanged.
+    `document` is the manifest or index that index.json refers to. `layers` are the digests that
+    manifest.json lists. `stored` are the blobs that are copied from the store unchanged.
     """
 
     saved: SavedImage
@@ -73,8 +73,9 @@ def save(
 ) -> AsyncIterator[bytes]:
     """Return the archive's bytes; all images are looked up before this returns.
 
-    A name without tag means all tags of its repository. Blobs are kept while they are sent.
-    Errors:  NoSuchImage, InvalidArgument, NotFound (an image for none of the platforms).
+    A name without a tag selects all tags of its repository. Blobs are protected from garbage
+    collection while they are streamed.
+    Errors:  NoSuchImage, InvalidArgument, NotFound (an image matches none of the platforms).
     """
     return _write(env, _select_images(env, refs, platforms))
 
@@ -115,7 +116,7 @@ def _select_images(
 def select_index(
     env: ImagesEnv, index: IndexRecord, platforms: Sequence[OciPlatform] = ()
 ) -> SavedIndex | None:
-    """Return the whole index, or its part for `platforms`; None if that is a single image."""
+    """Return an index filtered to `platforms`, if given; None if fewer than two images match."""
     document = env.blobs.read(index.descriptor.digest)
     if not platforms:
         return SavedIndex(index.descriptor, document, index.blobs)
@@ -164,13 +165,15 @@ async def _write(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> AsyncIte
 
 
 async def write_archive(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> AsyncIterator[bytes]:
-    """Yield an archive of images, whose blobs are stored; the images need not be in the store."""
+    """Yield an archive of images. Their blobs must be stored, but they need not be registered."""
     with env.store.holding([digest for saved in saved_images for digest in saved.blobs]):
         decompressed: dict[str, Descriptor] = {}
         entries = [await _plan_entry(env, saved, decompressed) for saved in saved_images]
         files = _metadata_files(entries)
         stored = {blob_member(digest): digest for entry in entries for digest in entry.stored}
-        plain = {blob_member(form.digest): digest for digest, form in decompressed.items()}
+        plain = {
+            blob_member(descriptor.digest): digest for digest, descriptor in decompressed.items()
+        }
         names = sorted({*files, *stored, *plain})
         yield _directory_header("blobs/")
         for directory in sorted({name.rpartition("/")[0] for name in names} - {""}):
@@ -197,14 +200,14 @@ async def _plan_entry(
     image = saved.image
     compressed = layers_to_decompress(env, map(LayerBlob, image.layer_digests, image.diff_ids))
     for digest in compressed.keys() - decompressed.keys():
-        # A tar header needs the size first. Decompressing twice needs no space on the disk.
+        # The tar header needs the size in advance. Decompressing twice avoids a temporary file.
         size = sum([len(chunk) async for chunk in env.blobs.plain_chunks(digest)])
         decompressed[digest] = Descriptor(mediaType=OCI_LAYER, digest=compressed[digest], size=size)
     layers = [compressed.get(digest, digest) for digest in image.layer_digests]
     index = saved.index
     original = (index.descriptor, index.document) if index else stored_manifest(env, image)
     if original:
-        # Signatures and attestations name its digest, so its layers are in the archive as well.
+        # Keep the original manifest and its blobs: signatures and attestations refer to its digest.
         return _ArchiveEntry(saved, *original, layers, saved.blobs)
     generated = new_manifest(env, image, {digest: decompressed[digest] for digest in compressed})
     return _ArchiveEntry(saved, *generated, layers, saved.blobs - compressed.keys())
@@ -227,7 +230,7 @@ def _metadata_files(entries: Sequence[_ArchiveEntry]) -> dict[str, bytes]:
 
 
 def _annotate_names(descriptor: dict[str, Any], names: Sequence[Reference]) -> list[dict[str, Any]]:
-    """Return one descriptor for each name, or a single one without names."""
+    """Return an annotated copy of the descriptor for each name; without names, the descriptor."""
     return [
         {
             **descriptor,

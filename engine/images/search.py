@@ -25,7 +25,7 @@ async def search(
     """Search Docker Hub, or the registry named before the first slash.
 
     `limit` 0 means the default.
-    Errors:  InvalidArgument, NoSearch (the registry has none), Internal (no response, refused).
+    Errors:  InvalidArgument, NoSearch (not supported), Internal (network or registry error).
     """
     check_filters(filters)
     domain, repository_term = split_term(term)

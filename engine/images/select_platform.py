@@ -16,7 +16,7 @@ def choose_image(env: ImagesEnv, ref: str, *platforms: OciPlatform) -> ImageReco
     """Return the image of a reference; for an index, the image of the first matching platform.
 
     Without platforms, return the image that the reference points to directly.
-    Errors:  NoSuchImage; NotFound when there is none for any of the platforms.
+    Errors:  NoSuchImage; NotFound if no image matches any of the platforms.
     """
     image = env.store.resolve(ref)
     if platforms and (match := _find_in_index(env, ref, platforms)):

@@ -1,4 +1,4 @@
-"""Images, their references and their layers in memory, written through to the records."""
+"""The image store: images, references and layers in memory, written through to the database."""
 
 from __future__ import annotations
 
@@ -23,10 +23,11 @@ _HEX = re.compile(r"[0-9a-f]{1,64}")
 class ImageStore:
     """All local images. Reads use memory; writes return once they are durable.
 
-    References are kept in full: `docker.io/library/busybox:latest`,
-    `docker.io/library/busybox@sha256:...`; each points to one image, and optionally to an index
-    that lists it.
-    `view_cache` is a cache for readers, emptied at every change.
+    References are stored in full (normalized) form: `docker.io/library/busybox:latest`,
+    `docker.io/library/busybox@sha256:...`. Each points to one image, and optionally to an index
+    that lists that image. A hold is a reference count that protects a blob, layer or image from
+    garbage collection, like a containerd lease. `view_cache` caches API responses, and is cleared
+    on every change.
     """
 
     def __init__(self, records: Records) -> None:
@@ -63,7 +64,7 @@ class ImageStore:
         self.view_cache.clear()
 
     async def _load_indexes(self) -> None:
-        """Read the indexes; drop any whose name or images an older release has changed."""
+        """Load the indexes; drop those whose reference or images an older release has changed."""
         self.indexes = Indexes()
         stale = []
         for name, document in (await self._records.load("index")).items():
@@ -85,8 +86,7 @@ class ImageStore:
     def resolve(self, ref: str) -> ImageRecord:
         """Return the image of a reference, id or unique id prefix.
 
-        A name that is also an id prefix counts as the name, as in Docker; a full id
-        counts as the id.
+        As in Docker, a full id takes precedence over a name, and a name over an id prefix.
         Errors:  NoSuchImage, AmbiguousPrefix, InvalidArgument (malformed reference).
         """
         image_id = self.resolve_id(ref)
@@ -115,7 +115,7 @@ class ImageStore:
         return matches[0]
 
     def _find_by_digest(self, digest: str) -> str | None:
-        """Return the image of an id, or of a manifest's or an index's digest: clients use both."""
+        """Return the image id for a config, manifest or index digest; clients use all three."""
         if digest in self._images:
             return digest
         for image in self._images.values():
@@ -149,7 +149,7 @@ class ImageStore:
         return self._images.get(image_id)
 
     def all(self) -> list[ImageRecord]:
-        """Return every image, in no order."""
+        """Return all images, in no particular order."""
         return list(self._images.values())
 
     def references(self, image_id: str) -> list[str]:
@@ -175,11 +175,11 @@ class ImageStore:
         self._layers.pop(chain_id, None)
 
     def compressed(self, digest: str) -> CompressedForm | None:
-        """Return the compressed form of an uncompressed blob, known since it was pushed."""
+        """Return the gzip digest and size of an uncompressed blob, if it was pushed before."""
         return self._compressed.get(digest)
 
     async def record_compressed(self, digest: str, form: CompressedForm) -> None:
-        """Record the compressed form of an uncompressed blob, while an image uses it."""
+        """Record the gzip digest and size of a blob; they are kept while an image uses it."""
         await self._records.apply([RecordChange("blob", digest, msgspec.json.encode(form))])
         self._compressed[digest] = form
 
@@ -222,30 +222,30 @@ class ImageStore:
     async def tag(
         self, reference: str, image: ImageRecord, index: IndexRecord | None = None
     ) -> None:
-        """Point a full reference to an image, and store `image` for its new tag time."""
+        """Point a full reference to an image, and store the image's updated `tagged_ns`."""
         await self.put(image, [], [reference], index)
 
     async def untag(self, references: Sequence[str]) -> None:
-        """Forget references, if known, and the indexes that they name."""
+        """Delete references and their indexes; unknown references are ignored."""
         await self._records.apply([*self._reference_deletions(references)])
         for name in references:
             self._remove_reference(name)
         self.view_cache.clear()
 
     async def drop(self, image_id: str, chain_ids: Sequence[str]) -> None:
-        """Forget an image, its references and the layers given, if known.
+        """Delete the records of an image, its references and the given layers, if they exist.
 
-        Indexes that list it are removed from other images' references.
+        Other references whose index lists this image lose that index.
         """
         names = self.references(image_id)
         index_names = self.indexes.references_listing(image_id)
-        others = {
+        digests_of_other_images = {
             digest
             for image in self._images.values()
             if image.id != image_id
             for digest in image.layer_digests
         }
-        unused = self._compressed.keys() - others
+        unused = self._compressed.keys() - digests_of_other_images
         await self._records.apply(
             [
                 *self._reference_deletions(names),
@@ -281,7 +281,7 @@ class ImageStore:
         self._held.update(keys)
 
     def unhold(self, keys: Sequence[str]) -> None:
-        """Undo `hold`; the last holder calls `release` if necessary."""
+        """Undo `hold`. This deletes nothing: the caller must call `release` if necessary."""
         self._held.subtract(keys)
         for key in keys:
             if self._held[key] <= 0:
@@ -320,7 +320,7 @@ class ImageStore:
         return self._references
 
     def _has_new_files(self, image: ImageRecord, index: IndexRecord | None) -> bool:
-        """Return whether an image needs a blob or layer that may not be on disk yet."""
+        """Return whether an image needs a blob or layer that may not be synced to disk yet."""
         stored = self._images.get(image.id)
         return (
             stored is None
@@ -342,12 +342,12 @@ class ImageStore:
         self._references_by_image.setdefault(image_id, set()).add(name)
 
     def _remove_reference(self, name: str) -> None:
-        before = self._references.pop(name, None)
-        if before is not None:
-            names = self._references_by_image[before]
+        image_id = self._references.pop(name, None)
+        if image_id is not None:
+            names = self._references_by_image[image_id]
             names.discard(name)
             if not names:
-                del self._references_by_image[before]
+                del self._references_by_image[image_id]
             self.indexes.put(name, None)
 
 

@@ -1,4 +1,4 @@
-"""Give an image another name."""
+"""Tag an image (`docker tag`)."""
 
 from __future__ import annotations
 

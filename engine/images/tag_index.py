@@ -18,9 +18,9 @@ from engine.images.remove import delete_image
 async def rollback_on_failure(env: ImagesEnv, digests: Sequence[str] = ()) -> AsyncIterator[None]:
     """Hold blobs while the images of an index are created; delete the new images on failure.
 
-    Images are safe from `prune` meanwhile if their configurations are held.
+    An image's id is its config digest, so holding that blob also protects the image from `prune`.
     """
-    before = {image.id for image in env.store.all()}
+    existing_ids = {image.id for image in env.store.all()}
     env.store.indexes.gc_candidates.update(digests)
     try:
         with env.store.holding(digests):
@@ -30,7 +30,7 @@ async def rollback_on_failure(env: ImagesEnv, digests: Sequence[str] = ()) -> As
             is_named = env.store.references(image.id) or env.store.indexes.references_listing(
                 image.id
             )
-            if not (image.id in before or is_named or env.store.is_held(image.id)):
+            if not (image.id in existing_ids or is_named or env.store.is_held(image.id)):
                 await delete_image(env, image, 0)
         await release(env, [], [])
         raise
@@ -43,7 +43,7 @@ async def tag_index(env: ImagesEnv, index: IndexRecord, references: Sequence[str
     """
     image = env.store.find(index.image)
     if image is None or not all(map(env.store.find, index.images)):
-        raise Conflict("an image of the index was removed before it had a name")
+        raise Conflict("an image of the index was removed before the index was tagged")
     image = replace(image, tagged_ns=env.clock.now_ns())
     await env.store.put(image, [], references, index)
     return image

@@ -1,4 +1,4 @@
-"""Shared transfers: each blob is sent once, however many requests need it."""
+"""Deduplicate concurrent downloads and uploads of the same blob, and limit their concurrency."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class TransferListener(Protocol):
     """Receives the progress of a transfer."""
 
     def on_queued(self) -> None:
-        """Report that all slots are taken."""
+        """Report that the transfer is waiting because of the concurrency limit."""
 
     def on_progress(self, current: int) -> None:
         """Report the bytes transferred so far."""
@@ -50,15 +50,16 @@ class Transfers:
         self._get_limit = get_limit
         self._running: dict[str, _Transfer] = {}
         self._limit = 0
-        self._slots = asyncio.Semaphore(0)
+        self._semaphore = asyncio.Semaphore(0)
 
     async def share(
         self, key: str, work: Callable[[ReportBytes], Awaitable[None]], listener: TransferListener
     ) -> None:
-        """Return when the transfer of this key is done, by this caller's work or another's.
+        """Run `work`, or join the running transfer with the same key, and wait until it is done.
 
-        The work runs while any caller waits for it, and is cancelled when the last one leaves.
-        Errors:  any error of the work, raised in all callers.
+        The transfer is cancelled when its last waiting caller is cancelled.
+
+        Errors:  any error of the transfer, raised in all callers.
         """
         while (transfer := self._running.get(key)) is not None and transfer.is_abandoned:
             await asyncio.wait([transfer.task])
@@ -93,20 +94,20 @@ class Transfers:
                 listener.on_progress(current)
 
         try:
-            slots = self._current_slots()
-            if slots.locked():
+            semaphore = self._get_semaphore()
+            if semaphore.locked():
                 transfer.is_queued = True
                 for listener in transfer.listeners:
                     listener.on_queued()
-            async with slots:
+            async with semaphore:
                 transfer.is_queued = False
                 await work(report)
         finally:
             del self._running[key]
 
-    def _current_slots(self) -> asyncio.Semaphore:
+    def _get_semaphore(self) -> asyncio.Semaphore:
         """Return the semaphore; replace it if a reload has changed the limit."""
         limit = max(1, self._get_limit(self._settings.current))
         if limit != self._limit:
-            self._limit, self._slots = limit, asyncio.Semaphore(limit)
-        return self._slots
+            self._limit, self._semaphore = limit, asyncio.Semaphore(limit)
+        return self._semaphore

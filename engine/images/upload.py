@@ -21,9 +21,11 @@ _HEAD_BYTES = 4
 
 @dataclass(frozen=True, slots=True)
 class PushedLayer:
-    """A layer to push: its blob as stored, its diff id, and repositories that may have it.
+    """A layer to push.
 
-    `kind` is the blob's compression. With "", it is gzipped on the fly; otherwise it is sent as is.
+    `digest` identifies the stored blob, and `kind` is its compression. If `kind` is "", the blob is
+    gzipped on the fly; otherwise it is sent unchanged. `origins` are the repositories to try for a
+    cross-repository mount.
     """
 
     digest: str
@@ -57,7 +59,7 @@ class StoredBlobSource:
             self._report(sent)
 
     def descriptor(self) -> tuple[str, int]:
-        """Return the blob's descriptor."""
+        """Return the blob's digest and size."""
         return self._digest, self._env.blobs.size(self._digest)
 
 
@@ -76,7 +78,7 @@ class GzipBlobSource:
         return self._latest.chunks()
 
     def descriptor(self) -> tuple[str, int]:
-        """Return the descriptor of the compressed blob."""
+        """Return the digest and size of the compressed blob."""
         assert self._latest is not None
         return self._latest.digest, self._latest.size
 
@@ -87,9 +89,10 @@ def detect_layer_compression(env: ImagesEnv, digest: str) -> str:
 
 
 def find_mount_candidates(env: ImagesEnv, target: Reference, digest: str) -> list[str]:
-    """Return the repositories of the same registry that should have a layer already.
+    """Return the repositories from which a cross-repository mount of a layer may succeed.
 
-    Only for sha256: for other algorithms registries claim to mount a blob, but then lack it.
+    Only sha256 blobs are mounted: for other algorithms, registries report success without
+    mounting the blob.
     """
     if not is_canonical(digest):
         return []
@@ -105,17 +108,18 @@ def find_mount_candidates(env: ImagesEnv, target: Reference, digest: str) -> lis
 async def push_layer(
     env: ImagesEnv, target: PushTarget, layer: PushedLayer, progress: ProgressOutput
 ) -> Blob:
-    """Return (digest, size) of a layer as the registry has it now.
+    """Push a layer unless it exists or can be mounted; return its remote digest and size.
 
     Errors:  the registry's errors.
     """
     item = short_id(layer.diff_id)
     blob = _pushed_blob(env, layer)
     if blob is not None:
-        if await env.registry.blob_size(target.reference, blob[0], target.auth) is not None:
+        digest, _ = blob
+        if await env.registry.blob_size(target.reference, digest, target.auth) is not None:
             progress.report_step("Layer already exists", item)
             return blob
-        origin = await env.registry.mount(target.reference, blob[0], layer.origins, target.auth)
+        origin = await env.registry.mount(target.reference, digest, layer.origins, target.auth)
         if origin:
             progress.report_step(f"Mounted from {_familiar_path(target.reference, origin)}", item)
             return blob
@@ -145,7 +149,7 @@ async def push_blob(env: ImagesEnv, target: PushTarget, digest: str) -> None:
 
 
 def _pushed_blob(env: ImagesEnv, layer: PushedLayer) -> Blob | None:
-    """Return (digest, size) of the layer as it is pushed; None if it was never compressed."""
+    """Return the layer's remote digest and size; None if it must be compressed to learn them."""
     if layer.kind:
         return layer.digest, env.blobs.size(layer.digest)
     form = env.store.compressed(layer.digest)

@@ -14,8 +14,8 @@ from engine.core.runtime.id_maps import IdMaps
 class RunningRootfs:
     """The rootfs as the processes of a running container see it.
 
-    `root` is its path on the host; `hidden` are the kernel's mounts (/proc) to leave out; `ids` are
-    the maps of its user namespace, if any: owners are then ids inside it.
+    `root` is its path on the host. `hidden` are the kernel's mounts to exclude, such as /proc.
+    `ids` are the id maps of its user namespace, if any; tars then use the container's ids.
     """
 
     pid: int
@@ -35,9 +35,9 @@ class BindMount:
 
 @dataclass(frozen=True, slots=True)
 class StoppedRootfs:
-    """The mounted rootfs of a stopped container, and its other mounts, outer before inner.
+    """The mounted rootfs of a stopped container, and its other mounts, parents first.
 
-    `ids` as in `RunningRootfs`.
+    For `ids`, see `RunningRootfs`.
     """
 
     root: Path
@@ -76,8 +76,8 @@ class ExtractRequest:
 class LayerPaths:
     """A writable layer, and its lower layers, top first.
 
-    `placeholders` are mount points that the engine created itself: not changes. `ids` as in
-    `RunningRootfs`.
+    `placeholders` are mount points that the engine created, which do not count as changes. For
+    `ids`, see `RunningRootfs`.
     """
 
     upper: Path
@@ -88,7 +88,7 @@ class LayerPaths:
 
 @dataclass(frozen=True, slots=True)
 class FileChange:
-    """A path that differs from the image. Kinds as in the API: modified, added, deleted."""
+    """A path that differs from the image; `kind` is 0 (modified), 1 (added) or 2 (deleted)."""
 
     path: str
     kind: int
@@ -98,13 +98,13 @@ class Chunks(Protocol):
     """A stream of bytes; close it to stop early."""
 
     def __aiter__(self) -> AsyncIterator[bytes]:
-        """Return itself."""
+        """Return the iterator itself."""
 
     async def __anext__(self) -> bytes:
         """Return some bytes. Errors: StopAsyncIteration at the end, Internal."""
 
     async def aclose(self) -> None:
-        """Stop producing the bytes, unless all are read."""
+        """Stop the producer, if the stream has not been read to its end."""
 
 
 class Archiver(Protocol):

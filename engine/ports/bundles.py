@@ -1,4 +1,4 @@
-"""The directories of the OCI runtime and the monitor: one bundle per container, on tmpfs."""
+"""OCI bundles: one directory per container on tmpfs, used by the runtime and by conmon."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ class Bundles(Protocol):
         """Return the path of a container's bundle, whether it exists or not."""
 
     async def write(self, container_id: str, spec: Mapping[str, Any]) -> Path:
-        """Create a bundle with this OCI configuration, replacing an older one; return its path.
+        """Create or replace a container's bundle with this OCI config; return its path.
 
         Errors:  Internal on a disk error; RuntimeFailed if /dev, /proc or /sys of the
-                 container's rootfs is a symlink, which could lead the runtime to the host.
+                 container's rootfs is a symlink, which could redirect mounts to the host.
         """
 
     async def write_exec(self, container_id: str, exec_id: str, process: Mapping[str, Any]) -> Path:

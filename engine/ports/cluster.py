@@ -1,4 +1,4 @@
-"""The node's membership in a cluster, which the engine only displays."""
+"""The node's swarm status, which the engine reports but does not manage."""
 
 from __future__ import annotations
 

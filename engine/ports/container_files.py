@@ -1,4 +1,4 @@
-"""The engine's files for a container on the host, and the host files that it reads."""
+"""A container's generated files on the host, and the host files that they are derived from."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class ContainerFiles(Protocol):
         """Return the path of a container's files, whether it exists or not."""
 
     async def write(self, container_id: str, files: Mapping[str, str]) -> None:
-        """Write these files, readable for all; create a missing directory. Errors: Internal."""
+        """Write world-readable files, creating the directory if needed. Errors: Internal."""
 
     async def edit(self, container_id: str, name: str, change: Callable[[str], str]) -> None:
         """Change a file in place: a running container may have it mounted. Errors: Internal."""
@@ -38,12 +38,12 @@ class ContainerFiles(Protocol):
         """Return the host paths that do not exist."""
 
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
-        """Return the real path of each host path that leads to a socket."""
+        """Return the real path of each host path that resolves to a socket."""
 
     async def remount_socket(
         self, pid: int, source: str, destination: str, *, read_only: bool
     ) -> None:
-        """Mount a host socket in a process's container, unless it is there. Errors: Internal."""
+        """Mount a host socket into a running container, if not mounted yet. Errors: Internal."""
 
     async def make_directories(self, paths: Sequence[str]) -> None:
         """Create missing host directories with their parents. Errors: Internal."""

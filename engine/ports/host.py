@@ -31,7 +31,7 @@ class SupportedLimits:
 class HostInfo:
     """Host properties that do not change while the daemon runs; memory is in bytes.
 
-    `architecture` is the kernel's name (x86_64), `platform` the one of image platforms (amd64).
+    `architecture` uses the kernel's spelling (x86_64), and `platform` the OCI spelling (amd64).
     """
 
     engine_id: str

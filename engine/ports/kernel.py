@@ -32,10 +32,10 @@ class Kernel(Protocol):
         """
 
     async def cdi_specs(self, directories: Sequence[Path]) -> Sequence[CdiSpec]:
-        """Return the device specifications (CDI) in these directories, in rising precedence."""
+        """Return the CDI device specifications in these directories, lowest precedence first."""
 
     async def binfmt_handlers(self) -> Sequence[str]:
         """Return the text of each binfmt_misc entry."""
 
     async def propagation(self, path: str) -> tuple[str, str]:
-        """Return the mount point above a path, and its propagation: shared, slave or private."""
+        """Return the mount point containing a path, and its mode: shared, slave or private."""

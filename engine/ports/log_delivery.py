@@ -1,4 +1,4 @@
-"""Send logs to servers, and checkpoint how much was sent."""
+"""Forward logs to remote log servers, and checkpoint how much was sent."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ class LogDelivery(Protocol):
     """The connections, notifications and checkpoints needed to forward a growing log."""
 
     async def connect(self, servers: Sequence[LogServer]) -> LogConnection:
-        """Connect to the first reachable server. Errors: Unavailable, for the last server."""
+        """Connect to the first reachable server. Errors: Unavailable, with the last failure."""
 
     def watch_growth(self, log: Path) -> asyncio.Future[None]:
-        """Return a future of the next growth or rotation; it may complete early.
+        """Return a future that completes when the log grows or rotates, or spuriously.
 
         Each log can have only one such future; cancel it to stop waiting.
         """
@@ -41,4 +41,4 @@ class LogDelivery(Protocol):
         """Return the log's saved checkpoint, or b"" if there is none."""
 
     async def save_checkpoint(self, log: Path, checkpoint: bytes) -> None:
-        """Atomically save a checkpoint beside the log. Errors: Internal."""
+        """Atomically save a checkpoint in the log's directory. Errors: Internal."""

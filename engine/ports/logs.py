@@ -21,17 +21,17 @@ class LogCursor(Protocol):
     """A reader of one container's log, which may grow and be rotated meanwhile."""
 
     async def seek_tail(self, lines: int) -> None:
-        """Go to the first of the last `lines` lines that are in the log now."""
+        """Seek to the start of the log's last `lines` lines."""
 
     async def seek(self, position: FilePosition) -> None:
-        """Seek to an earlier cursor's position, or to the oldest record if that file is gone."""
+        """Seek to a saved position, or to the oldest record if that file has been deleted."""
 
     @property
     def position(self) -> FilePosition | None:
         """The position of the next read; None before the first."""
 
     async def read(self, render: Callable[[bytes], bytes]) -> bytes | None:
-        """Return the next block after `render`; None if there is no more yet.
+        """Read the next block and return `render(block)`; None if there is no new data yet.
 
         `render` is called outside the event loop, never concurrently; its result may be b"".
         """
@@ -57,7 +57,7 @@ class LogFiles(Protocol):
 
 
 class LogRotator(Protocol):
-    """Rotates log files. The monitor writes to `X`; `X.1` is the newest rotated file.
+    """Rotates log files. The monitor (conmon) writes to `X`; `X.1` is the newest rotated file.
 
     A rotation has four steps: call `rotate`, make the monitor reopen its log, wait until
     `is_reopen_pending` is False, call `prune`. An interruption at any point loses no record, and
@@ -65,10 +65,10 @@ class LogRotator(Protocol):
     """
 
     def watch_growth(self, path: Path) -> asyncio.Future[None]:
-        """Return a future of the next growth; cancel it to stop waiting. It may complete early."""
+        """Return a future that completes when the log grows, or spuriously; cancel it to stop."""
 
     async def size(self, path: Path) -> int:
-        """Return the bytes of the current log, 0 if there is none."""
+        """Return the size of the current log file in bytes, 0 if it does not exist."""
 
     async def rotate(self, path: Path) -> None:
         """Shift the numbers of the rotated files, and rename `X` to `X.1`. Errors: Internal."""

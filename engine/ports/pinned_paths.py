@@ -1,4 +1,4 @@
-"""Pinned paths: mounts that keep the runtime from following links swapped in by containers."""
+"""Pinned paths: bind mounts that protect subpath mounts from symlink races (TOCTOU)."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from typing import Protocol
 
 
 class PinnedPaths(Protocol):
-    """Our own mounts, below the exec root, by container and number.
+    """Bind mounts below the exec root, identified by container id and mount number.
 
-    The runtime takes a path; between our check and its mount, another container with the same
-    volume may replace the path by a link. A mount of an open descriptor cannot be redirected.
+    The OCI runtime mounts by path. After the engine has validated a path, another container that
+    shares the volume could replace it with a symlink. So the engine bind-mounts an open descriptor,
+    which cannot be redirected, and gives the runtime that mount's path.
     """
 
     async def pin(
@@ -18,8 +19,10 @@ class PinnedPaths(Protocol):
     ) -> Path:
         """Mount `subpath` of `base`, a directory or a file, and return the mount's path.
 
-        Links that lead out of `base` are refused, unless `base` is a whole root: its absolute links
-        are resolved inside it. Errors: NotFound, InvalidArgument, Internal.
+        Symlinks that escape from `base` are rejected. With `is_root`, `base` acts as a chroot
+        instead, and absolute symlinks resolve inside it.
+
+        Errors:  NotFound, InvalidArgument, Internal.
         """
 
     async def create_mount_point(self, container_id: str, number: int) -> Path:

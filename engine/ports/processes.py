@@ -12,7 +12,7 @@ class ProcessLister(Protocol):
     async def list_pids(self, pid: int) -> frozenset[int]:
         """Return the processes in the container whose init process is `pid`.
 
-        Includes nested cgroups; empty if the process is gone.
+        Includes nested cgroups; empty if the process has exited.
         """
 
     async def run_ps(self, arguments: Sequence[str]) -> str:

@@ -18,7 +18,7 @@ RecordKind = Literal[
     "volume",
     "build step",
     "build folder",
-    # Of a cluster's node, in a separate database.
+    # Records of the swarm agent, which are stored in a separate database.
     "task",
     "cluster network",
 ]
@@ -26,7 +26,7 @@ RecordKind = Literal[
 SYNCED_KINDS: Final[frozenset[RecordKind]] = frozenset(
     {"container", "image", "reference", "index", "network", "volume"}
 )
-"""Objects that users created. The other kinds are caches, or are rebuilt after a reboot."""
+"""User-created objects, which are fsynced. Other kinds are caches, or rebuilt after a reboot."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,8 +41,8 @@ class RecordChange:
 class Records(Protocol):
     """A table of documents.
 
-    After `apply` returns, its changes survive kill -9 of the process; those of `SYNCED_KINDS`
-    survive a power cut too.
+    After `apply` returns, its changes survive kill -9 of the process; changes to
+    `SYNCED_KINDS` also survive a power loss.
     """
 
     async def load(self, kind: RecordKind) -> dict[str, bytes]:
@@ -52,4 +52,4 @@ class Records(Protocol):
         """Write all changes in one transaction, in order of call. Errors: Internal."""
 
     async def sync_files(self) -> None:
-        """Flush blobs and layers to disk, before a record names them. Errors: Internal."""
+        """Flush blobs and layers to disk, before a record refers to them. Errors: Internal."""

@@ -24,10 +24,10 @@ class FetchedManifest:
 
 
 class AuthProvider(Protocol):
-    """A client that requests tokens itself, so that its password never reaches the daemon."""
+    """A build client that fetches tokens itself, so its password never reaches the daemon."""
 
     async def token(self, realm: str, service: str, scopes: Sequence[str]) -> BearerToken:
-        """Return a token for a registry. Errors: the token server's, as the client reports."""
+        """Return a token for a registry. Errors: those that the client reports."""
 
     async def login(self) -> AuthConfig | None:
         """Return the credentials, for registries without a token server."""
@@ -60,7 +60,7 @@ class Registry(Protocol):
         """Return the manifest of a tag or digest; a digest is verified.
 
         Errors:  NotFound (no such manifest, repository, or no access), InvalidArgument (wrong
-                 digest, too large), Internal (no response, refused).
+                 digest, too large), Internal (network or registry error).
         """
 
     async def read_blob(
@@ -91,7 +91,7 @@ class Registry(Protocol):
         """Return the size of a blob in the repository, None if it does not exist there.
 
         Skips mirrors, since this precedes a push.
-        Errors:  Internal (no response, refused).
+        Errors:  Internal (network or registry error).
         """
 
     async def mount(
@@ -119,13 +119,13 @@ class Registry(Protocol):
     async def search(self, domain: str, query: str, auth: AuthConfig | None) -> list[SearchResult]:
         """Return a registry's search results; `query` is a query string.
 
-        Errors:  NoSearch, Internal (no response, refused).
+        Errors:  NoSearch, Internal (network or registry error).
         """
 
     async def login(self, auth: AuthConfig) -> str:
         """Check credentials with `auth.serveraddress`; return an identity token or "".
 
-        Errors:  LoginFailed (401), Internal (no response).
+        Errors:  LoginFailed (401), Internal (registry unreachable).
         """
 
     async def close(self) -> None:

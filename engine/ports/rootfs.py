@@ -1,4 +1,4 @@
-"""Access to a container's rootfs from the host; symlinks cannot lead out of it."""
+"""Access a container's rootfs from the host, without letting symlinks escape from it."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Protocol
 
 
 class Rootfs(Protocol):
-    """Paths are the container's own: absolute, links resolved as if `root` were /.
+    """Paths are absolute within the container; symlinks resolve as if `root` were /.
 
     Created files belong to the containers' root user.
     """
@@ -21,11 +21,11 @@ class Rootfs(Protocol):
     async def make_directory(self, root: Path, path: str) -> None:
         """Create a missing directory with its parents, owned by root, mode 0755.
 
-        Errors:  InvalidArgument if a part of the path is a file.
+        Errors:  InvalidArgument if a component of the path is a file.
         """
 
     async def make_mount_point(self, root: Path, path: str, *, is_file: bool) -> None:
         """Create an empty file or directory as mount point, if the path does not exist.
 
-        Errors:  InvalidArgument if a part of the path is a file.
+        Errors:  InvalidArgument if a component of the path is a file.
         """

@@ -1,4 +1,4 @@
-"""The OCI runtime, and the monitor that supervises a container's process."""
+"""The OCI runtime (runc, crun), and the monitor (conmon) that supervises a container's process."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class ExecSpec:
 class MonitoredProcess:
     """A monitor and its process, as stored on disk to find them again after a restart.
 
-    `monitor_start` is field 22 of /proc/PID/stat, which distinguishes a reused pid.
+    `monitor_start` is the monitor's start time (field 22 of /proc/PID/stat), to detect pid reuse.
     """
 
     directory: Path
@@ -113,7 +113,7 @@ class Monitor(Protocol):
         """Return whether the monitor has not yet read a command from `resize` or `reopen_log`."""
 
     def adopt(self, directory: Path) -> MonitoredProcess | None:
-        """Find the monitor that an earlier daemon started; None if it is gone."""
+        """Find the monitor that an earlier daemon started; None if it has exited."""
 
     async def wait(self, monitored: MonitoredProcess) -> MonitorExit:
         """Return once the process has exited and the log holds all its output.
@@ -122,14 +122,14 @@ class Monitor(Protocol):
         """
 
     def last_exit(self, directory: Path) -> MonitorExit | None:
-        """Return the monitor's record of an exit that no daemon saw, None if there is none."""
+        """Return the exit that the monitor recorded while the daemon was down, if any."""
 
 
 class OciRuntime(Protocol):
     """The commands of an OCI runtime such as runc."""
 
     async def start(self, runtime: RuntimeBinary, container_id: str) -> None:
-        """Let a created container's process run. Errors: RuntimeFailed."""
+        """Start the process of a created container. Errors: RuntimeFailed."""
 
     async def delete(self, runtime: RuntimeBinary, container_id: str) -> None:
         """Delete the runtime's state and cgroup, if they exist; remaining processes are killed."""

@@ -1,4 +1,4 @@
-"""The kernel's counters of containers, unparsed: core/containers/stats.py interprets them."""
+"""Read the raw kernel counters for `docker stats`; core/containers/stats.py parses them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True)
 class StatsTarget:
-    """A container to read; `pid` is its init process."""
+    """A container whose counters to read; `pid` is its init process."""
 
     container_id: str
     pid: int
@@ -17,9 +17,11 @@ class StatsTarget:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Counters:
-    """The kernel's files as text: the cgroup's by name, the network's, and all CPUs'.
+    """The unparsed content of a container's counter files.
 
-    `version` is the cgroup version. Missing files are omitted. `read_ns` is since the epoch.
+    `files` maps cgroup file names to their content, and omits missing files. `net_dev` is the
+    container's /proc/net/dev, and `cpu_stat` comes from the host's /proc/stat. `version` is the
+    cgroup version, and `read_ns` the time of the read, since the epoch.
     """
 
     version: int

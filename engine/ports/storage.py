@@ -9,7 +9,7 @@ from typing import Protocol
 
 
 class CompressedStream(Protocol):
-    """One pass over a blob that compresses it with gzip, always to the same bytes."""
+    """A single-use, deterministic gzip stream of a blob."""
 
     @property
     def digest(self) -> str:
@@ -30,7 +30,7 @@ class StagedArchive(Protocol):
         """Return the members' names."""
 
     def digest(self, name: str) -> str:
-        """Return the digest of a member's content, with the algorithm of the digest in its name.
+        """Return a member's digest, using the algorithm in its `blobs/<algorithm>/` path.
 
         Errors:  NotFound.
         """
@@ -78,10 +78,10 @@ class BlobStore(Protocol):
     async def ingest(
         self, chunks: AsyncIterator[bytes], digest: str | None = None, size: int | None = None
     ) -> tuple[str, int]:
-        """Store a stream under its digest; `digest` is the expected one, and gives the algorithm.
+        """Store a stream under its digest; if `digest` is given, verify it with its algorithm.
 
         Returns (digest, size).
-        Errors:  InvalidArgument on a wrong digest or size; nothing is stored then.
+        Errors:  InvalidArgument on a wrong digest or size; nothing is stored.
         """
 
     async def ingest_written(self, write: Callable[[int], Awaitable[None]]) -> tuple[str, int]:
@@ -102,31 +102,31 @@ class BlobStore(Protocol):
     async def commit_partial(self, digest: str, size: int | None = None) -> int:
         """Turn a complete partial download into the blob; return its size.
 
-        Errors:  InvalidArgument on a wrong digest or size; the partial file is deleted then.
+        Errors:  InvalidArgument on a wrong digest or size; the partial file is deleted.
         """
 
     async def stage(self, chunks: AsyncIterator[bytes]) -> StagedArchive:
         """Unpack an image archive (tar; plain, gzip, zstd, ...) while it arrives.
 
-        Errors:  InvalidArgument for a malformed tar; nothing is left then.
+        Errors:  InvalidArgument for a malformed tar; the staged files are deleted.
         """
 
     async def ingest_plain(self, chunks: AsyncIterator[bytes]) -> tuple[str, int]:
-        """Store a stream uncompressed, whatever its compression; return (digest, size).
+        """Decompress a stream if necessary and store it; return (digest, size).
 
-        Errors:  InvalidArgument if the compressed data is damaged.
+        Errors:  InvalidArgument if the compressed data is corrupt.
         """
 
     def digests(self) -> set[str]:
         """Return the digests of all complete blobs."""
 
     async def sweep(self, keep: set[str]) -> None:
-        """Delete incomplete files and all blobs except `keep`, at the start of the daemon."""
+        """Delete incomplete files and all blobs except `keep`, at startup."""
 
 
 @dataclass(frozen=True, slots=True)
 class Layer:
-    """An unpacked layer: uncompressed digest, chain id (OCI image spec), bytes on disk."""
+    """An unpacked layer: its diff id, its chain id (OCI image spec), and its size in bytes."""
 
     diff_id: str
     chain_id: str
@@ -147,12 +147,12 @@ class Snapshotter(Protocol):
         diff_id: str | None = None,
         progress: Callable[[int], None] | None = None,
     ) -> Layer:
-        """Unpack a tar (plain, gzip or zstd) over its parent chain, completely or not at all.
+        """Unpack a tar (plain, gzip or zstd) atomically, as a layer on top of its parent chain.
 
         Runs in a process that cannot access anything outside the layer's directory. The parent need
-        not be unpacked yet. `diff_id` is the expected digest of the content; `progress` gets the
-        bytes read of the blob.
-        Errors:  InvalidArgument when the tar is malformed, escapes its root or has another digest.
+        not be unpacked yet. `diff_id` is the expected digest of the content; `progress` receives
+        the number of blob bytes read.
+        Errors:  InvalidArgument if the tar is malformed, escapes its root or has a wrong digest.
         """
 
     async def remove_layer(self, chain_id: str) -> bool:
@@ -162,7 +162,7 @@ class Snapshotter(Protocol):
         """Return the chain ids of all unpacked layers."""
 
     async def sweep(self, keep: set[str]) -> None:
-        """Delete incomplete directories and all layers except `keep`, at daemon start."""
+        """Delete incomplete directories and all layers except `keep`, at startup."""
 
     async def prepare(self, container_id: str, chain_ids: Sequence[str]) -> None:
         """Create a rootfs: an empty writable layer over these layers, base first."""

@@ -10,7 +10,7 @@ from typing import Protocol
 class VolumeDisk(Protocol):
     """Directories of the `local` driver: `<data root>/volumes/<name>/_data`.
 
-    The caller has validated names (engine/core/volume); options are the driver's own.
+    The caller has validated names and driver options (see engine/core/volume.py).
     """
 
     def mountpoint(self, name: str) -> Path:
@@ -27,9 +27,9 @@ class VolumeDisk(Protocol):
         """Remove a volume atomically, if it exists; its files are deleted in the background."""
 
     async def mount(self, name: str, options: Mapping[str, str]) -> None:
-        """Mount the device that the options name, if any. Idempotent.
+        """Mount the device in the volume's options, if any. Idempotent.
 
-        Errors:  Internal with the kernel's reason.
+        Errors:  Internal with the kernel's error.
         """
 
     async def unmount(self, name: str) -> None:
@@ -41,13 +41,13 @@ class VolumeDisk(Protocol):
         """Populate an empty volume with the content of `destination` inside `root`.
 
         Owner, mode, extended attributes, links, times and devices are preserved. `is_exclusive`
-        means that no running container uses the volume; the copy is atomic in that case.
+        means that no other container uses the volume; the copy is atomic in that case.
 
-        Errors:  Internal; an empty volume then stays empty.
+        Errors:  Internal; with `is_exclusive`, the volume stays empty.
         """
 
     async def usage(self, name: str) -> int:
         """Return the size of a volume's content."""
 
     async def sweep(self) -> None:
-        """Delete the remains of interrupted removals and copies."""
+        """Delete the leftovers of interrupted removals and copies."""

@@ -65,7 +65,7 @@ async def prune_cache(env: Builds, query: Query) -> JsonResponse:
 
 @router.post("/build/cancel")
 async def cancel_build(env: Builds, query: Query) -> EmptyResponse:
-    """Cancel a build, by the id that its client chose."""
+    """Cancel the build with a client-chosen `buildid`."""
     env.active_builds.cancel(query.text("id"))
     return EmptyResponse(200)
 

@@ -1,6 +1,6 @@
-"""Convert the arguments of `POST /build` and `POST /build/prune` to the builder's types.
+"""Convert the query parameters of `POST /build` and `POST /build/prune` to the builder's types.
 
-Source:  Engine API 1.56, ImageBuild and BuildPrune, and the further values that Docker accepts.
+Source:  Engine API 1.56, ImageBuild and BuildPrune, plus undocumented values that Docker accepts.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class _Output(msgspec.Struct, rename={"kind": "Type", "attributes": "Attrs"}):
 def parse_build_request(query: Query, native_platform: OciPlatform) -> BuildRequest:
     """Return the build that a query describes. Errors: InvalidArgument."""
     if query.boolean("squash"):
-        raise InvalidArgument("squash is not supported: copy the result into a stage of its own")
+        raise InvalidArgument("squash is not supported: copy the result into a separate stage")
     if query.text("securityopt"):
         raise InvalidArgument("The daemon on this platform does not support setting security "
                               "options on build")  # fmt: skip
@@ -82,7 +82,7 @@ def parse_build_request(query: Query, native_platform: OciPlatform) -> BuildRequ
 
 
 def _check_protocol(query: Query) -> None:
-    """Reject an unknown builder version or isolation, and a context that cannot arrive."""
+    """Reject an unknown builder version or isolation, and a missing `session` or `buildid`."""
     if query.text("version") not in {"", "1", "2"}:
         raise InvalidArgument(f'invalid version "{query.text("version")[:64]}": use 1 or 2')
     if query.text("isolation").lower() not in {"", "default"}:
@@ -130,11 +130,11 @@ def parse_context_source(query: Query) -> ContextSource:
 
 
 def parse_exporters(query: Query) -> tuple[Export, ...]:
-    """Return the exporters of `outputs`, by default the image store, with the tags of `t`.
+    """Parse `outputs` and the tags in `t` into exporters; the default is the image store.
 
     Errors:  InvalidArgument.
     """
-    names = ",".join(dict.fromkeys(_parse_tag(text) for text in query.texts("t") if text))
+    names = ",".join(dict.fromkeys(_parse_tag(tag) for tag in query.texts("t") if tag))
     outputs = _parse_json(query, "outputs", list[_Output]) or [_Output("moby")]
     tags = {"name": names} if names else {}
     exports = tuple(
@@ -151,8 +151,8 @@ def parse_exporters(query: Query) -> tuple[Export, ...]:
     return exports
 
 
-def _parse_tag(text: str) -> str:
-    reference = parse_normalized(text)
+def _parse_tag(tag: str) -> str:
+    reference = parse_normalized(tag)
     if reference.digest:
         raise InvalidReference("build tag cannot contain a digest")
     return str(check_not_ambiguous(reference).with_default_tag())
@@ -161,28 +161,28 @@ def _parse_tag(text: str) -> str:
 def _parse_options(query: Query, native_platform: OciPlatform) -> BuildOptions:
     network = query.text("networkmode")
     platform = query.text("platform")
-    arguments = _parse_json(query, "buildargs", dict[str, str | None]) or {}
+    build_args = _parse_json(query, "buildargs", dict[str, str | None]) or {}
     return BuildOptions(
         target=query.text("target"),
-        build_args=arguments,
-        hostname=arguments.get(HOSTNAME) or "",
+        build_args=build_args,
+        hostname=build_args.get(HOSTNAME) or "",
         context_kind=_parse_context_kind(query),
         exports_stages=query.text("version") != "2",
         labels=_parse_json(query, "labels", dict[str, str]) or {},
         platforms=(parse_platform(platform, native_platform),) if platform else (),
         no_cache=() if query.boolean("nocache") else None,
         pull=query.boolean("pull"),
-        add_hosts=tuple(_parse_extra_host(text) for text in query.texts("extrahosts") if text),
+        add_hosts=tuple(_parse_extra_host(entry) for entry in query.texts("extrahosts") if entry),
         network="" if network in _DEFAULT_NETWORKS else network,
         allow_host_network=True,
         limits=_parse_limits(query),
     )
 
 
-def _parse_extra_host(text: str) -> tuple[str, str]:
-    name, colon, address = text.partition(":")
+def _parse_extra_host(entry: str) -> tuple[str, str]:
+    name, colon, address = entry.partition(":")
     if not name or not colon or not address:
-        raise InvalidArgument(f'bad format for add-host: "{text[:200]}"')
+        raise InvalidArgument(f'bad format for add-host: "{entry[:200]}"')
     return name, address
 
 
@@ -203,7 +203,7 @@ def _parse_limits(query: Query) -> StepLimits:
 
 
 def _parse_json(query: Query, name: str, kind: type[T]) -> T | None:
-    """Parse a JSON argument; return None if it is missing. Errors: InvalidArgument."""
+    """Parse a JSON parameter; return None if it is missing. Errors: InvalidArgument."""
     text = query.text(name)
     if not text:
         return None

@@ -29,7 +29,7 @@ async def serve_calls(request: Request, server: BuildKit) -> Response:
 
 @router.post("/session")
 async def attend_session(request: Request, server: BuildKit) -> Response:
-    """Accept a session, on which the client is the gRPC server; 400 without an upgrade."""
+    """Accept a BuildKit session, where the client is the gRPC server; 400 without an upgrade."""
     _check_upgrade(request)
     return UpgradeResponse(
         partial(server.serve_session, headers=request.headers.items()), protocol="h2c"

@@ -1,4 +1,4 @@
-"""Recognize buildx's `GET /info`, which has the headers of any other Go client."""
+"""Detect requests from buildx, whose `GET /info` has the same headers as other Go clients'."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def count_buildkit_connection(request: Request) -> Iterator[None]:
 
 
 def is_from_buildx(request: Request) -> bool:
-    """Return whether a request comes from buildx, or from compose, which contains it.
+    """Return whether a request comes from buildx, or from Compose, which embeds buildx.
 
     A local client is recognized by its process name. Behind ssh, TCP or a proxy, buildx is
     recognized by its tracing header while a BuildKit connection is open.

@@ -1,4 +1,4 @@
-"""Containers over HTTP, from create to remove; input and output are in containers_io."""
+"""Routes of the container lifecycle; logs and attach are in `containers_io`."""
 
 from __future__ import annotations
 
@@ -48,14 +48,14 @@ _SIGNAL_SINCE = (1, 42)
 _ANNOTATIONS_IN_LIST_SINCE = (1, 46)
 _HEALTH_IN_LIST_SINCE = (1, 52)
 _OLD_CONFIG_REMOVED_IN = (1, 52)
-# The length of "null" or "{}" with some white space.
+# A body up to this length counts as empty: "null" or "{}" with some whitespace.
 _EMPTY_BODY_BYTES = 7
 _USER_ALIASES_ONLY_SINCE = (1, 45)
 
 
 @router.get("/containers/json", response_model=None)
 async def list_all(request: Request, query: Query, env: Containers) -> Response:
-    """List containers: 400 for invalid filters."""
+    """List containers. Returns 400 for invalid filters."""
     rows: list[ContainerSummary] = await list_containers(
         env,
         include_stopped=query.boolean("all"),
@@ -76,10 +76,10 @@ async def create_container(
     env: Containers,
     spec: Annotated[ContainerCreateRequest, body(ContainerCreateRequest)],
 ) -> Response:
-    """Create a container: 400, 404 (image, also one for another platform), 409 (name)."""
+    """Create a container. Returns 400, 404 (no image for the platform) or 409 (name in use)."""
     version = version_of(request)
     spec, warnings = upgrade_request(spec, version)
-    # Only warnings: one compose file may serve both as a stack and for plain containers.
+    # Label problems are only warnings: the same Compose file may also be deployed as a stack.
     labels = spec.Labels or {}
     warnings = [*warnings, *check_labels(labels, LabelScope.CONTAINER, [labels])]
     created = await create(
@@ -101,7 +101,7 @@ async def prune_containers(query: Form, env: Containers) -> Response:
 
 @router.get("/containers/{ref:path}/json", response_model=None)
 async def inspect_container(ref: str, request: Request, query: Query, env: Containers) -> Response:
-    """Inspect a container: 404."""
+    """Inspect a container. Returns 404 if it does not exist."""
     response = await inspect(env, ref, size=query.boolean("size"))
     version = effective_version(version_of(request), request.headers.get("user-agent", ""))
     if version < _OLD_CONFIG_REMOVED_IN:
@@ -113,7 +113,7 @@ async def inspect_container(ref: str, request: Request, query: Query, env: Conta
 
 @router.post("/containers/{ref:path}/start", response_model=None)
 async def start_container(ref: str, request: Request, query: Query, env: Containers) -> Response:
-    """Start a container: 304 if it runs already, 404 if there is none, 409 during removal."""
+    """Start a container. Returns 304 (already running), 404, or 409 (being removed)."""
     if int(request.headers.get("content-length", "0")) > _EMPTY_BODY_BYTES:
         raise InvalidArgument(
             "starting container with non-empty request body was deprecated since API v1.22 and "
@@ -127,42 +127,42 @@ async def start_container(ref: str, request: Request, query: Query, env: Contain
 
 @router.post("/containers/{ref:path}/stop", response_model=None)
 async def stop_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
-    """Stop a container: 304 if it does not run, 404."""
+    """Stop a container. Returns 304 (not running) or 404."""
     await stop(env, ref, timeout_s=_parse_timeout(query), signal=_parse_signal(request, query))
     return EmptyResponse()
 
 
 @router.post("/containers/{ref:path}/restart", response_model=None)
 async def restart_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
-    """Stop and start a container: 404."""
+    """Restart a container. Returns 404 if it does not exist."""
     await restart(env, ref, timeout_s=_parse_timeout(query), signal=_parse_signal(request, query))
     return EmptyResponse()
 
 
 @router.post("/containers/{ref:path}/kill", response_model=None)
 async def kill_container(ref: str, query: Form, env: Containers) -> Response:
-    """Signal a container: 404, 409 if it does not run."""
+    """Send a signal to a container. Returns 404, or 409 if it is not running."""
     await kill(env, ref, query.text("signal"))
     return EmptyResponse()
 
 
 @router.post("/containers/{ref:path}/pause", response_model=None)
 async def pause_container(ref: str, env: Containers) -> Response:
-    """Pause a container: 404, 409 if it does not run."""
+    """Pause a container. Returns 404, or 409 if it is not running."""
     await pause(env, ref)
     return EmptyResponse()
 
 
 @router.post("/containers/{ref:path}/unpause", response_model=None)
 async def unpause_container(ref: str, env: Containers) -> Response:
-    """Resume a container: 404, 409 if it is not paused."""
+    """Unpause a container. Returns 404, or 409 if it is not paused."""
     await unpause(env, ref)
     return EmptyResponse()
 
 
 @router.post("/containers/{ref:path}/rename", response_model=None)
 async def rename_container(ref: str, query: Form, env: Containers) -> Response:
-    """Rename a container: 404, 409 if the name is taken."""
+    """Rename a container. Returns 404, or 409 if the name is in use."""
     await rename(env, ref, query.text("name"))
     return EmptyResponse()
 
@@ -171,14 +171,14 @@ async def rename_container(ref: str, query: Form, env: Containers) -> Response:
 async def wait_for_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Wait for an exit: send the headers immediately, and the body once the condition is met."""
     if version_of(request) < _WAIT_CONDITION_SINCE:
-        # These clients treat the response headers as the exit.
+        # These clients assume that the container has exited once they receive the headers.
         return JsonResponse(await while_connected(request, wait(env, ref)()))
     return StreamResponse(_stream_wait_result(wait(env, ref, query.text("condition"))))
 
 
 @router.delete("/containers/{ref:path}", response_model=None)
 async def remove_container(ref: str, query: Query, env: Containers) -> Response:
-    """Remove a container, or a link to one: 404, 409 if it runs and force is not set."""
+    """Remove a container or a link. Returns 404, or 409 if it is running and `force` is not set."""
     if query.boolean("link"):
         await unlink(env, ref)
         return EmptyResponse()

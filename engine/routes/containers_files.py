@@ -1,4 +1,4 @@
-"""The files of containers: cp both ways, export, diff, commit."""
+"""Routes of `docker cp`, `docker export`, `docker diff` and `docker commit`."""
 
 from __future__ import annotations
 
@@ -27,20 +27,20 @@ _TAR = "application/x-tar"
 
 @router.head("/containers/{ref:path}/archive", response_model=None)
 async def stat_path(ref: str, query: Query, env: Containers) -> Response:
-    """Describe a path of a container in a header: 404."""
+    """Stat a path in a container, and send the result in a header. Returns 404 if missing."""
     return Response(headers={_PATH_STAT_HEADER: await path_stat(env, ref, query.text("path"))})
 
 
 @router.get("/containers/{ref:path}/archive", response_model=None)
 async def read_path(ref: str, query: Query, env: Containers) -> Response:
-    """Send a path of a container as a tar: 404."""
+    """Send a path in a container as a tar. Returns 404 if it is missing."""
     stat, chunks = await get_archive(env, ref, query.text("path"))
     return StreamResponse(chunks, _TAR, headers={_PATH_STAT_HEADER: stat})
 
 
 @router.put("/containers/{ref:path}/archive", response_model=None)
 async def write_path(request: Request, ref: str, query: Query, env: Containers) -> Response:
-    """Extract a tar into a container's directory: 400 if malformed, 403 if read-only, 404."""
+    """Extract a tar into a container. Returns 400 (malformed), 403 (read-only) or 404."""
     options = PutOptions(
         no_overwrite_dir_non_dir=query.boolean("noOverwriteDirNonDir"),
         copy_uid_gid=query.boolean("copyUIDGID"),
@@ -57,7 +57,7 @@ async def export_container(ref: str, env: Containers) -> Response:
 
 @router.get("/containers/{ref:path}/changes", response_model=None)
 async def container_changes(ref: str, env: Containers) -> Response:
-    """List differences from the image; null if there are none."""
+    """List a container's changes to its image's files; null if there are none."""
     return JsonResponse(await changes(env, ref))
 
 
@@ -67,7 +67,7 @@ async def commit_container(
     env: Containers,
     config: Annotated[ContainerConfig, body(ContainerConfig, optional=True)],
 ) -> Response:
-    """Create an image from a container: 201 with its id, 404."""
+    """Create an image from a container. Returns 201 with the image id, or 404."""
     request = CommitRequest(
         repository=query.text("repo"),
         tag=query.text("tag"),

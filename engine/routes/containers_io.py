@@ -1,4 +1,4 @@
-"""Input and output of containers over HTTP: logs, attach, resize, top."""
+"""Routes of container I/O: logs, attach, resize and top."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from engine.routes.envs import Containers
 
 router = APIRouter()
 
-# Until this version a websocket always had all three streams.
+# Before this version, a websocket always had all three streams.
 _STREAM_SELECTION_SINCE = (1, 42)
 _BINARY_FRAMES_SINCE = (1, 28)
 
@@ -34,7 +34,7 @@ _COUNT = re.compile(r"\+?[0-9]{1,18}")
 
 @router.get("/containers/{ref:path}/logs")
 async def container_logs(request: Request, ref: str, query: Query, env: Containers) -> Response:
-    """Stream a container's log: 400 without a stream, 501 if the log driver cannot be read."""
+    """Stream a container's log. Returns 400 (no stream selected) or 501 (unreadable driver)."""
     tty = resolve_for_logs(env, ref).config.Tty
     chunks = await logs(
         env,
@@ -67,7 +67,7 @@ def _parse_time(query: Arguments, name: str) -> int:
 
 @router.post("/containers/{ref:path}/attach")
 async def attach_container(request: Request, ref: str, query: Query, env: Containers) -> Response:
-    """Connect the client to a container's stdio: 409 while it is paused or restarting."""
+    """Attach to a container's stdio. Returns 409 if it is paused or restarting."""
     attach_query = AttachQuery(
         logs=query.boolean("logs"),
         stream=query.boolean("stream"),
@@ -83,7 +83,7 @@ async def attach_container(request: Request, ref: str, query: Query, env: Contai
 
 @router.get("/containers/{ref:path}/attach/ws")
 async def attach_websocket(request: Request, ref: str, query: Query, env: Containers) -> Response:
-    """Connect a websocket to a container's stdio: 400 if the request is no handshake."""
+    """Attach a websocket to a container's stdio. Returns 400 without a valid handshake."""
     selects_streams = version_of(request) >= _STREAM_SELECTION_SINCE
     attach_query = AttachQuery(
         logs=query.boolean("logs"),
@@ -101,20 +101,20 @@ async def attach_websocket(request: Request, ref: str, query: Query, env: Contai
 
 @router.post("/containers/{ref:path}/resize")
 async def resize_container(ref: str, query: Form, env: Containers) -> Response:
-    """Set the size of a container's terminal: 409 if it does not run."""
+    """Resize a container's TTY. Returns 409 if it is not running."""
     await resize(env, ref, *parse_terminal_size(query))
     return EmptyResponse(200)
 
 
 @router.get("/containers/{ref:path}/top")
 async def container_top(ref: str, query: Query, env: Containers) -> Response:
-    """List a container's processes: 409 if it does not run, 400 if `ps` refuses the arguments."""
+    """List a container's processes. Returns 409 (not running) or 400 (invalid `ps` arguments)."""
     table = await top(env, ref, query.text("ps_args"))
     return JsonResponse(ContainerTopResponse(Titles=table.titles, Processes=table.rows))
 
 
 def parse_terminal_size(query: Arguments) -> tuple[int, int]:
-    """Return height and width in characters. Errors: InvalidArgument when one is missing."""
+    """Return the height and width in characters. Errors: InvalidArgument if either is missing."""
     for name in ("h", "w"):
         if not query.text(name):
             raise InvalidArgument(

@@ -1,4 +1,4 @@
-"""Resource usage and limits of containers over HTTP."""
+"""Routes of `docker stats` and `docker update`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _OS_TYPE_SINCE = (1, 52)
 
 @router.get("/containers/{ref:path}/stats", response_model=None)
 async def container_stats(ref: str, request: Request, query: Query, env: Containers) -> Response:
-    """Send a container's resource usage: one line a second, or once with stream=0. 404."""
+    """Stream a container's resource usage every second, or send one sample with `stream=0`."""
     is_stream = query.boolean("stream", default=True)
     one_shot = query.boolean("one-shot") and version_of(request) >= _ONE_SHOT_SINCE
     if is_stream and one_shot:
@@ -47,7 +47,7 @@ async def update_container(
     env: Containers,
     update_request: Annotated[ContainerUpdateRequest, body(ContainerUpdateRequest, optional=True)],
 ) -> Response:
-    """Change limits and restart policy: 400, 404, 409 during removal."""
+    """Update resource limits and the restart policy. Returns 400, 404, or 409 (being removed)."""
     warnings = await update(env, ref, without_ignored_fields(update_request, version_of(request)))
     return JsonResponse(ContainerUpdateResponse(warnings))
 

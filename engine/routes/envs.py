@@ -1,4 +1,4 @@
-"""The environments that routes pass to operations; the wiring stores them on the application."""
+"""FastAPI dependencies that give routes their `env`, which the wiring stores in `app.state`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from engine.volumes.env import VolumesEnv
 
 
 def _from_app_state(name: str) -> Callable[[Request], Awaitable[Any]]:
-    # A coroutine function: FastAPI runs plain ones in a thread.
+    # This is async because FastAPI would run a synchronous dependency in a thread.
     async def read(request: Request) -> Any:
         return getattr(request.app.state, name)
 

@@ -1,4 +1,4 @@
-"""Commands in running containers."""
+"""Routes of `docker exec`."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ StartBody = Annotated[ExecStartRequest, body(ExecStartRequest, optional=True)]
 
 @router.post("/containers/{ref:path}/exec")
 async def create_exec(http: Request, ref: str, request: CreateBody, env: Containers) -> Response:
-    """Prepare a command: 400 without one, 409 if the container does not run or is paused."""
+    """Create an exec. Returns 400 (no command) or 409 (container paused or not running)."""
     request, _ = without_newer_fields(request, version_of(http), _FIELDS_ADDED_IN)
     return JsonResponse(ExecCreateResponse(Id=await exec_create(env, ref, request)), status=201)
 
 
 @router.post("/exec/{exec_id}/start")
 async def start_exec(http: Request, exec_id: str, request: StartBody, env: Containers) -> Response:
-    """Run a command, detached or on this connection: 409 if it was started before."""
+    """Start an exec, detached or attached to this connection. Returns 409 if already started."""
     request, _ = without_newer_fields(request, version_of(http), _FIELDS_ADDED_IN)
     session = await exec_start(env, exec_id, request)
     if session is None:
@@ -49,12 +49,12 @@ async def start_exec(http: Request, exec_id: str, request: StartBody, env: Conta
 
 @router.post("/exec/{exec_id}/resize")
 async def resize_exec(exec_id: str, query: Form, env: Containers) -> Response:
-    """Set the size of a command's terminal."""
+    """Resize an exec's TTY."""
     await exec_resize(env, exec_id, *parse_terminal_size(query))
     return EmptyResponse(200)
 
 
 @router.get("/exec/{exec_id}/json")
 async def inspect_exec(exec_id: str, env: Containers) -> Response:
-    """Describe a command and its exit."""
+    """Inspect an exec, including its exit code."""
     return JsonResponse(await exec_inspect(env, exec_id))

@@ -1,4 +1,4 @@
-"""Images over HTTP."""
+"""Routes of images: list, pull, import, load, save, search, inspect, tag, push and remove."""
 
 from __future__ import annotations
 
@@ -103,24 +103,24 @@ async def stream_pull(
 
 
 async def stream_import(
-    env: ImagesEnv, chunks: AsyncIterator[bytes], request: ImportSpec
+    env: ImagesEnv, chunks: AsyncIterator[bytes], spec: ImportSpec
 ) -> AsyncIterator[bytes]:
-    """Import a tar; return one line with the image's id."""
+    """Import a tar; return a stream whose only line has the image's id."""
 
     async def run(feed: ProgressFeed) -> None:
-        feed.report_message((await import_image(env, chunks, request)).id)
+        feed.report_message((await import_image(env, chunks, spec)).id)
 
     return await stream_progress(env.clock, run)
 
 
 def _parse_import_request(env: Images, query: Query) -> ImportSpec:
-    text = query.text("platform")
+    platform = query.text("platform")
     return ImportSpec(
         repository=query.text("repo"),
         tag=query.text("tag"),
         message=query.text("message"),
         apply_changes=partial(apply_changes, changes=query.texts("changes")),
-        platform=parse_platform(text, env.platform) if text else None,
+        platform=parse_platform(platform, env.platform) if platform else None,
     )
 
 
@@ -132,14 +132,14 @@ async def load_images(request: Request, env: Images, query: Query) -> Response:
     try:
         return StreamResponse(await stream_load(env, request.stream(), platform, quiet=quiet))
     except SkepError as error:
-        # Clients look for this route's errors in the stream.
+        # Clients expect this route's errors in the stream, with status 200.
         return EncodedJsonResponse(error_line(error.message))
 
 
 async def stream_load(
     env: ImagesEnv, chunks: AsyncIterator[bytes], platform: OciPlatform | None, *, quiet: bool
 ) -> AsyncIterator[bytes]:
-    """Load an archive; return its progress lines, unless quiet, and the images' names."""
+    """Load an archive; return a stream of progress (unless quiet) and the loaded images' names."""
 
     async def run(feed: ProgressFeed) -> None:
         async for loaded in load(env, chunks, platform, NO_PROGRESS if quiet else feed):
@@ -226,14 +226,14 @@ async def stream_push(
 
 @router.delete("/images/{name:path}")
 async def remove_image(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
-    """Remove an image, or one of its names."""
+    """Remove or untag an image."""
     query = query.in_version(version_of(request), {"platforms": (1, 50)})
     platforms = _parse_platforms(query, "platforms")
     return JsonResponse(await remove(env, name, force=query.boolean("force"), platforms=platforms))
 
 
 def _parse_first_platform(query: Query) -> OciPlatform | None:
-    """Return the `platform` argument. Errors: InvalidArgument."""
+    """Return the first `platform` parameter, if any. Errors: InvalidArgument."""
     platforms = _parse_platforms(query)
     return platforms[0] if platforms else None
 
@@ -251,8 +251,8 @@ def _parse_archive_platforms(request: Request, query: Query) -> list[OciPlatform
 
 
 def _parse_platforms(query: Query, name: str = "platform") -> list[OciPlatform]:
-    """Return all arguments of one name, parsed as JSON. Errors: InvalidArgument."""
-    return [_decode_platform(text) for text in query.texts(name) if text]
+    """Parse all values of a query parameter as JSON platforms. Errors: InvalidArgument."""
+    return [_decode_platform(value) for value in query.texts(name) if value]
 
 
 def _decode_platform(text: str) -> OciPlatform:

@@ -1,4 +1,4 @@
-"""Connect and disconnect containers over HTTP; agent/routes serves the other network routes."""
+"""Routes of `docker network connect` and `disconnect`; the others are in agent/routes."""
 
 from __future__ import annotations
 

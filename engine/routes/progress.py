@@ -24,14 +24,14 @@ _INTERVAL_NS = 100_000_000
 class ProgressFeed:
     """Implements `ProgressOutput`.
 
-    It collects lines until the client reads them; of each bar it keeps only the last position. So
-    its size is bounded by the number of layers, however slowly the client reads.
+    Lines are buffered until the client reads them, and only the latest position of each progress
+    bar is kept. The buffer is therefore bounded by the number of layers, even for a slow client.
     """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._lines: list[bytes] = []
-        self._bars: dict[str, int] = {}
+        self._bar_line_indexes: dict[str, int] = {}
         self._updated_ns: dict[str, int] = {}
         self._wakeup = asyncio.Event()
         self._is_finished = False
@@ -42,7 +42,7 @@ class ProgressFeed:
 
     def report_step(self, status: str, item: str) -> None:
         """Send the current step of a layer."""
-        self._bars.pop(item, None)
+        self._bar_line_indexes.pop(item, None)
         self._updated_ns.pop(item, None)
         self._append(step_line(status, item))
 
@@ -54,10 +54,10 @@ class ProgressFeed:
             return
         self._updated_ns[item] = now_ns
         line = progress_line(status, item, current, total)
-        if (index := self._bars.get(item)) is not None:
+        if (index := self._bar_line_indexes.get(item)) is not None:
             self._lines[index] = line
             return
-        self._bars[item] = len(self._lines)
+        self._bar_line_indexes[item] = len(self._lines)
         self._append(line)
 
     def report_aux(self, value: object) -> None:
@@ -84,7 +84,7 @@ class ProgressFeed:
             self._wakeup.clear()
             if self._lines:
                 lines, self._lines = self._lines, []
-                self._bars.clear()
+                self._bar_line_indexes.clear()
                 yield b"".join(lines)
             if self._is_finished:
                 self._wakeup.set()
@@ -158,4 +158,4 @@ async def _cancel(task: asyncio.Future[None]) -> None:
     task.cancel()
     await asyncio.wait([task])
     if not task.cancelled():
-        task.exception()
+        task.exception()  # otherwise asyncio logs "exception was never retrieved"

@@ -1,4 +1,4 @@
-"""Registries over HTTP: check credentials, and describe images before a pull."""
+"""Routes that query a registry: `docker login`, and inspecting a remote image."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ router = APIRouter()
 
 @router.post("/auth")
 async def post_auth(env: Images, auth: Annotated[AuthConfig, body(AuthConfig)]) -> JsonResponse:
-    """Check credentials: 401 when the registry refuses them."""
+    """Check credentials. Returns 401 if the registry rejects them."""
     return JsonResponse(await login(env, auth))
 
 

@@ -1,4 +1,4 @@
-"""The system over HTTP: ping, version, info, events, disk usage."""
+"""System routes: ping, version, info, events and disk usage."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def ping(request: Request) -> Response:
     return BufferedResponse(200, _PING_HEADERS % (len(body), state.encode()), body)
 
 
-# A plain route: this request is the most frequent one, and does not need FastAPI's features.
+# Ping is the most frequent request, so it uses a plain Starlette route without FastAPI's overhead.
 router.add_route("/_ping", ping, methods=["GET", "HEAD"])
 
 

@@ -1,6 +1,6 @@
-"""Operations that this engine does not support: 501, with an alternative.
+"""Routes that this engine does not support: they return 501 with an explanation.
 
-A request for a plugin by name gets 404.
+Requests for a specific plugin return 404.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def _unsupported_route(reason: str) -> Callable[[], Awaitable[Response]]:
 @router.post("/plugins/{name:path}/push", response_model=None)
 @router.post("/plugins/{name:path}/set", response_model=None)
 async def find_plugin(name: str) -> Response:
-    """Respond with 404, since there are no plugins. `docker inspect` looks here last."""
+    """Respond with 404, since there are no plugins. `docker inspect` tries plugins last."""
     raise NotFound(f'plugin "{name}" not found')
 
 

@@ -1,4 +1,4 @@
-"""Volumes over HTTP."""
+"""Routes of `docker volume`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _PRUNE_ANONYMOUS_ONLY_SINCE = (1, 42)
 
 
 class NotAManager(Unavailable):
-    """Only a swarm's managers have cluster volumes."""
+    """The request is for a cluster volume, which requires a swarm manager."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -45,7 +45,7 @@ async def get_volumes(env: Volumes, query: Query) -> JsonResponse:
 async def create_volume(
     env: Volumes, request: Annotated[VolumeCreateRequest, body(VolumeCreateRequest, optional=True)]
 ) -> JsonResponse:
-    """Create a volume, or return the existing one of that name."""
+    """Create a volume, or return the existing volume with that name."""
     if request.ClusterVolumeSpec is not None:
         raise NotAManager
     check_and_log_labels(request.Labels or {}, LabelScope.VOLUME)
@@ -61,7 +61,7 @@ async def create_volume(
 
 @router.post("/volumes/prune")
 async def prune_volumes(request: Request, env: Volumes, query: Form) -> JsonResponse:
-    """Remove unused volumes: all of them before API 1.42, only anonymous ones from there on."""
+    """Remove unused volumes; since API 1.42, only anonymous volumes by default."""
     all_by_default = version_of(request) < _PRUNE_ANONYMOUS_ONLY_SINCE
     return JsonResponse(await prune(env, query.filters(), all_by_default=all_by_default))
 
@@ -74,7 +74,7 @@ async def get_volume(name: str, env: Volumes) -> JsonResponse:
 
 @router.put("/volumes/{name:path}")
 async def update_volume(name: str, env: Volumes) -> JsonResponse:
-    """Refuse: only cluster volumes can be changed."""
+    """Reject the request: only cluster volumes can be updated."""
     raise NotAManager
 
 

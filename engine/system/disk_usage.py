@@ -1,4 +1,4 @@
-"""Report the disk usage of images, containers and volumes."""
+"""Report the disk usage of images, containers, volumes and build cache (`docker system df`)."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ class ObjectCounts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Usage:
-    """Disk usage of one kind of object: bytes, and the objects as the API shows them."""
+    """The disk usage of one object type; sizes are in bytes, and `items` are API objects."""
 
     items: Sequence[Any] = ()
     active: int = 0
@@ -39,7 +39,7 @@ UsageKind = Literal["container", "image", "volume", "build-cache"]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SystemEnv:
-    """The ports that system operations use; other packages provide `counts` and `usages`.
+    """The dependencies of system operations; other packages provide `counts` and `usages`.
 
     A usage function takes the client's API version, because its items are sent to the client.
     """

@@ -50,7 +50,7 @@ def for_api_version(system_info: SystemInfo, version: Version) -> SystemInfo:
     """Convert the response to the form of an API version."""
     if version < _SECURITY_OPTION_PAIRS_SINCE:
         names = [
-            text.partition(",")[0].removeprefix("name=") for text in system_info.SecurityOptions
+            option.partition(",")[0].removeprefix("name=") for option in system_info.SecurityOptions
         ]
         system_info = replace(system_info, SecurityOptions=names)
     if version < _RUNTIME_STATUS_SINCE:
@@ -88,8 +88,8 @@ _CONTAINERD_SNAPSHOTTER_STATUS = ["driver-type", "io.containerd.snapshotter.v1"]
 def for_buildx(system_info: SystemInfo) -> SystemInfo:
     """Add the driver status that lets buildx load multi-platform images.
 
-    Buildx assumes that only containerd's snapshotters can store them. Other clients derive the
-    location of images from these values, so only buildx gets them.
+    Buildx assumes that only the containerd image store supports such images. Other clients use this
+    status to locate images on disk, so it is reported only to buildx.
     """
     return replace(
         system_info, DriverStatus=[*system_info.DriverStatus, _CONTAINERD_SNAPSHOTTER_STATUS]
@@ -169,7 +169,7 @@ async def info(env: SystemEnv) -> SystemInfo:
 
 
 async def _runtimes(env: SystemEnv, settings: Settings) -> dict[str, Runtime]:
-    """Return the runtimes that are installed, and the default one in any case."""
+    """Return the installed runtimes; the default runtime is always included."""
     runtimes = {}
     for name, binary in settings.runtimes.items():
         if name == settings.default_runtime or env.host.has_binary(binary.path):

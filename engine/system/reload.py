@@ -9,7 +9,7 @@ from engine.system.env import SystemEnv
 
 
 async def publish_reload(env: SystemEnv) -> None:
-    """Publish the daemon's event: its id, its name and its current settings."""
+    """Publish the `daemon` `reload` event, with the host name and the current settings."""
     host = await env.host.info()
     attributes = {"name": env.host.hostname(), **_to_attributes(env.settings.current)}
     env.events.publish("daemon", "reload", host.engine_id, attributes)

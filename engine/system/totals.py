@@ -16,7 +16,7 @@ _ACTIVE = frozenset({"running", "paused", "restarting"})
 
 
 def sum_volumes(volumes: Sequence[Volume]) -> Usage:
-    """Sum volumes with usage data; those without containers can be reclaimed."""
+    """Sum the sizes of volumes; volumes that no container uses are reclaimable."""
     usages = [
         (volume.UsageData.RefCount, volume.UsageData.Size) for volume in volumes if volume.UsageData
     ]
@@ -40,7 +40,7 @@ def sum_build_cache(entries: Sequence[BuildCache]) -> Usage:
 
 
 def sum_containers(containers: Sequence[ContainerSummary]) -> Usage:
-    """Sum the writable layers of containers with sizes; stopped ones can be reclaimed."""
+    """Sum the writable layers of containers; the layers of stopped containers are reclaimable."""
     sizes = [
         (container.State in _ACTIVE, 0 if container.SizeRw is UNSET else container.SizeRw)
         for container in containers
@@ -54,10 +54,10 @@ def sum_containers(containers: Sequence[ContainerSummary]) -> Usage:
 
 
 def sum_images(images: Sequence[ImageSummary], layers_size: int, used_size: int) -> Usage:
-    """Sum images with their numbers of containers; shared layers count once.
+    """Summarize the disk usage of images; shared layers count once.
 
-    `layers_size` is the bytes of all layers, `used_size` of the layers of images with containers;
-    the rest is reclaimable.
+    `layers_size` is the size of all layers, and `used_size` the size of the layers that containers
+    use. The difference is reclaimable.
     """
     unused = [image for image in images if image.Containers <= 0]
     return Usage(

@@ -12,16 +12,16 @@ OLDEST_API = format_version(MINIMUM)
 
 
 async def version(env: SystemEnv) -> SystemVersion:
-    """Return versions. `GoVersion`, which clients print, names Python's instead."""
+    """Return the response of `GET /version`; `GoVersion` reports the Python version instead."""
     host = await env.host.info()
-    language = f"none (Python {host.python})"
-    engine = {
+    go_version = f"none (Python {host.python})"
+    engine_details = {
         "ApiVersion": NEWEST_API,
         "Arch": host.platform,
         "BuildTime": "",
         "Experimental": "false",
         "GitCommit": host.revision,
-        "GoVersion": language,
+        "GoVersion": go_version,
         "KernelVersion": host.kernel,
         "MinAPIVersion": OLDEST_API,
         "Os": "linux",
@@ -29,7 +29,7 @@ async def version(env: SystemEnv) -> SystemVersion:
     return SystemVersion(
         Platform=PlatformName("Skep"),
         Components=[
-            ComponentVersion("Engine", DOCKER_RELEASE, engine),
+            ComponentVersion("Engine", DOCKER_RELEASE, engine_details),
             ComponentVersion(OWN_COMPONENT, env.version, {"GitCommit": host.revision}),
             *_tool_components(env, host),
         ],
@@ -37,7 +37,7 @@ async def version(env: SystemEnv) -> SystemVersion:
         ApiVersion=NEWEST_API,
         MinAPIVersion=OLDEST_API,
         GitCommit=host.revision,
-        GoVersion=language,
+        GoVersion=go_version,
         Arch=host.platform,
         KernelVersion=host.kernel,
     )

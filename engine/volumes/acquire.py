@@ -6,7 +6,9 @@ from engine.volumes.env import VolumesEnv
 
 
 def acquire(env: VolumesEnv, name: str, container_id: str) -> None:
-    """Protect the volume from removal until `release`; restore repeats this after a restart.
+    """Protect the volume from removal until `release`.
+
+    The reference is kept only in memory, so restoring the container acquires it again at startup.
 
     Errors:  NoSuchVolume.
     """

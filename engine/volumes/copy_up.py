@@ -14,7 +14,7 @@ async def copy_up(
     volume: str,
     subpath: str = "",
 ) -> None:
-    """Copy the content of `destination` inside the root into the volume, if that is empty.
+    """If the volume is empty, fill it with the content of `destination` in the container's rootfs.
 
     Call it after mounting the volume and the rootfs, and before starting the container.
     Errors:  NoSuchVolume, Internal.

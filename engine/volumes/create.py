@@ -1,4 +1,4 @@
-"""Create a volume, or return the existing one of that name."""
+"""Create a volume, or return the existing volume with that name."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ class NoSuchVolumeDriver(NotFound):
 
 
 class ForeignVolume(Conflict):
-    """The volume's directory holds files that belong to no volume."""
+    """The directory of a new volume already contains files that Skep did not create."""
 
     def __init__(self, name: str, path: str) -> None:
         super().__init__(
-            f"create {name}: {path} holds files that belong to no volume of Skep's: move them away "
-            "first. To use them in place, mount them: type=bind"
+            f"create {name}: {path} contains files that do not belong to a Skep volume: move them "
+            "elsewhere first, or use them in place with type=bind"
         )
 
 
@@ -42,7 +42,7 @@ async def create(
 ) -> VolumeRecord:
     """Return the named volume, creating it if necessary; without a name, create an anonymous one.
 
-    An existing volume keeps its labels and options whatever the request says, as in Docker.
+    As in Docker, an existing volume is returned unchanged, and `labels` and `options` are ignored.
     Errors:  InvalidArgument (name, options), NoSuchVolumeDriver, ForeignVolume, Internal.
     """
     if not name:

@@ -14,7 +14,7 @@ from process.clock import Clock
 
 @dataclass(frozen=True, slots=True)
 class VolumesEnv:
-    """The store and ports that volume operations use."""
+    """The store and the adapters that volume operations use."""
 
     store: VolumeStore
     disk: VolumeDisk

@@ -9,10 +9,10 @@ from engine.volumes.env import VolumesEnv
 
 
 async def mount(env: VolumesEnv, name: str, container_id: str, destination: str = "") -> Path:
-    """Mount the device that the volume's options name, if any, and return the content's path.
+    """Mount the device in the volume's options, if any, and return the path of its content.
 
-    Idempotent by container, so that a restarted daemon can repeat it for running containers.
-    Errors:  NoSuchVolume; Internal with the kernel's reason.
+    Idempotent per container, so that a restarted daemon can repeat it for running containers.
+    Errors:  NoSuchVolume; Internal with the kernel's error.
     """
     async with env.store.lock(name):
         record = env.store.get(name)

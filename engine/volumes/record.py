@@ -8,8 +8,8 @@ from msgspec import Struct, field
 class VolumeRecord(Struct, frozen=True, kw_only=True):
     """A stored volume; `created` is RFC 3339 in UTC, in whole seconds.
 
-    `labels` None and {} differ only in what inspect shows. `removing` is written before the
-    directory is deleted, so that an interrupted removal is finished at the next start.
+    `labels` distinguishes None from {} only for inspect. `removing` is persisted before the
+    directory is deleted, so that an interrupted removal is finished at the next startup.
     """
 
     name: str

@@ -19,7 +19,7 @@ class VolumeInUse(Conflict):
 
 
 async def remove(env: VolumesEnv, name: str, *, force: bool = False) -> None:
-    """Delete a volume and its content; `force` ignores a missing one.
+    """Delete a volume and its content; with `force`, a missing volume is not an error.
 
     Errors:  NoSuchVolume, VolumeInUse, Internal.
     """

@@ -13,8 +13,8 @@ log = structlog.get_logger(__name__)
 async def restore(env: VolumesEnv) -> None:
     """Load the records, finish interrupted removals, and create missing directories.
 
-    The restore of containers then repeats `acquire` and `mount` for each. Directories without a
-    record are left alone, since they may hold a user's data.
+    Restoring the containers afterwards repeats their `acquire` and `mount` calls. Directories
+    without a record are not deleted, since they may contain user data.
     """
     await env.store.load()
     await env.disk.sweep()

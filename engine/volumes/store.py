@@ -16,7 +16,7 @@ class VolumeStore:
     """Volumes by name. References are not persisted: restoring the containers rebuilds them.
 
     `references` are the containers that use a volume, running or not; `active_mounts` are the
-    running ones.
+    running containers that have it mounted.
     """
 
     def __init__(self, records: Records) -> None:
@@ -59,18 +59,22 @@ class VolumeStore:
         return record
 
     async def put(self, record: VolumeRecord) -> None:
-        """Write a volume; in memory first, so that no container acquires it during its removal."""
-        before = self._volumes.get(record.name)
+        """Store a volume's record.
+
+        Memory is updated before the database, so that no container can acquire a volume that is
+        being marked `removing`. A failed write restores the previous record.
+        """
+        previous = self._volumes.get(record.name)
         self._volumes[record.name] = record
         try:
             await self._records.apply(
                 [RecordChange("volume", record.name, msgspec.json.encode(record))]
             )
         except BaseException:
-            if before is None:
+            if previous is None:
                 del self._volumes[record.name]
             else:
-                self._volumes[record.name] = before
+                self._volumes[record.name] = previous
             raise
 
     async def drop(self, name: str) -> None:

@@ -245,7 +245,7 @@ async def test_tags_are_listed_page_by_page(client: Registry, server: TokenRegis
 async def test_search_uses_v1_api(client: Registry, server: TokenRegistry) -> None:
     """The path is Docker Hub's. A registry without it is reported as unsupported."""
     server.responses = {"/elsewhere": b"", "/v1/search": b'{"results":[{"name":"found"}]}'}
-    with pytest.raises(Unsupported, match=r"has no search \(it answered 401 to /v1/search\)"):
+    with pytest.raises(Unsupported, match=r"does not support search \(/v1/search returned 401\)"):
         await client.search(server.host, "q=a&n=25", None)
 
     server.allows_anonymous = True

@@ -1,7 +1,7 @@
 """Unpack an image archive (a tar of blobs and small JSON files) while it arrives.
 
-Every member is written to a file of its own and hashed, so that a rename makes a layer a blob. The
-names of members are only keys, never paths.
+Each member is hashed and written to its own numbered file, so it can become a blob through a hard
+link, without a copy. Member names are used only as dictionary keys, never as paths.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from process.tasks import finish_in_thread, run_to_completion
 
 _MAX_MEMBERS = 20_000
 _MAX_LINKS = 8
-# A few bytes may claim any size, and all of it is hashed.
+# A tiny sparse member can declare any size, and its holes must be hashed, so limit their total.
 _MAX_HOLES_BYTES = 32 << 30
 _ZEROS = memoryview(bytes(1 << 20))
 
@@ -116,7 +116,7 @@ class FileStaging:
     def _extract_file(
         self, stream: StreamSource, entry: TarEntry, number: int, algorithm: str
     ) -> _File:
-        """Write a member's content to a file of its own; a sparse one keeps its holes."""
+        """Write a member to its own file and hash it, preserving the holes of a sparse member."""
         path = self._directory / str(number)
         hasher = hashlib.new(algorithm)
         self._holes_bytes += entry.real_size - entry.size
@@ -146,7 +146,7 @@ def _hash_zeros(hasher: hashlib._Hash, count: int) -> None:
 async def stage_archive(chunks: AsyncIterator[bytes], directory: Path, blobs: Path) -> FileStaging:
     """Unpack a plain or compressed archive in a thread while it arrives.
 
-    Errors:  InvalidArgument for a malformed tar, Internal; nothing is left then.
+    Errors:  InvalidArgument for a malformed tar, Internal; the staged files are deleted.
     """
     staging = FileStaging(directory, blobs)
     try:
@@ -163,7 +163,7 @@ async def stage_archive(chunks: AsyncIterator[bytes], directory: Path, blobs: Pa
 
 def _disk_error(error: OSError) -> Internal:
     if error.errno in {errno.ENOSPC, errno.EDQUOT}:
-        return NoSpaceLeft("the archive does not fit")
+        return NoSpaceLeft("cannot store the archive")
     return Internal(f"image storage: {error}")
 
 

@@ -117,7 +117,7 @@ class FileBlobStore:
                 async for data in _coalesce(chunks):
                     total += len(data)
                     if size is not None and total > size:
-                        raise InvalidArgument(f"blob is larger than the {size} bytes it should be")
+                        raise InvalidArgument(f"blob is larger than the expected {size} bytes")
                     await finish_in_thread(_write, file.fileno(), hasher, data)
             actual = f"{algorithm_of(digest)}:{hasher.hexdigest()}"
             _verify(actual, total, digest, size)
@@ -142,7 +142,7 @@ class FileBlobStore:
         return actual, total
 
     async def ingest_plain(self, chunks: AsyncIterator[bytes]) -> tuple[str, int]:
-        """Store a stream uncompressed, whatever its compression; return (digest, size)."""
+        """Decompress a stream if necessary and store it; return (digest, size)."""
         temporary = self._incoming / secrets.token_hex(8)
         try:
             actual, total = await read_in_thread(chunks, lambda read: _write_plain(temporary, read))
@@ -156,10 +156,10 @@ class FileBlobStore:
         return actual, total
 
     async def delete(self, digest: str) -> None:
-        """Delete a blob and its partial, if it exists.
+        """Delete a blob and its partial download, if they exist.
 
-        The blob is renamed before the first await, so that the caller's check that it is unused
-        still holds; its space is freed in a thread.
+        The blob is renamed before the first await, so that no other task can start using it after
+        the caller has checked that it is unused. The file is then unlinked in a thread.
         """
         trash_path = self._incoming / secrets.token_hex(8)
         with contextlib.suppress(FileNotFoundError):
@@ -202,7 +202,7 @@ class FileBlobStore:
         }
 
     async def sweep(self, keep: set[str]) -> None:
-        """Delete partial files, truncated blobs and all blobs except `keep`, at daemon start."""
+        """Delete partial files, truncated blobs and all blobs except `keep`, at startup."""
         await finish_in_thread(self._sweep, keep)
 
     def _sweep(self, keep: set[str]) -> None:
@@ -227,12 +227,12 @@ class FileBlobStore:
 def storage_error(error: OSError) -> Internal:
     """Convert a disk error of the image storage to an API error."""
     if error.errno in {errno.ENOSPC, errno.EDQUOT}:
-        return NoSpaceLeft("the data root cannot take the image")
+        return NoSpaceLeft("the data root is too full to store the image")
     return Internal(f"image storage: {error}")
 
 
 async def _coalesce(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    """Yield the stream in chunks of about 1 MiB, so that a thread is worth its wake-up."""
+    """Merge the stream into chunks of about 1 MiB, to amortize the cost of switching threads."""
     pending: list[bytes] = []
     size = 0
     async for chunk in chunks:
@@ -262,14 +262,14 @@ def _write_plain(path: Path, read: Callable[[int], bytes]) -> tuple[str, int]:
     return f"sha256:{hasher.hexdigest()}", total
 
 
-async def _hash_while_writing(file: int, write_task: Awaitable[None]) -> tuple[str, int]:
+async def _hash_while_writing(fd: int, write_task: Awaitable[None]) -> tuple[str, int]:
     """Return digest and size of a file, hashed in another thread while it is written."""
     algorithm = algorithm_of(None)
     hasher, total = hashlib.new(algorithm), 0
 
     def catch_up(offset: int) -> int:
-        end = os.fstat(file).st_size
-        while offset < end and (chunk := os.pread(file, min(_CHUNK, end - offset), offset)):
+        end = os.fstat(fd).st_size
+        while offset < end and (chunk := os.pread(fd, min(_CHUNK, end - offset), offset)):
             hasher.update(chunk)
             offset += len(chunk)
         return offset

@@ -1,4 +1,4 @@
-"""Bytes from the event loop to a thread that reads them as a file, with backpressure."""
+"""Pass bytes from the event loop to a blocking reader in a thread, with backpressure."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ _LIMIT_BYTES = 8 << 20
 
 
 class ByteQueue:
-    """One writer on the event loop, one reader in a thread; at most 8 MiB are between them."""
+    """A pipe from one writer on the event loop to one reader thread; it buffers about 8 MiB."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._changed = threading.Condition()
         self._chunks: deque[bytes] = deque()
-        self._pending = 0
+        self._buffered_bytes = 0
         self._is_eof = False
         self._is_aborted = False
         self._is_reader_closed = False
@@ -46,8 +46,8 @@ class ByteQueue:
     async def _put(self, chunk: bytes) -> bool:
         with self._changed:
             self._chunks.append(chunk)
-            self._pending += len(chunk)
-            full = self._pending > _LIMIT_BYTES
+            self._buffered_bytes += len(chunk)
+            full = self._buffered_bytes > _LIMIT_BYTES
             if full:
                 self._has_space.clear()
             self._changed.notify()
@@ -56,7 +56,7 @@ class ByteQueue:
         return not self._is_reader_closed
 
     def read(self, count: int) -> bytes:
-        """Return at least one byte and about `count` at most; b"" at the end. Reader only.
+        """Return whole chunks up to `count` bytes, but at least one; b"" at EOF. Reader only.
 
         Errors:  Internal if the writer was aborted.
         """
@@ -64,15 +64,15 @@ class ByteQueue:
             while not self._chunks and not self._is_eof:
                 self._changed.wait()
             if self._is_aborted:
-                raise Internal("the upload was cut off")
+                raise Internal("the upload was interrupted")
             batch: list[bytes] = []
             size = 0
             while self._chunks and (not batch or size + len(self._chunks[0]) <= count):
                 batch.append(self._chunks.popleft())
                 size += len(batch[-1])
-            was_full = self._pending > _LIMIT_BYTES
-            self._pending -= size
-        if was_full and self._pending <= _LIMIT_BYTES:
+            was_full = self._buffered_bytes > _LIMIT_BYTES
+            self._buffered_bytes -= size
+        if was_full and self._buffered_bytes <= _LIMIT_BYTES:
             self._loop.call_soon_threadsafe(self._has_space.set)
         return batch[0] if len(batch) == 1 else b"".join(batch)
 
@@ -89,7 +89,7 @@ async def read_in_thread(
 ) -> Result:
     """Run `work(read)` in a thread while the chunks arrive; return its result.
 
-    Also after an error or a cancellation, this only returns when the thread has finished.
+    This always waits for the thread to finish, even after an error or a cancellation.
     """
     queue = ByteQueue()
 

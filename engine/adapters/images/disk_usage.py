@@ -6,21 +6,21 @@ import os
 from pathlib import Path
 
 
-def measure_usage(top: Path) -> int:
+def measure_usage(directory: Path) -> int:
     """Return the total size of the files under a directory; hard links count once."""
-    seen: set[int] = set()
+    seen_inodes: set[int] = set()
     total = 0
-    pending = [str(top)]
+    pending = [str(directory)]
     while pending:
         try:
-            with os.scandir(pending.pop()) as items:
-                for item in items:
-                    if item.is_dir(follow_symlinks=False):
-                        pending.append(item.path)
+            with os.scandir(pending.pop()) as entries:
+                for entry in entries:
+                    if entry.is_dir(follow_symlinks=False):
+                        pending.append(entry.path)
                         continue
-                    info = item.stat(follow_symlinks=False)
-                    if info.st_nlink == 1 or info.st_ino not in seen:
-                        seen.add(info.st_ino)
+                    info = entry.stat(follow_symlinks=False)
+                    if info.st_nlink == 1 or info.st_ino not in seen_inodes:
+                        seen_inodes.add(info.st_ino)
                         total += info.st_size
         except FileNotFoundError:
             continue  # a running container may delete files meanwhile

@@ -1,13 +1,13 @@
-"""Docker's paths to a container's writable layer, for programs that read the data root.
+"""Emulate Docker's overlay2 paths to a container's writable layer, for cAdvisor and similar tools.
 
 cAdvisor ignores a container unless it can read `image/overlay2/layerdb/mounts/<id>/mount-id`, and
 measures `overlay2/<mount id>/diff`. Both parent directories are symbolic links to `roots`, so the
 paths exist as long as the container's rootfs. The links are relative, because cAdvisor sees the
 data root below `/rootfs`.
 
-cAdvisor does not follow `diff` if that is a link. So `diff` is the writable layer, and `upper`, the
-name that releases up to 0.2.0 use, links to it. If such a release created the rootfs, `diff`
-is the link.
+cAdvisor does not follow `diff` if it is a symlink. So in a new rootfs, `diff` is the real writable
+layer, and `upper`, the name that releases up to 0.2.0 use, is a symlink to it. In a rootfs that
+such a release created, `diff` is a symlink to `upper` instead.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pathlib import Path
 
 
 def link_roots(roots: Path) -> None:
-    """Create Docker's directories beside `roots`; existing ones stay as they are."""
+    """Create Docker's directories in the data root, as symlinks to `roots`, if they are missing."""
     (roots.parent / "image").mkdir(mode=0o700, exist_ok=True)
     layerdb = roots.parent / "image/overlay2/layerdb"
     layerdb.mkdir(parents=True, exist_ok=True)
@@ -28,14 +28,14 @@ def link_roots(roots: Path) -> None:
 
 
 def adapt_new_rootfs(directory: Path, container_id: str) -> None:
-    """Give Docker's names to a rootfs that is still being staged."""
+    """Add `diff` and `mount-id` to a rootfs that is still being staged."""
     (directory / "upper").rename(directory / "diff")
     (directory / "upper").symlink_to("diff")
     (directory / "mount-id").write_text(container_id)
 
 
 def adapt_existing_rootfs(directory: Path) -> None:
-    """Add Docker's names to a rootfs that lacks them; it may be mounted, so nothing is renamed."""
+    """Add `diff` and `mount-id` to an existing rootfs; it may be mounted, so nothing is renamed."""
     with suppress(FileExistsError):
         (directory / "diff").symlink_to("upper")
     mount_id = directory / "mount-id"  # not synced, so a power loss may have emptied it
@@ -44,5 +44,5 @@ def adapt_existing_rootfs(directory: Path) -> None:
 
 
 def writable_layer(directory: Path) -> Path:
-    """Return the writable layer's directory, and not the link to it."""
+    """Return the real directory of the writable layer, not the symlink to it."""
     return directory / ("diff" if (directory / "upper").is_symlink() else "upper")

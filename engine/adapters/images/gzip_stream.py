@@ -1,8 +1,9 @@
-"""Compress a file with gzip while it is sent: parallel blocks, one gzip stream.
+"""Compress a file with gzip in parallel while it is streamed, as pigz does.
 
-Each block is deflated by a thread with the 32 KiB before it as its dictionary, so that the joined
-blocks are one ordinary member, nearly as small as with serial compression. The same file gives the
-same bytes, whatever the number of threads.
+Threads deflate 1 MiB blocks, each with the preceding 32 KiB as its dictionary. The concatenated
+blocks form a single ordinary gzip member, nearly as small as with serial compression. The output is
+deterministic, and does not depend on the number of threads.
+
 Source:  RFC 1951 (blocks), RFC 1952 (header and trailer).
 """
 
@@ -72,7 +73,7 @@ class GzipStream:
 
 
 def _read_block(fd: int, crc: int) -> tuple[bytes, int]:
-    """Return a whole block, or the shorter last one, and the checksum with it."""
+    """Read the next block, which is short only at EOF; return it and the updated CRC-32."""
     parts: list[bytes] = []
     missing = _BLOCK
     while missing and (part := os.read(fd, missing)):
@@ -94,7 +95,7 @@ def _deflate(block: bytes, window: bytes, *, is_last: bool) -> tuple[bytes, int]
 
 
 def _is_compressible(block: bytes) -> bool:
-    """Test three samples: many files in images are compressed already."""
+    """Estimate from three samples whether a block compresses; many image files do not."""
     if len(block) < 8 * _SAMPLE:
         return True
     middle = len(block) // 2

@@ -1,16 +1,16 @@
 """The overlayfs snapshotter: layers and containers' root filesystems.
 
-<data root>/layers/<chain hex>/diff   a layer's files; `link` beside it holds its short name, and
+<data root>/layers/<chain hex>/diff   a layer's files; the sibling file `link` has its short name;
                                       `unlisted` is explained in unlisted.py
-<data root>/layers/l/<short name>     symbolic link to `diff`, so that many fit in one mount
+<data root>/layers/l/<short name>     symbolic link to `diff`, to keep the `lowerdir` option short
 <data root>/roots/<container>/        upper, work, merged, and `layers`: short names, top first;
-                                      `views`: short names of other layers that it mounts;
+                                      `views`: short names of the layers of its image mounts;
                                       `diff` and `mount-id` are explained in docker_layout.py
 <data root>/{layers,roots}/new-*      layers and roots being created; a rename completes them
 <data root>/trash/                    files being deleted
 
-With a user namespace's maps, all owners in these directories are host ids, and the namespace's root
-can reach the roots of containers, but read and change nothing above them.
+With `userns-remap`, all owners in these directories are host ids. The remapped root user can
+traverse down to a container's rootfs, but cannot read or modify the directories above it.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ _STAGING = "new-"
 
 
 class OverlaySnapshotter:
-    """Implements `Snapshotter`. It mounts in threads whose working directory is `layers`."""
+    """Implements `Snapshotter`. Its threads run in `layers`, so mounts can use relative paths."""
 
     def __init__(self, data_root: Path, ids: IdMaps | None = None) -> None:
         self._owner = ids.root if ids else (0, 0)
@@ -77,7 +77,8 @@ class OverlaySnapshotter:
         self._options = "".join(
             f",{name}={value}" for name, value in _OPTIONS.items() if (_PARAMETERS / name).exists()
         )
-        self._rename_lock = Lock()  # held while a mount follows links: layers get renamed
+        # Held while a mount resolves the short links, because the builder renames layers.
+        self._rename_lock = Lock()
         self._inherit_lock = Lock()
         self._pending_inherit: set[str] = set()
         self._link_by_chain = self._read_layers()
@@ -103,7 +104,7 @@ class OverlaySnapshotter:
         diff_id: str | None = None,
         progress: Callable[[int], None] | None = None,
     ) -> Layer:
-        """Unpack a blob in a process of its own; the layer appears whole or not at all."""
+        """Unpack a blob in a worker process, and commit the layer atomically."""
         staging = new_staging_path(self._layers)
         try:
             await self._run(_create_staging, staging, self._owner)
@@ -140,7 +141,7 @@ class OverlaySnapshotter:
         """Mount a container's rootfs; return its path. Idempotent."""
         try:
             await self._inherit_attributes(self._rootfs_links.get(container_id, ()))
-        except SkepError as error:  # not fatal: the container has run without this before
+        except SkepError as error:  # not fatal: the container ran without the fix before
             log.warning("layers.not_settled", container_id=container_id, reason=error.message)
         await self._run(self._mount, container_id)
         return self.root(container_id)
@@ -207,7 +208,7 @@ class OverlaySnapshotter:
             await self.remove_layer(chain)
 
     def close(self) -> None:
-        """Stop the threads; mounts stay."""
+        """Stop the threads; existing mounts are left in place."""
         self._trash.close()
         self._executor.shutdown(wait=False, cancel_futures=True)
 
@@ -235,24 +236,24 @@ class OverlaySnapshotter:
             return await run_to_completion(loop.run_in_executor(self._executor, work, *args))
 
     async def _inherit_attributes(self, links: Sequence[str]) -> None:
-        """Fix the unlisted directories of layers (given top first) before their first mount."""
+        """Set the attributes of implicit directories (see unlisted.py); `links` are top first."""
         if not self._pending_inherit.isdisjoint(links):
             with _translate_errors():
                 await in_own_thread(partial(self._inherit_attributes_blocking, links))
 
     def _inherit_attributes_blocking(self, links: Sequence[str]) -> None:
-        """Work from the base up; the mounts of lower layers vanish with the thread."""
+        """Fix the layers from the base up, in this thread's private mount namespace."""
         with self._inherit_lock:
             if self._pending_inherit.isdisjoint(links):
-                return  # another container came first
+                return  # another thread has already fixed these layers
             self._init_thread()
             unshare_mounts()
             for index in reversed(range(len(links))):
                 if links[index] in self._pending_inherit:
-                    below = links[index + 1 :]
-                    self._mount_view(below, self._roots)
+                    lower_links = links[index + 1 :]
+                    self._mount_view(lower_links, self._roots)
                     layer = (self._links / links[index]).resolve().parent
-                    inherit_attributes(layer, self._roots if below else None, self._owner)
+                    inherit_attributes(layer, self._roots if lower_links else None, self._owner)
                     detach(self._roots)
                     self._pending_inherit.discard(links[index])
 
@@ -275,7 +276,7 @@ class OverlaySnapshotter:
         return links
 
     def _read_rootfs_links(self) -> dict[str, list[str]]:
-        """Return each container's layers. A directory without a layer list may not be Skep's."""
+        """Return each container's layers; skip directories that lack a `layers` file."""
         links: dict[str, list[str]] = {}
         for directory in self._roots.iterdir():
             if directory.name.startswith(_STAGING):
@@ -317,7 +318,7 @@ class OverlaySnapshotter:
             if durable:
                 fsync_paths(staging / "layers", staging)
             staging.rename(self._roots / container_id)
-            if durable:  # the next start removes a container that has no rootfs
+            if durable:  # a container without a rootfs would be removed at startup
                 fsync_paths(self._roots)
         except OSError:
             self._trash.discard(staging)
@@ -330,7 +331,7 @@ class OverlaySnapshotter:
             return
         links = self._rootfs_links.get(container_id)
         if links is None:
-            raise NotFound(f"container {container_id} has no writable tree")
+            raise NotFound(f"container {container_id} has no writable layer")
         lower = ":".join(f"l/{link}" for link in links) or self._ensure_empty_layer()
         base = f"../roots/{container_id}"
         data = f"lowerdir={lower},upperdir={base}/upper,workdir={base}/work{self._options}"
@@ -346,7 +347,7 @@ class OverlaySnapshotter:
         replace_file(self._roots / container_id / "views", "\n".join(links).encode())
 
     def _mount_view(self, links: Sequence[str], target: Path) -> None:
-        # Without a writable directory overlayfs needs at least two lower ones.
+        # Without an upper directory, overlayfs requires at least two lower directories.
         lower = ":".join([*(f"l/{link}" for link in links), self._ensure_empty_layer()])
         if links:
             with self._rename_lock:

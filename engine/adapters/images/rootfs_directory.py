@@ -10,9 +10,10 @@ from pathlib import Path
 def stage_rootfs(
     directory: Path, links: Sequence[str], marker_files: Sequence[str], owner: tuple[int, int]
 ) -> None:
-    """Create the directory for a rootfs over the layers with these short names, top first.
+    """Create the directories of a rootfs, and record its lower layers.
 
-    `marker_files` are created empty in the writable layer. `owner` is the container's root.
+    `links` are the layers' short names, top first. `marker_files`, such as `.dockerenv`, are
+    created empty in the upper directory. `owner` is the host uid and gid of the container's root.
     """
     directory.mkdir(mode=0o700)
     allow_traversal(directory, owner)

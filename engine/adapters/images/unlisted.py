@@ -1,11 +1,11 @@
 """Fix the attributes of implicit directories, which a layer's tar uses but does not list.
 
-overlayfs shows the attributes of the uppermost directory. So a directory that unpacking created
-only for its content inherits them from the directory in the layers below. Layers are unpacked in
-any order; this is done before the first container uses them.
+overlayfs shows the owner, mode and times of the uppermost directory. An implicit ("unlisted")
+directory must therefore inherit them from the same directory in the lower layers. Layers are
+unpacked in any order, so this is deferred until a layer is first mounted.
 
-<layer>/unlisted   the directories' names, each ended by a NUL; empty once their attributes are
-                   set, missing in layers that the first release unpacked
+<layer>/unlisted   the NUL-terminated paths of these directories. The file is emptied once their
+                   attributes are set, and is missing in layers that the first release unpacked.
 """
 
 from __future__ import annotations
@@ -33,48 +33,51 @@ def has_inherited(layer: Path) -> bool:
         return False
 
 
-def inherit_attributes(layer: Path, below: Path | None, owner: tuple[int, int]) -> None:
-    """Give unlisted directories the attributes that they have in the tree `below`, if any.
+def inherit_attributes(layer: Path, lower_root: Path | None, owner: tuple[int, int]) -> None:
+    """Copy the attributes of a layer's unlisted directories from the lower layers.
 
-    `below` is a mount of all lower layers, which must be fixed first. `owner` is the owner of the
-    directories that unpacking creates. An interrupted call can be repeated.
+    `lower_root` is a mount of all lower layers, which must be fixed first, or None for a base
+    layer. `owner` is the uid and gid of implicit directories. An interrupted call can be repeated.
+
     Errors:  OSError.
     """
-    names = layer / "unlisted"
-    if below is not None:
-        if not names.exists():
+    list_file = layer / "unlisted"
+    if lower_root is not None:
+        if not list_file.exists():
             temporary = layer / "unlisted.new"
             temporary.write_bytes(
                 b"".join(name + b"\0" for name in _find_unlisted(layer / "diff", owner))
             )
-            temporary.rename(names)
-        tree, lower = (os.open(path, _DIRECTORY | os.O_CLOEXEC) for path in (layer / "diff", below))
+            temporary.rename(list_file)
+        layer_fd, lower_root_fd = (
+            os.open(path, _DIRECTORY | os.O_CLOEXEC) for path in (layer / "diff", lower_root)
+        )
         try:
-            for name in _read_names(names):
-                _inherit(tree, lower, os.fsdecode(name))
+            for name in _read_names(list_file):
+                _inherit(layer_fd, lower_root_fd, os.fsdecode(name))
         finally:
-            os.close(tree)
-            os.close(lower)
-    names.write_bytes(b"")
+            os.close(layer_fd)
+            os.close(lower_root_fd)
+    list_file.write_bytes(b"")
 
 
-def _read_names(names: Path) -> Iterator[bytes]:
+def _read_names(list_file: Path) -> Iterator[bytes]:
     """Yield the names incrementally: an untrusted image can have any number of them."""
     rest = b""
-    with names.open("rb") as file:
+    with list_file.open("rb") as file:
         while chunk := file.read(_CHUNK):
             *complete, rest = (rest + chunk).split(b"\0")
             yield from complete
 
 
-def _inherit(tree: int, lower: int, name: str) -> None:
-    upper_fd = _open_directory(tree, name)
+def _inherit(layer_fd: int, lower_root_fd: int, name: str) -> None:
+    upper_fd = _open_directory(layer_fd, name)
     if upper_fd is None:
         return
     try:
-        # The name may lead through links of the layer itself.
-        top, real_path = (os.readlink(f"/proc/self/fd/{fd}") for fd in (tree, upper_fd))
-        lower_fd = _open_directory(lower, real_path.removeprefix(top))
+        # The path may contain symlinks within this layer, so resolve it first.
+        layer_path, real_path = (os.readlink(f"/proc/self/fd/{fd}") for fd in (layer_fd, upper_fd))
+        lower_fd = _open_directory(lower_root_fd, real_path.removeprefix(layer_path))
         if lower_fd is not None:
             try:
                 copy_metadata(lower_fd, upper_fd, os.fstat(lower_fd))
@@ -94,26 +97,28 @@ def _open_directory(root: int, name: str) -> int | None:
 
 
 def _find_unlisted(tree: Path, owner: tuple[int, int]) -> Iterator[bytes]:
-    """Yield the directories of a tree that were created only for their content.
+    """Detect the implicit directories of a layer that has no `unlisted` file.
 
-    Listed directories have the modification time of the archive; in these it is still the time of
-    their last entry, equal to that of the last status change.
+    A listed directory has its mtime from the tar. In an implicit directory, mtime and ctime were
+    both set when its last entry was created, so they are equal.
     """
     top = os.fsencode(tree)
     pending = [top]
     while pending:
         for path, info in _subdirectories(pending.pop()):
-            is_plain = stat.S_IMODE(info.st_mode) == _IMPLICIT_DIRECTORY_MODE and owner == (
+            has_default_attributes = stat.S_IMODE(
+                info.st_mode
+            ) == _IMPLICIT_DIRECTORY_MODE and owner == (
                 info.st_uid,
                 info.st_gid,
             )
-            if is_plain and info.st_mtime_ns == info.st_ctime_ns:
+            if has_default_attributes and info.st_mtime_ns == info.st_ctime_ns:
                 yield path[len(top) + 1 :]
             pending.append(path)
 
 
 def _subdirectories(path: bytes) -> list[tuple[bytes, os.stat_result]]:
-    """Return a directory's subdirectories with their status; [] if its path is too long."""
+    """Return a directory's subdirectories with their lstat results; [] if the path is too long."""
     try:
         with os.scandir(path) as items:
             return [

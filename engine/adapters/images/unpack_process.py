@@ -45,7 +45,7 @@ class UnpackResult:
 class UnpackProcesses:
     """Runs at most as many unpacking processes as there are CPUs (and at least two).
 
-    Owners are translated by the maps `ids`, if any.
+    With `ids` (`userns-remap`), the owners in a layer are mapped to host ids.
     """
 
     def __init__(self, ids: IdMaps | None = None) -> None:
@@ -62,9 +62,10 @@ class UnpackProcesses:
         over_lower: bool,
         progress: Callable[[int], None] | None = None,
     ) -> UnpackResult:
-        """Unpack a blob into an empty directory, whose content is useless after an error.
+        """Unpack a blob into an empty directory, which the caller must discard after an error.
 
-        A blob of an image store is named by its digest, which is the diff id if it is uncompressed.
+        The file name of a stored blob is its digest. For an uncompressed blob that is also the diff
+        id, so the worker skips hashing.
         Errors:  InvalidArgument, Unsupported, Internal.
         """
         loop = asyncio.get_running_loop()
@@ -88,12 +89,12 @@ def _unpack(
         with runner.spawn(command, stdin=file) as process:
             assert process.stdout is not None
             assert process.stderr is not None
-            for text in process.stdout:
-                line = msgspec.json.decode(text, type=_WorkerMessage)
-                if line.read is None:
-                    result = line
+            for line in process.stdout:
+                message = msgspec.json.decode(line, type=_WorkerMessage)
+                if message.read is None:
+                    result = message
                 elif report is not None:
-                    report(line.read)
+                    report(message.read)
             if result is None:
                 raise _parse_error(parse_worker_error(process.stderr.read()))
     return UnpackResult(f"sha256:{blob.name if is_plain else result.diff_id}", result.size)
@@ -106,11 +107,11 @@ def _report_in_loop(
 
 
 def _parse_error(error: str) -> SkepError:
-    kind, _, text = error.partition(" ")
+    kind, _, message = error.partition(" ")
     if kind == "invalid":
-        return InvalidArgument(f"failed to register layer: {text}")
+        return InvalidArgument(f"failed to register layer: {message}")
     if kind == "unsupported":
-        return Unsupported(f"failed to register layer: {text}: not possible on this system")
+        return Unsupported(f"failed to register layer: {message}: not possible on this system")
     if kind == "space":
-        return NoSpaceLeft(f"failed to register layer: {text}")
-    return Internal(f"failed to register layer: {text}")
+        return NoSpaceLeft(f"failed to register layer: {message}")
+    return Internal(f"failed to register layer: {message}")

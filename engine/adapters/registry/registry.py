@@ -1,6 +1,6 @@
 """The registry client, which loads its HTTP library at first use.
 
-A node may run for months without a pull; the library would cost memory and start time.
+A node may run for months without a pull; importing aiohttp would cost memory and startup time.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Tokens for registries: requested when a registry demands one, and cached while they are valid."""
+"""Respond to registries' authentication challenges, and cache bearer tokens until they expire."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _EXPIRY_MARGIN_S = 5
 
 
 class Authorizer:
-    """Responds to registries' challenges. One user's tokens are never used for another user."""
+    """Builds Authorization headers. Cached tokens are never shared between users."""
 
     def __init__(self, session: RegistrySession) -> None:
         self._session = session

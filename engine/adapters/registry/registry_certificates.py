@@ -1,7 +1,7 @@
-"""Certificates for registries, from the directories where Docker's users keep them.
+"""Load the TLS certificates for registries from `certs.d`, as Docker does.
 
-`certs.d/<host>[:<port>]/` may hold `*.crt` (CAs, in addition to the system's own), and pairs of
-`*.cert` and `*.key` (client certificates). They are read when needed, so that a change needs no
+`certs.d/<host>[:<port>]/` may hold `*.crt` (CAs, added to the system's trust store), and pairs of
+`*.cert` and `*.key` (client certificates). Changed files are reloaded, so the daemon needs no
 restart.
 """
 
@@ -29,14 +29,14 @@ class UnusableCertificate(Internal):
 
 
 class RegistryCertificates:
-    """Returns the TLS context for a host."""
+    """Creates and caches the TLS context of each registry host."""
 
     def __init__(self, roots: Sequence[Path]) -> None:
         self._roots = roots
         self._contexts: dict[tuple[str, bool], tuple[_FileMtimes, ssl.SSLContext]] = {}
 
     async def context_for(self, host: str, *, verify: bool) -> ssl.SSLContext:
-        """Return the context for `host:port`, shared by all hosts without their own files.
+        """Return the context for `host:port`; hosts without a `certs.d` directory share a context.
 
         Errors:  UnusableCertificate, naming the file.
         """
@@ -50,9 +50,9 @@ class RegistryCertificates:
             mtimes = tuple((str(file), file.stat().st_mtime_ns) for file in files)
         except OSError as error:
             raise UnusableCertificate(f"{error.filename}: {error.strerror}") from error
-        cached = self._contexts.get((host, verify))
-        if cached is not None and cached[0] == mtimes:
-            return cached[1]
+        cached_mtimes, cached_context = self._contexts.get((host, verify), ((), None))
+        if cached_context is not None and cached_mtimes == mtimes:
+            return cached_context
         context = _create_context(files, verify=verify)
         self._contexts[host, verify] = (mtimes, context)
         return context
@@ -89,12 +89,14 @@ def _create_context(files: Sequence[Path], *, verify: bool) -> ssl.SSLContext:
 
 
 def _paired_file(file: Path, suffix: str, files: Sequence[Path]) -> Path:
-    """Return the other file of a pair. Errors: UnusableCertificate."""
+    """Return the key of a certificate, or the certificate of a key. Errors: UnusableCertificate."""
     partner = file.with_suffix(suffix)
     if partner not in files:
-        kinds = ("key", "client certificate") if suffix == ".key" else ("client certificate", "key")
+        missing, present = (
+            ("key", "client certificate") if suffix == ".key" else ("client certificate", "key")
+        )
         hint = " CA certificates must use the extension .crt" if suffix == ".key" else ""
         raise UnusableCertificate(
-            f"missing {kinds[0]} {partner.name} for {kinds[1]} {file.name}.{hint}"
+            f"missing {missing} {partner.name} for {present} {file.name}.{hint}"
         )
     return partner

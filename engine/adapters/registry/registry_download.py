@@ -1,4 +1,4 @@
-"""The file of a blob during its download, written by threads in large batches."""
+"""Write a downloading blob to its partial file, in large batches from a thread."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class BlobFile:
     async def open(
         cls, path: Path, total: int, progress: Callable[[int], None]
     ) -> AsyncIterator[Self]:
-        """Open the file at its end; truncate a file that is too long."""
+        """Open the file for appending; if it is larger than the blob, start over."""
         file = cls(path, total, progress)
         await asyncio.to_thread(file._open)
         try:
@@ -52,33 +52,33 @@ class BlobFile:
         self.size = 0
 
     async def append(self, chunks: AsyncIterator[bytes]) -> None:
-        """Append chunks as they arrive; the next are received while the last are written.
+        """Append chunks as they arrive; receiving overlaps with writing the previous batch.
 
-        Errors:  InvalidArgument for more bytes than the blob has, Internal if the disk refuses.
+        Errors:  InvalidArgument if the data exceeds the blob's size, Internal on a disk error.
         """
         pending: list[bytes] = []
-        count = 0
+        pending_bytes = 0
         writing: asyncio.Future[None] | None = None
         loop = asyncio.get_running_loop()
         try:
             async for chunk in chunks:
                 pending.append(chunk)
-                count += len(chunk)
-                received = self.size + count
+                pending_bytes += len(chunk)
+                received = self.size + pending_bytes
                 if received > self._total:
                     raise InvalidArgument(f"size mismatch: received more than {self._total} bytes")
-                if count >= _BATCH_BYTES or len(pending) >= _MAX_BUFFERS:
+                if pending_bytes >= _BATCH_BYTES or len(pending) >= _MAX_BUFFERS:
                     if writing is not None:
                         await writing
                     writing = loop.run_in_executor(None, self._write, pending)
-                    self.size += count
-                    pending, count = [], 0
+                    self.size += pending_bytes
+                    pending, pending_bytes = [], 0
                     self._progress(received)
         finally:
             await self._finish(writing, pending)
 
     async def _finish(self, writing: asyncio.Future[None] | None, pending: list[bytes]) -> None:
-        """Write the rest, even after a broken connection: the download can resume from there."""
+        """Flush the buffered chunks, even after a broken connection, so the download can resume."""
         if writing is not None:
             await run_to_completion(writing)
         if pending and self.size + sum(map(len, pending)) <= self._total:
@@ -108,5 +108,5 @@ class BlobFile:
                     rest = rest[os.write(self._fd, rest) :]
         except OSError as error:
             if error.errno in {errno.ENOSPC, errno.EDQUOT}:
-                raise NoSpaceLeft("the data root cannot take the image") from error
+                raise NoSpaceLeft("the data root is too full to store the image") from error
             raise Internal(f"write {self._path}: {error.strerror}") from error

@@ -1,4 +1,4 @@
-"""Endpoints of a registry, chosen by the settings and by recent responses."""
+"""Choose a registry's endpoints from the settings, and from recent successes and failures."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _FAILURE_TTL_S = 300
 
 
 class RegistryHosts:
-    """Remembers each registry's last working endpoint, and failed mirrors for some minutes."""
+    """Tracks each registry's last working endpoint, and skips failed mirrors for five minutes."""
 
     def __init__(
         self, settings: LiveSettings, lookup: Callable[[str], Awaitable[list[str]]]
@@ -34,7 +34,7 @@ class RegistryHosts:
         self._failed: TtlCache[str, bool] = TtlCache(_FAILURE_TTL_S)
 
     async def get_endpoints(self, domain: str, *, mirrors: bool = True) -> list[RegistryEndpoint]:
-        """Return the endpoints to try: mirrors, then the last working endpoint or else all."""
+        """Return the endpoints to try: mirrors first, then the last working endpoint, if known."""
         current = self._settings.current
         usable_mirrors = [
             url
@@ -61,7 +61,7 @@ class RegistryHosts:
         )
 
     def is_last_working(self, domain: str, endpoint: RegistryEndpoint) -> bool:
-        """Return whether an endpoint is the registry's last working one."""
+        """Return whether the registry's last successful request used this endpoint."""
         return self._last_working.get(domain) == endpoint
 
     def record_success(self, domain: str, endpoint: RegistryEndpoint) -> None:
@@ -70,7 +70,7 @@ class RegistryHosts:
             self._last_working[domain] = endpoint
 
     def record_failure(self, domain: str, endpoint: RegistryEndpoint, reason: str) -> None:
-        """Skip a failed mirror for some minutes, or forget the last working endpoint."""
+        """Skip a failed mirror for five minutes, or forget the last working endpoint."""
         if not endpoint.is_mirror:
             self._last_working.pop(domain, None)
             return

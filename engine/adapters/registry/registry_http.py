@@ -48,7 +48,7 @@ class _TagList(msgspec.Struct):
 
 
 class HttpRegistry:
-    """Implements `Registry`; created in the running loop."""
+    """Implements `Registry`. It must be created while the event loop is running."""
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
@@ -102,7 +102,7 @@ class HttpRegistry:
                 page = msgspec.json.decode(document, type=_TagList).tags or []
             except (msgspec.MsgspecError, RecursionError) as error:
                 raise RegistryRefused(f"malformed list of tags: {error}") from error
-            # A page without a new tag is the last one: a registry might send pages endlessly.
+            # Stop at a page without new tags, in case the registry paginates forever.
             path = f"tags/list?{query}" if query and not tags.keys() >= set(page) else ""
             tags.update(dict.fromkeys(page))
             remaining_bytes -= len(document)
@@ -182,9 +182,9 @@ class HttpRegistry:
             challenges = response.headers.getall("WWW-Authenticate", [])
         try:
             authorizer = self._requests.authorizer
-            identity = ""
+            identity_token = ""
             if not auth.identitytoken:
-                identity = await authorizer.fetch_identity_token(endpoint, challenges, auth)
+                identity_token = await authorizer.fetch_identity_token(endpoint, challenges, auth)
             header = await authorizer.authorize(endpoint, "", auth, challenges, url)
         except RegistryRefused as error:
             raise LoginFailed(url, f"401 Unauthorized: {error.message}") from error
@@ -193,7 +193,7 @@ class HttpRegistry:
             if response.status != HTTPStatus.OK:
                 status = f"{response.status} {HTTPStatus(response.status).phrase}"
                 raise LoginFailed(url, status)
-        return identity
+        return identity_token
 
     async def close(self) -> None:
         """Implement `Registry.close`."""
@@ -201,10 +201,10 @@ class HttpRegistry:
 
 
 def _is_resumed(response: aiohttp.ClientResponse, offset: int) -> bool:
-    """Return whether the response starts at the file's end; otherwise it is the complete blob."""
+    """Return whether the response resumes at `offset`; if not, it contains the whole blob."""
     if response.status != HTTPStatus.PARTIAL_CONTENT:
         return False
     match = _CONTENT_RANGE.fullmatch(response.headers.get("Content-Range", ""))
     if match is None or int(match[1]) != offset:
-        raise RegistryRefused("the registry sent another part of the blob than requested")
+        raise RegistryRefused("the registry sent a different byte range than requested")
     return True

@@ -1,4 +1,4 @@
-"""Requests to registries: choice of the endpoint, credentials, redirects."""
+"""Send requests to registries: choose the endpoint, authenticate, and follow redirects."""
 
 from __future__ import annotations
 
@@ -48,8 +48,9 @@ _REDIRECTS_FOR_READS = {HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.FOUND, HTTPStat
 class RegistryRequest:
     """One request to a registry.
 
-    `target` is a path below the repository, or the whole URL from an earlier response. `content` is
-    called for each attempt. `read_timeout_s` limits the wait for the response.
+    `target` is a path relative to the repository, or an absolute URL from an earlier response.
+    `expected` are the status codes that count as success. `content` returns the body, and is called
+    again for each attempt. `read_timeout_s` limits the wait for the response.
     """
 
     method: str
@@ -62,7 +63,7 @@ class RegistryRequest:
 
 
 class RegistryRequests:
-    """Sends requests to the right endpoint, with credentials; created in the running loop."""
+    """Sends authenticated requests. It must be created while the event loop is running."""
 
     def __init__(self, settings: LiveSettings) -> None:
         self.session = RegistrySession()
@@ -78,7 +79,7 @@ class RegistryRequests:
     async def get(
         self, reference: Reference, path: str, auth: AuthConfig | None, headers: Mapping[str, str]
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Try the endpoints in turn; return the first good response, or raise the last error."""
+        """Try each endpoint; yield the first successful response, or raise the last error."""
         failure: SkepError | None = None
         scope = f"repository:{reference.path}:pull"
         request = RegistryRequest(
@@ -115,9 +116,9 @@ class RegistryRequests:
     async def write(
         self, reference: Reference, request: RegistryRequest, auth: AuthConfig | None
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Send a request to the registry, never a mirror; yield a response of expected status.
+        """Send a request to the registry itself, never to a mirror, and yield the response.
 
-        Errors:  RegistryUnreachable; for other statuses, the errors of `push_error`.
+        Errors:  RegistryUnreachable; for an unexpected status, the errors of `push_error`.
         """
         endpoint = await self._push_endpoint(reference.domain)
         url = urljoin(f"{endpoint.url}/v2/{reference.path}/", request.target)
@@ -178,21 +179,21 @@ class RegistryRequests:
         request: RegistryRequest,
         auth: AuthConfig | None,
     ) -> aiohttp.ClientResponse:
-        """Send a request; only the registry's own host gets the necessary credentials."""
+        """Send a request, and retry it once after a 401 challenge from the registry's origin."""
         is_same_origin = endpoint.is_same_origin(url)
-        cached = (
+        initial_header = (
             await self._initial_authorization(endpoint, request.scope, auth)
             if is_same_origin
             else None
         )
-        response = await self._follow_redirects(endpoint, url, request, cached)
+        response = await self._follow_redirects(endpoint, url, request, initial_header)
         is_challenged = response.status == HTTPStatus.UNAUTHORIZED
         if not is_challenged or not endpoint.is_same_origin(str(response.url)):
             return response
         response.close()
         challenges = response.headers.getall("WWW-Authenticate", [])
         header = await self.authorizer.authorize(endpoint, request.scope, auth, challenges, url)
-        if header == cached:
+        if header == initial_header:
             raise NotLoggedIn("unauthorized: authentication required")
         return await self._follow_redirects(endpoint, url, request, header)
 
@@ -201,8 +202,9 @@ class RegistryRequests:
     ) -> str | None:
         """Return the Authorization header for a first request, None to send it without.
 
-        Registries that serve anonymous clients report private repositories to them as missing. So
-        this requests the registry's challenge first, and the first request has credentials.
+        A registry that allows anonymous access may report a private repository as missing instead
+        of sending a challenge. So the challenge is fetched from `/v2/` in advance, and the first
+        request already carries credentials.
         """
         cached = self.authorizer.cached_header(endpoint, scope, auth)
         is_delegated = isinstance(auth, DelegatedAuth)
@@ -237,7 +239,7 @@ class RegistryRequests:
         request: RegistryRequest,
         authorization: str | None,
     ) -> aiohttp.ClientResponse:
-        """Follow redirects ourselves: credentials are only sent to the host that they are for."""
+        """Send a request and follow redirects, omitting credentials when the origin changes."""
         target = url
         for _ in range(_MAX_REDIRECTS):
             headers = dict(request.headers)
@@ -262,7 +264,7 @@ class RegistryRequests:
 def _error_to_report(earlier: SkepError | None, error: RegistryUnreachable, path: str) -> SkepError:
     """Return the error to report: a mirror's 404 for a manifest outranks a later network error.
 
-    For blobs the network error counts, so that the download is retried.
+    For blobs, the network error is reported instead, so that the download is retried.
     """
     if isinstance(earlier, NotFound) and path.startswith("manifests/"):
         return NotFound(f"{earlier.message} (a mirror's answer; {error.message})")
@@ -270,7 +272,7 @@ def _error_to_report(earlier: SkepError | None, error: RegistryUnreachable, path
 
 
 def _check_redirect(target: str, endpoint: RegistryEndpoint) -> None:
-    """Reject redirects to this machine, and from TLS to plain HTTP. Errors: Forbidden."""
+    """Reject redirects to local addresses, and from HTTPS to HTTP. Errors: Forbidden."""
     parts = urlsplit(target)
     host = parts.hostname or ""
     if parts.scheme not in {"http", "https"} or not host:

@@ -1,4 +1,4 @@
-"""The HTTP session for all registries: TLS, proxies, time-outs, and translation of errors."""
+"""The HTTP session for all registries: TLS, proxies, timeouts, and translation of errors."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ _READ_BUFFER = 1 << 20
 
 
 class RegistrySession:
-    """Sends single requests; opened in the running loop.
+    """Sends individual HTTP requests. It must be created while the event loop is running.
 
-    It uses the proxies from the environment, but nothing else, such as `.netrc`.
+    Proxy settings are read from the environment; other ambient settings such as `.netrc` are not.
     """
 
     def __init__(self) -> None:
@@ -64,8 +64,8 @@ class RegistrySession:
     ) -> aiohttp.ClientResponse:
         """Send one request and return its response, whatever its status; the caller closes it.
 
-        An invalid certificate is only accepted from the registry's own host, if the endpoint
-        permits that. A mapping is sent as a form.
+        TLS verification is skipped only for an insecure endpoint, and only for its own host. A
+        mapping as `content` is sent form-encoded.
         Errors:  RegistryUnreachable.
         """
         skip_verify = not endpoint.verify and endpoint.is_same_host(url)
@@ -164,7 +164,7 @@ async def read_limited(response: aiohttp.ClientResponse, limit: int, description
 
 
 async def read_head(response: aiohttp.ClientResponse, limit: int) -> bytes:
-    """Return the beginning of a body: `limit` bytes or a little more."""
+    """Return the start of a body, reading until it has at least `limit` bytes or ends."""
     chunks: list[bytes] = []
     while sum(map(len, chunks)) < limit:
         chunk = await response.content.readany()

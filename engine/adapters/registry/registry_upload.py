@@ -45,7 +45,7 @@ class Uploader:
     ) -> int | None:
         """Return the size of a blob in the repository, None if it does not exist there.
 
-        A refusal also counts as None: a user may be allowed to push, but not to read.
+        An error response also gives None: a user may be allowed to push, but not to read.
         """
         request = RegistryRequest("HEAD", f"blobs/{digest}", _scope(reference), {HTTPStatus.OK})
         with _push_error_messages():
@@ -63,7 +63,7 @@ class Uploader:
     ) -> str:
         """Mount a blob from another repository; return that repository, or "".
 
-        After a refusal the push continues: the other repository may be deleted or private.
+        A failed mount is not an error: the source repository may have been deleted, or be private.
         """
         for origin in origins:
             scope = f"{_scope(reference)} repository:{origin}:pull"
@@ -75,17 +75,17 @@ class Uploader:
                 async with self._requests.write(reference, request, auth) as response:
                     if response.status == HTTPStatus.CREATED:
                         return origin
-                    session = _location(response.headers.get("Location"), str(response.url))
+                    upload_url = _location(response.headers.get("Location"), str(response.url))
             except SkepError as error:
                 log.debug("push.not_mounted", digest=digest, origin=origin, error=error.message)
                 continue
-            await self._cancel_upload(reference, session, auth)
+            await self._cancel_upload(reference, upload_url, auth)
         return ""
 
     async def upload(
         self, reference: Reference, content: BlobSource, auth: AuthConfig | None
     ) -> None:
-        """Upload a blob; after a broken connection start again from its beginning."""
+        """Upload a blob; after a broken connection, retry from the start."""
         with _push_error_messages():
             await with_retries(
                 lambda: self._upload(reference, content, auth), _ATTEMPTS, is_temporary
@@ -115,32 +115,32 @@ class Uploader:
         self, reference: Reference, content: BlobSource, auth: AuthConfig | None
     ) -> None:
         scope = _scope(reference)
-        start = RegistryRequest("POST", "blobs/uploads/", scope, {202})
-        async with self._requests.write(reference, start, auth) as response:
-            session = _location(response.headers.get("Location"), str(response.url))
+        start_request = RegistryRequest("POST", "blobs/uploads/", scope, {202})
+        async with self._requests.write(reference, start_request, auth) as response:
+            upload_url = _location(response.headers.get("Location"), str(response.url))
         try:
-            session = await self._send(reference, session, content, auth)
+            upload_url = await self._send(reference, upload_url, content, auth)
             digest, _ = content.descriptor()
-            separator = "&" if "?" in session else "?"
-            url = f"{session}{separator}digest={quote(digest)}"
-            commit = RegistryRequest(
+            separator = "&" if "?" in upload_url else "?"
+            url = f"{upload_url}{separator}digest={quote(digest)}"
+            commit_request = RegistryRequest(
                 "PUT", url, scope, {201, 204}, read_timeout_s=_COMMIT_TIMEOUT_S
             )
-            async with self._requests.write(reference, commit, auth):
+            async with self._requests.write(reference, commit_request, auth):
                 pass
         except (SkepError, asyncio.CancelledError):
-            await self._cancel_upload(reference, session, auth)
+            await self._cancel_upload(reference, upload_url, auth)
             raise
 
     async def _send(
-        self, reference: Reference, session: str, content: BlobSource, auth: AuthConfig | None
+        self, reference: Reference, upload_url: str, content: BlobSource, auth: AuthConfig | None
     ) -> str:
-        """Send the content; return the URL for the next step. Give up if the registry stalls."""
+        """PATCH the content, and return the next upload URL. Times out if the registry stalls."""
         try:
             async with asyncio.timeout(_STALL_TIMEOUT_S) as timeout:
                 request = RegistryRequest(
                     "PATCH",
-                    session,
+                    upload_url,
                     _scope(reference),
                     {202, 204},
                     headers={"Content-Type": "application/octet-stream"},
@@ -148,16 +148,16 @@ class Uploader:
                     read_timeout_s=None,
                 )
                 async with self._requests.write(reference, request, auth) as response:
-                    return _location(response.headers.get("Location"), session)
+                    return _location(response.headers.get("Location"), upload_url)
         except TimeoutError as error:
-            raise RegistryUnreachable(session, "context deadline exceeded") from error
+            raise RegistryUnreachable(upload_url, "context deadline exceeded") from error
 
     async def _cancel_upload(
-        self, reference: Reference, session: str, auth: AuthConfig | None
+        self, reference: Reference, upload_url: str, auth: AuthConfig | None
     ) -> None:
-        """Cancel an upload; the registry would otherwise keep it for some days."""
+        """Cancel an upload session, which the registry would otherwise keep for days."""
         request = RegistryRequest(
-            "DELETE", session, _scope(reference), {200, 202, 204}, read_timeout_s=5
+            "DELETE", upload_url, _scope(reference), {200, 202, 204}, read_timeout_s=5
         )
         try:
             async with self._requests.write(reference, request, auth):
@@ -172,7 +172,7 @@ def _scope(reference: Reference) -> str:
 
 def _location(header: str | None, url: str) -> str:
     if not header:
-        raise RegistryRefused(f'the registry did not say where to upload to: "{url}"')
+        raise RegistryRefused(f'the registry sent no Location header for the upload: "{url}"')
     return urljoin(url, header)
 
 

@@ -162,7 +162,7 @@ class ChrootArchiver:
             await run_to_completion(_kill(process))
         if error is not None:
             if error.splitlines()[-1].startswith("space "):
-                raise NoSpaceLeft("the data root cannot take the image")
+                raise NoSpaceLeft("the data root is too full to store the image")
             raise _translate_worker_error(error, "")
 
     async def _run_in_rootfs(

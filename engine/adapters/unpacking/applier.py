@@ -1,7 +1,7 @@
 """Apply a layer's tar entries to this process's root directory, including whiteouts.
 
-The process was chrooted, so the kernel itself keeps every path, link and `..` inside; the checks
-here only give clear errors.
+The process is chrooted, so the kernel confines every path, symlink and `..` to the layer. The path
+checks here exist only to give clear errors.
 Source:  OCI image spec, layer.md ("Representing Changes", whiteouts); overlayfs.rst (whiteouts are
          character devices 0/0, opaque directories have trusted.overlay.opaque=y).
 """
@@ -17,7 +17,7 @@ from engine.adapters.unpacking.tar import TarEntry, TarError, TarSource
 from engine.core.runtime.file_capabilities import capability_to_host
 from engine.core.runtime.id_maps import IdMaps, NotMapped
 
-TYPE_CHECKING = False  # the module typing costs a process milliseconds
+TYPE_CHECKING = False  # importing `typing` would slow down the worker's startup
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Protocol
@@ -43,8 +43,8 @@ class CopyingSource(TarSource, Protocol):
 class LayerApplier:
     """Applies entries one by one; `finish` sets the times of directories.
 
-    `over_lower`: there are layers below; without them whiteouts have nothing to hide. With `ids`,
-    the entries' owners are ids of a user namespace.
+    `over_lower` is False for a base layer, where whiteouts are ignored because they hide nothing.
+    With `ids` (`userns-remap`), the entries' owners are mapped to host ids.
     """
 
     def __init__(
@@ -74,7 +74,7 @@ class LayerApplier:
             self.create_entry(path, entry)
 
     def finish(self) -> None:
-        """Set the directories' times, which the creation of their content has changed.
+        """Set the directories' mtimes, last, because creating their entries changes them.
 
         Whiteouts in opaque directories are deleted, since overlayfs would list them.
         """
@@ -88,13 +88,13 @@ class LayerApplier:
                 continue
 
     def unlisted(self) -> Iterator[bytes]:
-        """Yield directories that were created only for their content, and hide nothing below."""
+        """Yield the implicit parent directories, except those inside an opaque directory."""
         for path in self._implicit_parents - self._directory_times.keys():
             if not any(ancestor in self._opaque for ancestor in _ancestors(path)):
                 yield path
 
     def create_entry(self, path: bytes, entry: TarEntry) -> None:
-        """Create one entry at a clean path, even if its name has a special meaning in layers."""
+        """Create an entry at a cleaned path, without interpreting whiteout names."""
         self._map_owner(entry)
         try:
             self._create(path, entry)
@@ -163,7 +163,7 @@ class LayerApplier:
             if not stat.S_ISDIR(os.lstat(path).st_mode):
                 remove(path)
                 os.mkdir(path, 0o700)
-                # The whiteout or file at this path hid the lower directory, and so must this.
+                # The replaced whiteout or file hid the lower directory, so keep it hidden.
                 if self._over_lower:
                     self._set_opaque(path)
         os.chown(path, entry.uid, entry.gid)
@@ -191,13 +191,13 @@ class LayerApplier:
             return
         name = base[len(_WHITEOUT) :]
         if name in {b"", b".", b".."}:
-            raise TarError(f"whiteout of nothing: {_printable(path)}")
+            raise TarError(f"invalid whiteout name: {_printable(path)}")
         if self._over_lower:
             self._create_parents(path)
             self._create_whiteout(parent + b"/" + name if parent != b"." else name)
 
     def _create_whiteout(self, path: bytes) -> None:
-        """Hide the lower entry at a path, but not this layer's own."""
+        """Hide the lower layers' entry at a path; an entry of this layer stays visible."""
         self._whiteouts.add(path)
         try:
             info = os.lstat(path)
@@ -224,7 +224,7 @@ class LayerApplier:
                 os.unlink(ancestor)
                 os.mkdir(ancestor, _PARENT_MODE)
                 self._set_opaque(ancestor)
-            # The parent may pass on its group, and the set-group-id bit.
+            # Reset the group and the setgid bit, which may be inherited from the parent.
             os.chown(ancestor, *(self._root or (0, 0)), follow_symlinks=False)
             os.chmod(ancestor, _PARENT_MODE)
 
@@ -232,7 +232,7 @@ class LayerApplier:
 def clean_path(name: bytes) -> bytes:
     """Return a path relative to the root; "." for the root itself.
 
-    Errors:  TarError if `..` leads above the root.
+    Errors:  TarError if `..` escapes from the root.
     """
     parts: list[bytes] = []
     for part in name.split(b"/"):
@@ -256,8 +256,8 @@ def _ancestors(path: bytes) -> Iterator[bytes]:
 def remove(path: bytes) -> None:
     """Delete the file or tree at a path, if it exists.
 
-    Directories are moved up to the root before they are emptied, so that their depth is not
-    limited.
+    Subdirectories are renamed into the root before they are emptied, so PATH_MAX does not limit
+    the depth.
     """
     try:
         os.unlink(path)
@@ -291,7 +291,7 @@ def _remove_tree(path: bytes) -> None:
 
 
 def _move(directory: bytes, moved_path: bytes) -> bytes:
-    """Move a directory; return its path: overlayfs cannot rename lower directories."""
+    """Rename a directory and return its new path; if overlayfs refuses (EXDEV), the old path."""
     try:
         os.rename(directory, moved_path)
     except OSError as error:
@@ -320,7 +320,9 @@ def _create_hard_link(path: bytes, target: bytes) -> None:
         _replace(path, lambda: os.link(target, path, follow_symlinks=False))
     except FileNotFoundError:
         if not os.path.lexists(target):
-            raise TarError(f"hard link to {_printable(target)}, which the layer lacks") from None
+            raise TarError(
+                f"hard link to {_printable(target)}, which is not in the layer"
+            ) from None
         raise
     except PermissionError:
         raise TarError(f"hard link to {_printable(target)}, which is a directory") from None
@@ -358,8 +360,10 @@ def _set_xattrs(file: int | bytes, entry: TarEntry) -> None:
                 error.errno == errno.EPERM and name != _CAPABILITY
             )
             if error.errno in {errno.ENOSPC, errno.E2BIG, errno.ERANGE, errno.EINVAL}:
-                text = f"extended attribute {_printable(name)} of {_printable(entry.name)}: {error}"
-                raise TarError(text) from error
+                message = (
+                    f"extended attribute {_printable(name)} of {_printable(entry.name)}: {error}"
+                )
+                raise TarError(message) from error
             if not ignored:
                 raise
 

@@ -1,4 +1,4 @@
-"""Sources of a tar's bytes: a plain file in memory, or a compressed or arriving stream."""
+"""Byte sources for the tar parser: a memory-mapped file, or a possibly compressed stream."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import zlib
 
 from engine.adapters.unpacking.tar import TarError
 
-TYPE_CHECKING = False  # the module typing costs a process milliseconds
+TYPE_CHECKING = False  # importing `typing` would slow down the worker's startup
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from hashlib import _Hash
@@ -73,7 +73,7 @@ class MappedFileSource:
 
 
 class StreamSource:
-    """A tar that arrives in chunks; `digest` gets every byte once."""
+    """A tar that arrives in chunks; the hash object `digest` is updated with every byte."""
 
     def __init__(self, chunks: Iterator[bytes], digest: _Hash | None = None) -> None:
         self._chunks = chunks
@@ -104,7 +104,7 @@ class StreamSource:
         return self._position
 
     def copy_to(self, fd: int, count: int, digest: _Hash | None = None) -> None:
-        """Write exactly `count` bytes to a file; `digest` gets them too."""
+        """Write exactly `count` bytes to a file, and update `digest` with them."""
         remaining = count
         for view in self._take_slices(count):
             remaining -= len(view)
@@ -157,7 +157,7 @@ def detect_compression(head: bytes) -> str:
 
 
 def load_decompressor(kind: str, zstd_path: str) -> None:
-    """Import the necessary modules before the process leaves the host's file system."""
+    """Import the decompressor's module, which must happen before the process calls chroot(2)."""
     modules = {"gzip": "zlib", "bzip2": "bz2", "xz": "lzma", "zstd": "zstandard"}
     if kind == "zstd" and zstd_path:
         sys.path.append(zstd_path)
@@ -169,7 +169,7 @@ def decompressed(read: Callable[[int], bytes], zstd_path: str = "") -> Iterator[
     """Yield a stream's uncompressed chunks, at most 1 MiB each; `read` returns b"" at the end.
 
     `zstd_path` is the directory of the zstandard package, if sys.path lacks it.
-    Errors:  TarError if the compressed data is damaged.
+    Errors:  TarError if the compressed data is corrupt.
     """
     head = b""
     while len(head) < 6 and (more := read(CHUNK)):
@@ -186,7 +186,7 @@ def decompressed(read: Callable[[int], bytes], zstd_path: str = "") -> Iterator[
 
 
 def _decompress_members(head: bytes, read: Callable[[int], bytes], kind: str) -> Iterator[bytes]:
-    """Decompress the members one after another; zeros after the last are padding."""
+    """Decompress concatenated gzip, bzip2 or xz streams, ignoring zero padding."""
     data = head
     while data:
         decompressor = _new_decompressor(kind)
@@ -205,7 +205,7 @@ def _decompress_members(head: bytes, read: Callable[[int], bytes], kind: str) ->
 
 
 def _decompress_chunk(decompressor: Any, data: bytes, kind: str) -> bytes:
-    """Decompress a piece; `decompressor` is from zlib, bz2 or lzma, whose errors differ."""
+    """Decompress a chunk, and convert the errors of zlib, bz2 and lzma to TarError."""
     try:
         return bytes(decompressor.decompress(data, CHUNK))
     except (zlib.error, OSError, EOFError) as error:
@@ -246,7 +246,7 @@ class _PrefixedReader:
 def _decompress_zstd(head: bytes, read: Callable[[int], bytes], path: str) -> Iterator[bytes]:
     if path and path not in sys.path:
         sys.path.append(path)
-    import zstandard  # noqa: PLC0415 only where a layer needs it
+    import zstandard  # noqa: PLC0415 imported only for zstd layers
 
     decompressor = zstandard.ZstdDecompressor(max_window_size=_WINDOW_BYTES)
     reader = decompressor.stream_reader(_PrefixedReader(head, read), read_across_frames=True)  # type: ignore[arg-type]  # only read() is called

@@ -1,7 +1,7 @@
 """Parse tar headers: ustar, GNU and PAX, with long names, sparse files and xattrs.
 
-No value in a tar is trusted: every number has a range, every extension a size limit. Names stay
-bytes, as in file systems.
+The input is untrusted: all numbers are range-checked, and extension headers have a size limit.
+Names are kept as bytes, as in file systems.
 Source:  POSIX.1-2008 pax, GNU tar manual "Basic Tar Format" and "Sparse Formats".
 """
 
@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import struct
 
-TYPE_CHECKING = False  # the modules typing and dataclasses cost a process 15 ms
+TYPE_CHECKING = (
+    False  # importing `typing` and `dataclasses` would add 15 ms to the worker's startup
+)
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Protocol
@@ -33,7 +35,7 @@ _MAX_ID = (1 << 32) - 2
 
 
 class TarError(ValueError):
-    """The tar is malformed or has a forbidden entry; the text names it."""
+    """The tar is malformed, or contains a forbidden entry."""
 
 
 class TarSource(Protocol):
@@ -53,7 +55,7 @@ class TarSource(Protocol):
 
 
 class TarEntry:
-    """One member. `size` is the length of its data in the tar, `real_size` that of the file.
+    """A tar member. `size` is the length of its data in the tar, and `real_size` its file size.
 
     `regions` (offset, length) are the positions of a sparse file's data; None if not sparse.
     """
@@ -91,7 +93,7 @@ class TarEntry:
 
 
 def entries(source: TarSource) -> Iterator[TarEntry]:
-    """Yield the members in order; the consumer may read an entry's data before the next step.
+    """Yield the members in order; the caller may read a member's data from `source` meanwhile.
 
     Errors:  TarError.
     """
@@ -112,11 +114,11 @@ def entries(source: TarSource) -> Iterator[TarEntry]:
             continue
         _complete_entry(entry, extensions, header, source)
         extensions = {}
-        end = source.tell() + entry.size  # the map of a sparse file was read
+        end = source.tell() + entry.size  # any sparse map has already been consumed
         padding = _padded(entry.size) - entry.size
         yield entry
         source.skip(end - source.tell())
-        source.read_some(padding)  # which the docker command omits after the last file
+        source.read_some(padding)  # the Docker CLI omits the padding after the last file
 
 
 def _parse_header(header: bytes) -> TarEntry:
@@ -144,12 +146,12 @@ def _parse_header(header: bytes) -> TarEntry:
     )
 
 
-def _parse_number(text: bytes) -> int:
-    if text and text[0] & 0x80:
-        if text[0] & 0x40:
-            return int.from_bytes(text, "big", signed=True)
-        return int.from_bytes(bytes((text[0] & 0x7F,)) + text[1:], "big")
-    digits = text.strip(b" \0")
+def _parse_number(field: bytes) -> int:
+    if field and field[0] & 0x80:
+        if field[0] & 0x40:
+            return int.from_bytes(field, "big", signed=True)
+        return int.from_bytes(bytes((field[0] & 0x7F,)) + field[1:], "big")
+    digits = field.strip(b" \0")
     if not digits:
         return 0
     if not digits.isdigit():
@@ -184,7 +186,7 @@ def _add_extension(extensions: dict[bytes, bytes], kind: bytes, payload: bytes) 
 
 
 def _parse_pax_records(payload: bytes) -> dict[bytes, bytes]:
-    """Return PAX records; the repeated sparse ones of format 0.0 become a map as in 0.1."""
+    """Parse PAX records; the repeated records of sparse format 0.0 are converted to a 0.1 map."""
     records: dict[bytes, bytes] = {}
     regions: list[bytes] = []
     position = 0
@@ -233,7 +235,7 @@ def _complete_entry(
 
 
 def _apply_extensions(entry: TarEntry, extensions: dict[bytes, bytes]) -> None:
-    """Override the header by PAX records and GNU long names, unless these are empty."""
+    """Override header fields with the non-empty PAX records and GNU long names."""
     for key, value in extensions.items():
         if key.startswith(_XATTR):
             entry.xattrs[key[len(_XATTR) :]] = value
@@ -262,9 +264,11 @@ def _parse_time(text: bytes) -> int:
     seconds_text, _, fraction = text.partition(b".")
     if fraction and not fraction.isdigit():
         raise TarError(f"invalid PAX record in the tar: {text[:24]!r} is not a time")
-    part = int(fraction[:9].ljust(9, b"0") or b"0")
+    fraction_ns = int(fraction[:9].ljust(9, b"0") or b"0")
     seconds = _parse_decimal(seconds_text)
-    return seconds * 1_000_000_000 + (-part if seconds_text.startswith(b"-") else part)
+    return seconds * 1_000_000_000 + (
+        -fraction_ns if seconds_text.startswith(b"-") else fraction_ns
+    )
 
 
 def _is_sparse(extensions: dict[bytes, bytes]) -> bool:
@@ -272,13 +276,13 @@ def _is_sparse(extensions: dict[bytes, bytes]) -> bool:
 
 
 def _read_gnu_sparse(entry: TarEntry, header: bytes, source: TarSource) -> None:
-    """Read the regions of type S: four in the header, 21 in each block that follows."""
+    """Read an old GNU sparse map (type S): 4 regions in the header, 21 per extension block."""
     regions: list[tuple[int, int]] = []
     entry.real_size = _parse_number(header[483:495])
-    more = _parse_regions(regions, header[386:482]) and header[482] != 0
-    while more:
+    is_extended = _parse_regions(regions, header[386:482]) and header[482] != 0
+    while is_extended:
         block = source.read(BLOCK)
-        more = _parse_regions(regions, block[:504]) and block[504] != 0
+        is_extended = _parse_regions(regions, block[:504]) and block[504] != 0
         if len(regions) > MAX_SPARSE_REGIONS:
             raise TarError("sparse file with too many regions")
     entry.regions = regions
@@ -298,37 +302,39 @@ def _parse_regions(regions: list[tuple[int, int]], table: bytes) -> bool:
 
 
 def _read_pax_sparse(entry: TarEntry, extensions: dict[bytes, bytes], source: TarSource) -> None:
-    """Read the regions of the formats 0.0 and 0.1 (in records) and 1.0 (before the data)."""
-    real = extensions.get(b"GNU.sparse.realsize") or extensions.get(b"GNU.sparse.size")
-    if real is None:
+    """Read a PAX sparse map: from the records (formats 0.0, 0.1) or the data's start (1.0)."""
+    real_size = extensions.get(b"GNU.sparse.realsize") or extensions.get(b"GNU.sparse.size")
+    if real_size is None:
         raise TarError("sparse file without a size")
-    entry.real_size = _parse_decimal(real)
+    entry.real_size = _parse_decimal(real_size)
     if b"GNU.sparse.major" in extensions and extensions[b"GNU.sparse.major"] != b"0":
         start = source.tell()
         numbers = _read_sparse_map(source)
         entry.size -= source.tell() - start
     else:
-        text = extensions.get(b"GNU.sparse.map", b"")
-        numbers = [_parse_decimal(number) for number in text.split(b",")] if text else []
+        sparse_map = extensions.get(b"GNU.sparse.map", b"")
+        numbers = (
+            [_parse_decimal(number) for number in sparse_map.split(b",")] if sparse_map else []
+        )
     if len(numbers) % 2 or len(numbers) > 2 * MAX_SPARSE_REGIONS:
         raise TarError("invalid map of a sparse file")
     entry.regions = list(zip(numbers[::2], numbers[1::2], strict=True))
 
 
 def _read_sparse_map(source: TarSource) -> list[int]:
-    """Read decimal lines: a count, then offset and length of each region, in whole blocks."""
-    text = b""
+    """Read a format 1.0 map: decimal lines with the count, then each offset and length."""
+    data = b""
     expected_lines = 1
-    while (lines := text.count(b"\n")) < expected_lines:
-        text += source.read(BLOCK)
-        if len(text) > MAX_EXTENSION_BYTES:
+    while (lines := data.count(b"\n")) < expected_lines:
+        data += source.read(BLOCK)
+        if len(data) > MAX_EXTENSION_BYTES:
             raise TarError("sparse file with too many regions")
-        if lines == 0 and b"\n" in text:
-            count = _parse_decimal(text.partition(b"\n")[0])
+        if lines == 0 and b"\n" in data:
+            count = _parse_decimal(data.partition(b"\n")[0])
             if not 0 <= count <= MAX_SPARSE_REGIONS:
                 raise TarError("sparse file with too many regions")
             expected_lines = 1 + 2 * count
-    return [_parse_decimal(line) for line in text.split(b"\n")[1:expected_lines]]
+    return [_parse_decimal(line) for line in data.split(b"\n")[1:expected_lines]]
 
 
 def _check_regions(entry: TarEntry) -> None:

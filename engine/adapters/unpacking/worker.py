@@ -1,14 +1,16 @@
 """The worker that unpacks one layer: `unpack DIRECTORY OVER_LOWER IDS PATH HASH`.
 
-Stdin is the blob, a regular file. OVER_LOWER and HASH are 0 or 1: whether there are layers below,
-and whether to compute the uncompressed digest (it is known for an uncompressed blob). IDS is the
-text of the maps for owners, "" for none. PATH is the directory of zstandard, "" if it is not
-installed. Beside DIRECTORY it writes the file `unlisted`: the directories in which the layer has
-content but which it does not list, each ended by a NUL; none for a base layer.
+DIRECTORY    the empty target directory; the worker chroots into it before it parses the tar
+OVER_LOWER   1 if the layer has lower layers, 0 for a base layer
+IDS          the serialized uid and gid maps of `userns-remap`, or ""
+PATH         the directory that contains the zstandard package, or "" if it is not installed
+HASH         1 to compute the diff id, 0 if it is known because the blob is uncompressed
 
-Stdout gets JSON lines: {"read": bytes of the blob} now and then, and at the end
-{"diff_id": hex or "", "size": bytes}. The kinds of errors are invalid, space, unsupported and io.
-The process leaves the host's file system before it reads the first byte.
+Stdin is the blob, a regular file. Stdout receives JSON lines: {"read": bytes} as progress, and
+finally {"diff_id": hex or "", "size": bytes}. Error kinds are invalid, space, unsupported and io.
+
+The worker also writes DIRECTORY/../unlisted: the NUL-terminated paths of the parent directories
+that the tar uses but does not list. That file is empty for a base layer.
 """
 
 from __future__ import annotations
@@ -44,7 +46,7 @@ def send(**fields: object) -> None:
 def main(arguments: list[str]) -> str | None:
     """Unpack and report the result; return the error, if any."""
     directory, over_lower, ids, zstd_path, with_hash = arguments
-    from engine.adapters.unpacking import applier  # noqa: PLC0415 loaded before the root changes
+    from engine.adapters.unpacking import applier  # noqa: PLC0415 must be loaded before chroot
     from engine.adapters.unpacking import source as sources  # noqa: PLC0415 needs sys.path
     from engine.adapters.unpacking.tar import TarError  # noqa: PLC0415 needs sys.path
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 needs sys.path
@@ -54,7 +56,7 @@ def main(arguments: list[str]) -> str | None:
     kind = sources.detect_compression(head)
     digest = None
     if with_hash == "1":
-        import hashlib  # noqa: PLC0415 costs 5 ms, and plain layers need none
+        import hashlib  # noqa: PLC0415 takes 5 ms; uncompressed layers skip it
 
         digest = hashlib.sha256()
     sources.load_decompressor(kind, zstd_path)
@@ -85,8 +87,8 @@ def main(arguments: list[str]) -> str | None:
     return None
 
 
-def _format_error(kind: str, text: str) -> str:
-    return f"{kind} {text}".encode(errors="replace").decode()
+def _format_error(kind: str, message: str) -> str:
+    return f"{kind} {message}".encode(errors="replace").decode()
 
 
 class _ProgressReader:
@@ -132,8 +134,8 @@ def _error_text(error: OSError) -> str:
     name = error.filename
     if isinstance(name, bytes):
         name = name[:200].decode(errors="replace")
-    text = error.strerror or str(error)
-    return f"{name}: {text}" if name else text
+    message = error.strerror or str(error)
+    return f"{name}: {message}" if name else message
 
 
 if __name__ == "__main__":

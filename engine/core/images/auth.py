@@ -59,42 +59,42 @@ class _TokenResponse(msgspec.Struct):
     refresh_token: str | None = None
 
 
-def auth_from_header(text: str) -> AuthConfig | None:
+def auth_from_header(header: str) -> AuthConfig | None:
     """Return the credentials of an X-Registry-Auth header; None if there are none.
 
-    Clients differ: base64 may be of either alphabet, padded or not, keys may have any case, and
-    null counts as absent.
+    Clients differ, so parsing is lenient: base64 may be standard or URL-safe, with or without
+    padding; keys are case-insensitive; and null counts as absent.
     Errors:  MalformedAuth.
     """
-    return _parse_auth(_decode_header(text))
+    return _parse_auth(_decode_header(header))
 
 
-def auths_from_header(text: str) -> dict[str, AuthConfig]:
-    """Return the credentials of an X-Registry-Config header, by the domain of image names.
+def auths_from_header(header: str) -> dict[str, AuthConfig]:
+    """Parse an X-Registry-Config header into credentials by registry domain.
 
-    Its keys are addresses of registries in any form: `https://index.docker.io/v1/`, `host:5000`.
+    The keys are registry addresses in any form: `https://index.docker.io/v1/`, `host:5000`.
     Errors:  MalformedAuth.
     """
     auths: dict[str, AuthConfig] = {}
-    for address, values in _decode_header(text).items():
+    for address, values in _decode_header(header).items():
         if isinstance(values, dict) and (auth := _parse_auth(values)) is not None:
             auths[registry_domain(address)] = auth
     return auths
 
 
 def registry_domain(address: str) -> str:
-    """Return the domain that image names have for a registry's address."""
+    """Convert a registry's address to the domain that image references use."""
     host = address.removeprefix("https://").removeprefix("http://").partition("/")[0]
     return DEFAULT_DOMAIN if host in _HUB_HOSTS else host
 
 
-def _decode_header(text: str) -> dict[str, Any]:
+def _decode_header(header: str) -> dict[str, Any]:
     """Return the JSON object of a header, {} for an empty one. Errors: MalformedAuth."""
-    text = text.strip()
-    if len(text) > _HEADER_LIMIT:
+    header = header.strip()
+    if len(header) > _HEADER_LIMIT:
         raise MalformedAuth("too long")
     try:
-        return msgspec.json.decode(_from_base64(text) or b"{}", type=dict[str, Any] | None) or {}
+        return msgspec.json.decode(_from_base64(header) or b"{}", type=dict[str, Any] | None) or {}
     except (ValueError, msgspec.MsgspecError, RecursionError) as error:
         raise MalformedAuth(str(error)) from error
 
@@ -110,7 +110,7 @@ def _parse_auth(values: Mapping[str, Any]) -> AuthConfig | None:
 
 
 def expand_auth_field(auth: AuthConfig) -> AuthConfig:
-    """Fill in username and password from the `auth` field, where only that is given."""
+    """Decode the `auth` field into username and password, unless a username is already set."""
     if not auth.auth or auth.username:
         return auth
     try:
@@ -123,7 +123,7 @@ def expand_auth_field(auth: AuthConfig) -> AuthConfig:
 
 
 def _from_base64(text: str) -> bytes:
-    """Decode base64 of either alphabet, padded or not. Errors: ValueError."""
+    """Decode standard or URL-safe base64, with or without padding. Errors: ValueError."""
     plain = text.strip().rstrip("=").replace("+", "-").replace("/", "_")
     return base64.b64decode(plain + "=" * (-len(plain) % 4), altchars=b"-_", validate=True)
 
@@ -147,16 +147,18 @@ def parse_challenges(headers: Sequence[str]) -> list[Challenge]:
 
 
 def basic_auth_header(auth: AuthConfig) -> str:
-    """Return the Authorization header of a name and a password."""
+    """Return the Authorization header for HTTP Basic authentication."""
     pair = f"{auth.username}:{auth.password}".encode()
     return f"Basic {base64.b64encode(pair).decode()}"
 
 
 def check_realm(realm: str, registry_url: str, *, may_be_plain: bool) -> None:
-    """Reject a token server URL that is unsafe to contact.
+    """Reject a token server URL (the challenge's `realm`) that is unsafe to contact.
 
-    Unsafe are: a scheme other than http(s), userinfo, plain http after https, and a loopback or
-    link-local address (where clouds serve instance credentials) unless the registry has one too.
+    The URL must use http or https, and must not contain userinfo. It must not downgrade from https
+    to http unless `may_be_plain` is set. It must not be loopback or link-local (as cloud metadata
+    services are), unless the registry is too.
+
     Errors:  Forbidden.
     """
     try:
@@ -185,7 +187,7 @@ def is_local_host(host: str) -> bool:
 
 
 def token_query(challenge: Challenge, scope: str, auth: AuthConfig | None) -> str:
-    """Return the query string of a GET for a token, with a parameter for each scope."""
+    """Return the query string of a token request, with one `scope` parameter per scope."""
     fields = [("account", auth.username)] if auth is not None and auth.username else []
     fields += [("scope", name) for name in select_scopes(challenge, scope)]
     if service := challenge.parameters.get("service"):
@@ -194,7 +196,7 @@ def token_query(challenge: Challenge, scope: str, auth: AuthConfig | None) -> st
 
 
 def refresh_form(challenge: Challenge, scope: str, refresh_token: str) -> dict[str, str]:
-    """Return the form of an OAuth2 POST for a token, by a refresh token."""
+    """Return the form of an OAuth2 request that exchanges a refresh token for a bearer token."""
     return {
         "grant_type": "refresh_token",
         "service": challenge.parameters.get("service", ""),
@@ -205,7 +207,7 @@ def refresh_form(challenge: Challenge, scope: str, refresh_token: str) -> dict[s
 
 
 def select_scopes(challenge: Challenge, scope: str) -> list[str]:
-    """Return the scopes to request; challenges and forms separate them by spaces."""
+    """Return the scopes to request: the space-separated `scope`, or else the challenge's."""
     return (scope or challenge.parameters.get("scope", "")).split()
 
 
@@ -214,13 +216,13 @@ def read_token(document: bytes) -> BearerToken:
     try:
         response = msgspec.json.decode(document, type=_TokenResponse)
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise InvalidArgument(f"the token server's answer is malformed: {error}") from error
+        raise InvalidArgument(f"the token server's response is malformed: {error}") from error
     value = response.token or response.access_token or ""
     return new_token(value, response.expires_in or 0, response.refresh_token or "")
 
 
 def new_token(value: str, ttl_s: float, refresh: str = "") -> BearerToken:
-    """Return a token with a clamped lifetime; pass 0 if it is unknown. Errors: InvalidArgument."""
+    """Return a token with a clamped TTL; 0 selects the default TTL. Errors: InvalidArgument."""
     if not value or not value.isascii() or not value.isprintable():
-        raise InvalidArgument("the token server's answer has no usable token")
+        raise InvalidArgument("the token server's response has no usable token")
     return BearerToken(value, min(max(ttl_s or _DEFAULT_TTL_S, 0), _MAX_TTL_S), refresh)

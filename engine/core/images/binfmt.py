@@ -13,11 +13,12 @@ from dataclasses import dataclass
 from engine.core.images.manifest import OciPlatform
 
 HEADER_BYTES = 128
-"""The bytes of a binary that the kernel compares with a handler's magic."""
+"""The number of leading bytes of a binary that the kernel compares with a handler's magic."""
 
 _ELF = b"\x7fELF"
 _LITTLE = 1
-# Class (1: 32 bits, 2: 64), byte order (1: little, 2: big) and number of each architecture.
+# Maps (EI_CLASS, EI_DATA, e_machine) to an OCI architecture and its variants.
+# EI_CLASS: 1 is 32-bit, 2 is 64-bit. EI_DATA: 1 is little-endian, 2 is big-endian.
 _MACHINES = {
     (2, 1, 62): ("amd64", ("",)),
     (1, 1, 3): ("386", ("",)),
@@ -37,7 +38,8 @@ _FIELD = re.compile(r"^(interpreter|flags:|offset|magic|mask) ?(.*)$", re.MULTIL
 class BinfmtHandler:
     """An interpreter for binaries with this `magic`; `mask` selects the bits that must match.
 
-    `is_fixed`: it was opened when it was registered, and works in any root directory.
+    `is_fixed` is the `F` flag: the kernel opened the interpreter at registration, so it also works
+    inside containers.
     """
 
     interpreter: str
@@ -55,11 +57,11 @@ class BinfmtHandler:
 
 
 def read_handlers(files: Iterable[str]) -> list[BinfmtHandler]:
-    """Parse the files of binfmt_misc; skip disabled handlers, and handlers by file extension."""
+    """Parse binfmt_misc entries; skip those that are disabled or match by file extension."""
     handlers = []
-    for text in files:
-        fields = dict(_FIELD.findall(text))
-        if not text.startswith("enabled") or "magic" not in fields:
+    for content in files:
+        fields = dict(_FIELD.findall(content))
+        if not content.startswith("enabled") or "magic" not in fields:
             continue
         magic = bytes.fromhex(fields["magic"])
         handlers.append(
@@ -98,8 +100,8 @@ def emulated_platforms(handlers: Sequence[BinfmtHandler]) -> list[OciPlatform]:
     ]
 
 
-def _build_elf_header(bits: int, byte_order: int, machine: int) -> bytes:
-    """Return the ELF header of an executable of an architecture."""
-    ident = _ELF + bytes([bits, byte_order, 1]) + bytes(9)
+def _build_elf_header(elf_class: int, byte_order: int, machine: int) -> bytes:
+    """Build a minimal ELF executable header for an architecture."""
+    ident = _ELF + bytes([elf_class, byte_order, 1]) + bytes(9)
     rest = struct.pack(f"{'<' if byte_order == _LITTLE else '>'}HHI", 2, machine, 1)
     return (ident + rest).ljust(HEADER_BYTES, b"\0")

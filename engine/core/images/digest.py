@@ -1,7 +1,7 @@
 """Content digests: `algorithm:hex`.
 
-Digests that the engine computes are canonical (sha256). Pulled or loaded content keeps the digest
-that it came with.
+Digests that the engine computes are canonical (sha256). Pulled or loaded content keeps its original
+digest.
 Source:  OCI image spec, descriptor.md, "Digests".
 """
 

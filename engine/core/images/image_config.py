@@ -1,6 +1,6 @@
 """The configuration blob of an image.
 
-Source:  OCI image spec 1.1, config.md; Docker writes the same with a few fields more.
+Source:  OCI image spec 1.1, config.md; Docker's format adds a few fields.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ MAX_CONFIG_BYTES = 8 << 20
 
 
 class ConfigRootFS(Struct, frozen=True):
-    """The uncompressed layers, base first."""
+    """The diff ids of the image's layers, base first."""
 
     diff_ids: list[str] = field(default_factory=list)
     type: str = "layers"
@@ -36,7 +36,7 @@ class History(Struct, frozen=True, omit_defaults=True, kw_only=True):
 
 
 class ImageConfigFile(Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """The part of the blob that an engine acts on."""
+    """The fields of an image's config blob that the engine uses."""
 
     created: str = ""
     author: str = ""
@@ -54,7 +54,8 @@ class ImageConfigFile(Struct, frozen=True, omit_defaults=True, kw_only=True):
 def read_config(document: bytes) -> ImageConfigFile:
     """Parse a configuration blob; keys are case-insensitive, and null counts as absent.
 
-    Errors:  InvalidArgument: malformed, too large, for another OS, or diff ids that are not sha256.
+    Errors:  InvalidArgument if it is malformed, too large, not for Linux, or has a diff id that is
+             not sha256.
     """
     if len(document) > MAX_CONFIG_BYTES:
         raise InvalidArgument(f"image configuration is larger than {MAX_CONFIG_BYTES} bytes")
@@ -73,7 +74,7 @@ def read_config(document: bytes) -> ImageConfigFile:
 
 
 def encode_config(config: ImageConfigFile) -> bytes:
-    """Return the blob of a configuration, always the same for the same content."""
+    """Encode a configuration deterministically, so that equal content has the same digest."""
     return msgspec.json.encode(config, order="sorted")
 
 

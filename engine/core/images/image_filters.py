@@ -1,4 +1,4 @@
-"""Filters of images for list and prune.
+"""Filters of `docker image ls` and `docker image prune`.
 
 Source:  Engine API 1.56, GET /images/json and POST /images/prune.
 """
@@ -43,7 +43,7 @@ def check_keys(
 
 
 def parse_dangling_filter(filters: Mapping[str, Collection[str]]) -> bool | None:
-    """Return the value of the filter `dangling`, None without it. Errors: InvalidArgument."""
+    """Return the value of the `dangling` filter, or None if absent. Errors: InvalidArgument."""
     return (filters if isinstance(filters, Filters) else Filters(filters)).flag("dangling")
 
 
@@ -53,7 +53,7 @@ def matches_labels(fields: ImageFilterFields, filters: Mapping[str, Collection[s
 
 
 def read_until(filters: Mapping[str, Collection[str]], now_ns: int) -> int | None:
-    """Return the `until` filter in nanoseconds, None without it. Errors: InvalidArgument."""
+    """Return the `until` filter in nanoseconds, or None if absent. Errors: InvalidArgument."""
     values = list(filters.get("until", ()))
     if len(values) > 1:
         raise InvalidArgument("more than one until filter specified")
@@ -63,16 +63,16 @@ def read_until(filters: Mapping[str, Collection[str]], now_ns: int) -> int | Non
 def matches_reference(reference: Reference, patterns: Collection[str]) -> bool:
     """Return whether a name matches one of the patterns: `busy*`, `*:latest`, `registry/*/x`.
 
-    `*` and `?` stop at a slash, as in a shell.
+    `*` and `?` do not match a slash, as in a shell.
     """
     names = (reference.familiar, reference.familiar_name, str(reference), reference.name)
     return not patterns or any(
-        _glob(pattern).fullmatch(name) for pattern in patterns for name in names
+        _compile_glob(pattern).fullmatch(name) for pattern in patterns for name in names
     )
 
 
-def _glob(pattern: str) -> re.Pattern[str]:
-    """Translate a shell pattern. Errors: InvalidArgument."""
+def _compile_glob(pattern: str) -> re.Pattern[str]:
+    """Translate a shell pattern to a regular expression. Errors: InvalidArgument."""
     parts = []
     position = 0
     while position < len(pattern):
@@ -88,8 +88,8 @@ def _glob(pattern: str) -> re.Pattern[str]:
             end = pattern.find("]", position + 1)
             if end < 0:
                 raise InvalidArgument(f"syntax error in pattern: {pattern}")
-            inside = pattern[position:end].replace("\\", "\\\\").replace("[", "\\[")
-            parts.append(f"[{inside}]")
+            character_class = pattern[position:end].replace("\\", "\\\\").replace("[", "\\[")
+            parts.append(f"[{character_class}]")
             position = end + 1
         elif char == "\\" and position < len(pattern):
             parts.append(re.escape(pattern[position]))

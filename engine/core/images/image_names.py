@@ -9,9 +9,9 @@ _ALGORITHM = "sha256"
 
 
 def parse_new_tag(repository: str, tag: str) -> Reference:
-    """Return the reference of a repository and a tag, `latest` without a tag.
+    """Return the reference for a new tag in a repository; the default tag is `latest`.
 
-    Errors:  InvalidArgument, also for a digest, which cannot be assigned.
+    Errors:  InvalidArgument if the name is invalid or contains a digest.
     """
     reference = parse_normalized(repository)
     if reference.digest:
@@ -22,7 +22,7 @@ def parse_new_tag(repository: str, tag: str) -> Reference:
 
 
 def check_not_ambiguous(reference: Reference) -> Reference:
-    """Return the name, unless it is ambiguous with an image id. Errors: InvalidArgument."""
+    """Reject the repository `sha256`, which looks like an image id. Errors: InvalidArgument."""
     if reference.familiar_name == _ALGORITHM:
         raise InvalidArgument("refusing to create an ambiguous tag using digest algorithm as name")
     return reference

@@ -15,7 +15,7 @@ from api.references import Reference
 
 @dataclass(frozen=True, slots=True)
 class ContainerUse:
-    """A container of the image."""
+    """A container that uses the image."""
 
     container_id: str
     running: bool
@@ -23,7 +23,7 @@ class ContainerUse:
 
 @dataclass(frozen=True, slots=True)
 class RemovalPlan:
-    """A planned removal: the names to remove, and whether the image is deleted too."""
+    """The references to untag, and whether to delete the image too."""
 
     untag: Sequence[Reference]
     delete: bool
@@ -45,9 +45,9 @@ def plan_removal(
     """
     if by_id or named is None:
         if is_single_reference(references):
-            _check_conflicts(image_id, references, uses, force=force, count_names=False)
+            _check_conflicts(image_id, references, uses, force=force, reject_multiple_names=False)
         else:
-            _check_conflicts(image_id, references, uses, force=force, count_names=True)
+            _check_conflicts(image_id, references, uses, force=force, reject_multiple_names=True)
         return RemovalPlan(references, delete=True)
     if not force and uses and is_single_reference(references):
         raise Conflict(
@@ -65,7 +65,10 @@ def plan_removal(
 
 
 def is_single_reference(references: Sequence[Reference]) -> bool:
-    """Return whether an image has one name: one tag at most, digests of the same repository."""
+    """Return whether the references count as a single name.
+
+    They do if there is at most one tag, and all digest references are in the same repository.
+    """
     if len(references) < 2:
         return len(references) == 1
     tags = [reference for reference in references if reference.tag]
@@ -81,7 +84,7 @@ def _check_conflicts(
     uses: Sequence[ContainerUse],
     *,
     force: bool,
-    count_names: bool,
+    reject_multiple_names: bool,
 ) -> None:
     running = next((use for use in uses if use.running), None)
     if running is not None:
@@ -92,7 +95,7 @@ def _check_conflicts(
         )
     if force:
         return
-    if count_names and len(references) > 1:
+    if reject_multiple_names and len(references) > 1:
         raise _conflict(image_id, "must be forced", "image is referenced in multiple repositories")
     if uses:
         raise _conflict(

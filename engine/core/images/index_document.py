@@ -19,7 +19,7 @@ ATTESTATION = "attestation-manifest"
 
 
 def encode_index(entries: Sequence[Descriptor], annotations: Mapping[str, str]) -> bytes:
-    """Return the document of an index, always the same for the same entries."""
+    """Encode an index deterministically, so that equal entries give the same digest."""
     index = ImageIndex(
         schemaVersion=2,
         mediaType=OCI_INDEX,
@@ -30,7 +30,7 @@ def encode_index(entries: Sequence[Descriptor], annotations: Mapping[str, str]) 
 
 
 def filter_index(document: bytes, digests: Collection[str]) -> bytes:
-    """Return an index with only the entries of these digests."""
+    """Return an index document with only the entries that have these digests."""
     index = msgspec.json.decode(document)
     entries = [entry for entry in index["manifests"] if entry["digest"] in digests]
     return msgspec.json.encode({**index, "manifests": entries})

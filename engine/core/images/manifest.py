@@ -53,7 +53,7 @@ class Descriptor(Struct, frozen=True, omit_defaults=True, kw_only=True):
 
 
 class Manifest(Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """One image: its configuration and its layers, base first."""
+    """An image manifest: the descriptors of the config and of the layers, base first."""
 
     schemaVersion: int = 0  # noqa: N815 the spec's spelling
     mediaType: str = ""  # noqa: N815 the spec's spelling
@@ -64,7 +64,7 @@ class Manifest(Struct, frozen=True, omit_defaults=True, kw_only=True):
 
 
 class ImageIndex(Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """Several manifests, by platform or by name."""
+    """An OCI image index or Docker manifest list."""
 
     schemaVersion: int = 0  # noqa: N815 the spec's spelling
     mediaType: str = ""  # noqa: N815 the spec's spelling
@@ -76,8 +76,8 @@ class ImageIndex(Struct, frozen=True, omit_defaults=True, kw_only=True):
 def read_manifest(document: bytes) -> Manifest | ImageIndex:
     """Parse an image manifest or an index.
 
-    A document with both `layers` and `manifests`, or with the media type of the other kind, could
-    be read in two ways by two programs and is refused (CVE-2021-41190).
+    A document that has both `layers` and `manifests`, or whose media type contradicts its content,
+    is rejected, because different clients could interpret it differently (CVE-2021-41190).
     Errors:  InvalidArgument.
     """
     raw = {key: value for key, value in _decode(document).items() if value is not None}
@@ -87,7 +87,7 @@ def read_manifest(document: bytes) -> Manifest | ImageIndex:
         raise InvalidArgument("ambiguous manifest: it has both layers and manifests")
     if not is_index and "fslayers" in keys:
         raise InvalidArgument(
-            "image manifest version 2, schema 1 is not supported: push the image anew with a "
+            "image manifest version 2, schema 1 is not supported: push the image again with a "
             "current client"
         )
     if not is_index and "layers" not in keys:
@@ -127,4 +127,4 @@ def _check_descriptors(descriptors: list[Descriptor]) -> None:
         if not is_digest(descriptor.digest):
             raise InvalidArgument(f"unsupported digest: {descriptor.digest[:100]}")
         if not 0 <= descriptor.size < _SIZE_LIMIT:
-            raise InvalidArgument(f"impossible size of {descriptor.digest}")
+            raise InvalidArgument(f"invalid size of {descriptor.digest}")

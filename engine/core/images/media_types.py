@@ -21,7 +21,7 @@ SCHEMA_1 = frozenset(
 )
 _DOCKER_CONFIG = "application/vnd.docker.container.image.v1+json"
 _DOCKER_LAYER = "application/vnd.docker.image.rootfs.diff.tar"
-# The last four were written by early registries and tools.
+# Early registries and tools used the last four as config media types.
 _CONFIGS = frozenset({
     _DOCKER_CONFIG, OCI_CONFIG, "application/octet-stream", "application/json", "text/html", "",
 })  # fmt: skip
@@ -40,7 +40,7 @@ def parse_media_type(content_type: str) -> str:
 
 
 def is_config(media_type: str) -> bool:
-    """Return whether a blob of this type configures a container; charts and signatures do not."""
+    """Return whether this is the media type of an image config, and not of a chart or signature."""
     return media_type in _CONFIGS
 
 

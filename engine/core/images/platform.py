@@ -1,6 +1,6 @@
 """Parse, normalize and match platforms.
 
-Source: the tables and the order of choice that containerd's `platforms` package documents.
+Source:  the aliases and the matching order documented in containerd's `platforms` package.
 """
 
 from __future__ import annotations
@@ -89,10 +89,10 @@ def compatible_platforms(requested: OciPlatform) -> list[tuple[str, str, str]]:
     system, architecture, variant = requested.os, requested.architecture, requested.variant
     candidates = [(system, architecture, variant)]
     if architecture == "arm" and variant in _ARM_VARIANTS:
-        lower = _ARM_VARIANTS[_ARM_VARIANTS.index(variant) + 1 :]
-        candidates += [(system, "arm", older) for older in lower]
+        older_variants = _ARM_VARIANTS[_ARM_VARIANTS.index(variant) + 1 :]
+        candidates += [(system, "arm", older_variant) for older_variant in older_variants]
     elif architecture == "arm64" and not variant:
-        candidates += [(system, "arm", older) for older in _ARM_VARIANTS]
+        candidates += [(system, "arm", older_variant) for older_variant in _ARM_VARIANTS]
     elif architecture in {"amd64", "arm64"} and variant:
         candidates.append((system, architecture, ""))
     return candidates
@@ -115,12 +115,12 @@ def best_match(manifests: Sequence[Descriptor], requested: OciPlatform) -> Descr
 
 
 def _is_image_without_platform(entry: Descriptor) -> bool:
-    """Return whether an entry may be an image of some platform, and not an attestation."""
+    """Return whether an entry has no platform and is not an attestation."""
     return entry.platform is None and "vnd.docker.reference.type" not in entry.annotations
 
 
 def matches_platform(image: OciPlatform, requested: OciPlatform) -> bool:
-    """Return whether an image runs on a platform; an image without one matches any."""
+    """Return whether an image runs on a platform; an image without an architecture always does."""
     if not image.architecture:
         return True
     actual = normalized(image)

@@ -19,9 +19,9 @@ _Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 @dataclass(frozen=True, slots=True)
 class Proxies:
-    """The proxies for URLs of either scheme, "" for none, and the hosts that need none.
+    """The values of HTTP_PROXY and HTTPS_PROXY ("" if unset); `direct` holds NO_PROXY's entries.
 
-    A proxy's URL may hold a password, so it is never shown.
+    A proxy's URL may contain a password, so `repr` omits it.
     """
 
     http: str = ""
@@ -29,7 +29,7 @@ class Proxies:
     direct: tuple[str, ...] = ()
 
     def __repr__(self) -> str:
-        """Show no URL."""
+        """Omit the proxy URLs."""
         return f"Proxies(direct={self.direct})"
 
 
@@ -46,7 +46,9 @@ def read_proxies(environment: Mapping[str, str]) -> Proxies:
 def proxy_for(proxies: Proxies, url: str) -> str:
     """Return the URL of the proxy for a URL, "" for none.
 
-    The loopback never needs one. Errors: InvalidArgument for a proxy that does not speak HTTP.
+    Requests to loopback addresses never use a proxy.
+
+    Errors:  InvalidArgument if the proxy's scheme is not http or https.
     """
     parts = urlsplit(url)
     proxy = proxies.https if parts.scheme == "https" else proxies.http

@@ -26,15 +26,16 @@ class SchemaOneRefused(InvalidArgument):
     def __init__(self, name: str) -> None:
         super().__init__(
             f"{name}: image manifest version 2, schema 1 is not supported: it cannot be verified; "
-            "push the image anew with a current client"
+            "push the image again with a current client"
         )
 
 
 @dataclass(frozen=True, slots=True)
 class LayerPlan:
-    """One layer: its blob, its unpacked digest, and whether each exists locally.
+    """One layer of a pull.
 
-    `parent` is the chain id below, None at the base.
+    `fetched` and `unpacked` say whether its blob and its unpacked files already exist locally.
+    `parent` is the chain id of the layer below, or None for the base layer.
     """
 
     blob: Descriptor
@@ -46,9 +47,10 @@ class LayerPlan:
 
 
 def check_media_type(name: str, content_type: str, manifest: Manifest | ImageIndex) -> None:
-    """Reject a manifest whose kind is not the one that the registry announced (CVE-2021-41190).
+    """Reject a manifest that does not match the response's Content-Type (CVE-2021-41190).
 
-    `content_type` is bare; "" or a plain JSON type announces nothing.
+    `content_type` has no parameters. It is ignored if it is empty or generic, such as JSON.
+
     Errors:  InvalidArgument.
     """
     if content_type in SCHEMA_1:
@@ -97,7 +99,7 @@ def plan_layers(
 ) -> list[LayerPlan]:
     """Return the plan for each layer, base first.
 
-    Errors:  InvalidArgument when the configuration lists other layers than the manifest.
+    Errors:  InvalidArgument if the configuration and the manifest differ in their layer count.
     """
     if len(diff_ids) != len(manifest.layers):
         raise InvalidArgument(

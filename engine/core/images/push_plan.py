@@ -35,30 +35,31 @@ def detect_compression(head: bytes) -> str:
 
 
 def build_manifest(
-    config: Blob, layers: Sequence[Blob], kinds: Sequence[str], *, is_oci: bool
+    config: Blob, layers: Sequence[Blob], compressions: Sequence[str], *, is_oci: bool
 ) -> Manifest:
-    """Return the manifest of an image; blobs are (digest, size), `kinds` their compressions.
+    """Return the manifest of an image; blobs are (digest, size), `compressions` their compressions.
 
     Docker's schema 2 has no zstd media type, so an image with such a layer gets an OCI manifest.
     """
-    as_oci = is_oci or "zstd" in kinds
+    as_oci = is_oci or "zstd" in compressions
     return Manifest(
         schemaVersion=2,
         mediaType=OCI_MANIFEST if as_oci else DOCKER_MANIFEST,
         config=_descriptor(OCI_CONFIG if as_oci else _DOCKER_CONFIG, config),
         layers=[
-            _descriptor(f"{OCI_LAYER}+{kind}" if as_oci else _DOCKER_LAYER, blob)
-            for blob, kind in zip(layers, kinds, strict=True)
+            _descriptor(f"{OCI_LAYER}+{compression}" if as_oci else _DOCKER_LAYER, blob)
+            for blob, compression in zip(layers, compressions, strict=True)
         ],
     )
 
 
 def _descriptor(media_type: str, blob: Blob) -> Descriptor:
-    return Descriptor(mediaType=media_type, digest=blob[0], size=blob[1])
+    digest, size = blob
+    return Descriptor(mediaType=media_type, digest=digest, size=size)
 
 
 def encode_manifest(manifest: Manifest) -> bytes:
-    """Return the document, always the same for the same content."""
+    """Encode a manifest deterministically, so that equal content has the same digest."""
     return msgspec.json.encode(manifest)
 
 

@@ -18,7 +18,7 @@ _LOOPBACK = ("127.0.0.0/8", "::1/128")
 class RegistryEndpoint:
     """One base URL to try, without a trailing slash; `verify` requires a valid certificate.
 
-    Credentials are for the registry only: a mirror is another host.
+    The registry's credentials are never sent to a mirror.
     """
 
     url: str
@@ -67,9 +67,9 @@ def is_insecure(
 ) -> bool:
     """Return whether a registry may be contacted without TLS.
 
-    It may if it is listed exactly, including its port, or if one of its addresses is a loopback
-    address or in a listed range. With `is_any_port`, a listed host without a port matches all
-    ports.
+    That is allowed if `listed` (`insecure-registries`) contains its exact host and port, or if one
+    of its addresses is loopback or in a listed CIDR range. With `is_any_port`, a listed host
+    without a port matches all ports.
     """
     if host in listed or urlsplit(f"//{host}").hostname == "localhost":
         return True
@@ -82,12 +82,12 @@ def is_insecure(
     )
 
 
-def is_cidr(text: str) -> bool:
-    """Return whether an entry is a range of addresses."""
-    if "/" not in text:
+def is_cidr(entry: str) -> bool:
+    """Return whether an entry is an address range in CIDR notation."""
+    if "/" not in entry:
         return False
     try:
-        ipaddress.ip_network(text, strict=False)
+        ipaddress.ip_network(entry, strict=False)
     except ValueError:
         return False
     return True

@@ -24,24 +24,24 @@ class RegistryUnreachable(Internal):
 
 
 class RegistryRefused(Internal):
-    """The registry answered with an error of its own."""
+    """The registry returned an error response."""
 
 
 class NotLoggedIn(RegistryRefused):
-    """The registry requires other credentials: 401, on which the Docker CLI offers a login."""
+    """The credentials are missing or invalid (401); the Docker CLI then prompts for a login."""
 
     http = 401
     grpc = "UNAUTHENTICATED"
 
 
 class RegistryBusy(RegistryRefused):
-    """The registry cannot answer now; `retry_after_s` is the delay that it requests, if any."""
+    """The registry is temporarily unavailable; `retry_after_s` is its Retry-After, if any."""
 
     retry_after_s: float | None = None
 
 
 class TooManyRequests(RegistryBusy):
-    """The registry's limit of pulls is reached: 429."""
+    """The registry's pull rate limit is exceeded (429)."""
 
     http = 429
 
@@ -139,9 +139,9 @@ def push_error(status: int, url: str, body: bytes) -> SkepError:
         case 403:
             return RegistryRefused("denied: requested access to the resource is denied")
         case _:
-            text = body[:_MAX_MESSAGE_LENGTH].decode(errors="replace").strip()
+            body_text = body[:_MAX_MESSAGE_LENGTH].decode(errors="replace").strip()
             return RegistryRefused(
-                f'received unexpected HTTP status {status} of "{_redact_url(url)}": {text}'
+                f'received unexpected HTTP status {status} of "{_redact_url(url)}": {body_text}'
             )
 
 
@@ -157,12 +157,14 @@ def _error_for_status(reference: Reference, status: int, url: str, body: bytes) 
             return TooManyRequests("toomanyrequests: You have reached your pull rate limit.")
         case _:
             kind = RegistryBusy if status >= 500 else RegistryRefused
-            text = body[:_MAX_MESSAGE_LENGTH].decode(errors="replace").strip()
-            return kind(f'received unexpected HTTP status {status} of "{_redact_url(url)}": {text}')
+            body_text = body[:_MAX_MESSAGE_LENGTH].decode(errors="replace").strip()
+            return kind(
+                f'received unexpected HTTP status {status} of "{_redact_url(url)}": {body_text}'
+            )
 
 
 def _redact_url(url: str) -> str:
-    """Return a URL without its query, which may hold a signature that grants access to storage."""
+    """Strip a URL's query, which may contain the signature of a presigned storage URL."""
     return url.partition("?")[0]
 
 

@@ -23,7 +23,8 @@ def is_temporary(error: SkepError) -> bool:
 def is_temporary_for_manifest(error: SkepError) -> bool:
     """Return whether to retry the first request of a pull.
 
-    A wrong host name fails immediately, and so does a pull quota, which lasts for hours.
+    Network errors are not retried, so that a mistyped host name fails immediately. A rate limit is
+    retried only with Retry-After, since pull quotas last for hours.
     """
     if isinstance(error, TooManyRequests):
         return error.retry_after_s is not None
@@ -31,7 +32,10 @@ def is_temporary_for_manifest(error: SkepError) -> bool:
 
 
 def retry_delay_s(error: SkepError, attempt: int) -> float | None:
-    """Return the delay after a failed attempt (from 1); None if the registry demands too long."""
+    """Return the backoff after failed attempt number `attempt`, counted from 1.
+
+    Returns None if the registry's Retry-After exceeds `_MAX_DELAY_S`.
+    """
     requested_s = (error.retry_after_s or 0) if isinstance(error, RegistryBusy) else 0
     if requested_s > _MAX_DELAY_S:
         return None

@@ -1,7 +1,7 @@
 """Search a registry: build the request, and parse the response.
 
-Source:  the registry API's version 1, `GET /v1/search`, which Docker Hub and a few others have;
-version 2 has no search.
+Source:  registry API v1, `GET /v1/search`, which Docker Hub and a few other registries serve.
+         API v2 has no search endpoint.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ _FILTERS = frozenset({"is-automated", "is-official", "stars"})
 
 
 class NoSearch(Unsupported):
-    """The registry has no search."""
+    """The registry does not support search."""
 
     def __init__(self, domain: str, status: int) -> None:
         super().__init__(
-            f"registry {domain} has no search (it answered {status} to /v1/search): list its "
-            "repositories by its own means, such as /v2/_catalog"
+            f"registry {domain} does not support search (/v1/search returned {status}): list its "
+            "repositories another way, such as with /v2/_catalog"
         )
 
 
 class SearchResult(Struct, frozen=True):
-    """One repository that was found."""
+    """A repository that matches the search term."""
 
     star_count: int = 0
     is_official: bool = False
@@ -73,7 +73,7 @@ def read_results(document: bytes) -> list[SearchResult]:
     try:
         return msgspec.json.decode(document, type=_SearchResponse).results or []
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise InvalidArgument(f"the registry's answer is malformed: {error}") from error
+        raise InvalidArgument(f"the registry's response is malformed: {error}") from error
 
 
 def check_filters(filters: Mapping[str, Collection[str]]) -> None:

@@ -1,4 +1,4 @@
-"""Validate the registry settings of daemon.json."""
+"""Validate `registry-mirrors` and `insecure-registries` of daemon.json."""
 
 from __future__ import annotations
 
@@ -21,29 +21,29 @@ class InvalidMirror(InvalidArgument):
 
 
 class InvalidRegistry(InvalidArgument):
-    """An entry that names neither a registry nor a range of addresses."""
+    """An `insecure-registries` entry is not a host, host:port or CIDR range."""
 
     def __init__(self, entry: str) -> None:
         redacted = entry.rpartition("@")[2]
         super().__init__(
-            f"insecure-registries: {redacted!r} is no host, host:port or range of addresses"
+            f"insecure-registries: {redacted!r} is not a host, host:port or CIDR range"
         )
 
 
 def read_mirrors(urls: Iterable[str]) -> tuple[str, ...]:
-    """Return the valid mirrors, each once."""
+    """Return the valid mirrors, without duplicates."""
     return _parse_valid(_parse_mirror, urls)
 
 
 def read_insecure(entries: Iterable[str]) -> tuple[str, ...]:
-    """Return the valid insecure registries and ranges, each once and without a scheme."""
+    """Return the valid insecure registries and CIDR ranges, without duplicates or schemes."""
     return _parse_valid(_parse_insecure, entries)
 
 
 def registry_warnings(
     insecure: Iterable[str], mirrors: Iterable[str], *, is_any_port: bool = False
 ) -> Iterator[str]:
-    """Yield a warning for each entry that is ignored or unwise; passwords are left out."""
+    """Yield a warning for each ignored or questionable entry, with passwords redacted."""
     for entry in insecure:
         try:
             name = _parse_insecure(entry)
@@ -51,7 +51,7 @@ def registry_warnings(
             yield f"{error.message}; it is ignored"
             continue
         if "://" in entry:
-            yield f"insecure-registries: {entry!r} should not have a scheme; {name!r} is taken"
+            yield f"insecure-registries: {entry!r} should not have a scheme; using {name!r}"
         if is_any_port and not is_cidr(name) and urlsplit(f"//{name}").port is None:
             yield f"insecure-registries: {name!r} has no port, so all its ports are insecure"
     for url in mirrors:
@@ -80,7 +80,7 @@ def _parse_mirror(url: str) -> str:
     except ValueError:
         has_host = False
     if not has_host:
-        raise InvalidMirror(redacted, "it names no host")
+        raise InvalidMirror(redacted, "it has no valid host")
     if parts.query or parts.fragment:
         raise InvalidMirror(redacted, "it has a query or a fragment")
     if "@" in parts.netloc:

@@ -47,7 +47,7 @@ def test_volume_is_not_created_over_foreign_files(daemon: Node) -> None:
     result = daemon.docker("volume", "create", "theirs", check=False)
     daemon.docker("volume", "prune", "-af")
 
-    assert "holds files that belong to no volume of Skep's" in result.stderr
+    assert "contains files that do not belong to a Skep volume" in result.stderr
     assert {"theirs/_data/table": "precious"} == _read(daemon.root / "data" / "volumes")
     shutil.rmtree(daemon.root / "data" / "volumes" / "theirs")
 

@@ -184,14 +184,14 @@ HOSTILE: dict[str, tuple[bytes, str]] = {
     "hard link up": (make_tar(entry("h", tarfile.LNKTYPE, linkname="../../etc/shadow")), "outside"),
     "hard link to the host": (
         make_tar(entry("h", tarfile.LNKTYPE, linkname="/etc/shadow")),
-        "which the layer lacks",
+        "which is not in the layer",
     ),
     "hard link through a link": (
         make_tar(
             entry("e", tarfile.SYMTYPE, linkname="/etc"),
             entry("h", tarfile.LNKTYPE, linkname="e/shadow"),
         ),
-        "which the layer lacks",
+        "which is not in the layer",
     ),
     "hard link to a directory": (
         make_tar(entry("d", tarfile.DIRTYPE), entry("h", tarfile.LNKTYPE, linkname="d")),
@@ -205,8 +205,8 @@ HOSTILE: dict[str, tuple[bytes, str]] = {
         "",
     ),
     "through a file": (make_tar((entry("f"), b"x"), (entry("f/g"), b"x")), ""),
-    "whiteout of ..": (make_tar(entry("a/.wh..."), pax=False), "whiteout of nothing"),
-    "whiteout of .": (make_tar(entry("a/.wh..")), "whiteout of nothing"),
+    "whiteout of ..": (make_tar(entry("a/.wh..."), pax=False), "invalid whiteout name"),
+    "whiteout of .": (make_tar(entry("a/.wh..")), "invalid whiteout name"),
     "loop": (
         make_tar(
             entry("a", tarfile.SYMTYPE, linkname="b"),

@@ -313,7 +313,7 @@ def _blob(digit: str, size: int) -> dict[str, Any]:
          "application/vnd.oci.image.manifest.v1+json", "the registry announced"),
         ({"schemaVersion": 1, "fsLayers": []},
          "application/vnd.docker.distribution.manifest.v1+prettyjws", "schema 1"),
-        ({"schemaVersion": 2, "config": _blob("a", -1), "layers": []}, "", "impossible size"),
+        ({"schemaVersion": 2, "config": _blob("a", -1), "layers": []}, "", "invalid size"),
         ({"schemaVersion": 2, "config": _blob("a", 1 << 40), "layers": []}, "", "larger than"),
         ({"schemaVersion": 2, "config": _blob("A", 1), "layers": []}, "", "digest"),
         ({"schemaVersion": 2, "config": {**_blob("a", 1), "digest": "sha256:../../x"},

@@ -68,7 +68,7 @@ def _needs_certificate(config: DaemonConfig) -> bool:
         ({"seccomp-profile": "/nowhere/x.json"}, "seccomp-profile: cannot read /nowhere/x.json"),
         ({"seccomp-profile": "/dev/null"}, "seccomp-profile: /dev/null: Decoding"),
         ({"registry-mirrors": ["mirror.lan"]}, "'mirror.lan': it must begin with https://"),
-        ({"insecure-registries": ["host:5000/team"]}, "'host:5000/team' is no host"),
+        ({"insecure-registries": ["host:5000/team"]}, "'host:5000/team' is not a host"),
         ({"insecure-registries": ["10.0.0.5"]}, "'10.0.0.5' has no port"),
         ({"hosts": ["tcp://127.0.0.1:2375"], "tlsverify": False}, "so TCP has no TLS"),
     ],

@@ -93,7 +93,7 @@ def test_matching_generic_or_missing_content_type_is_accepted() -> None:
 def test_schema_1_is_rejected_with_advice() -> None:
     """It cannot be verified."""
     for media_type in SCHEMA_1:
-        with pytest.raises(SchemaOneRefused, match="push the image anew"):
+        with pytest.raises(SchemaOneRefused, match="push the image again"):
             check_media_type("x", media_type, manifest())
 
 

@@ -20,12 +20,12 @@ def test_valid_mirrors_are_kept_and_deduplicated() -> None:
         ("mirror.lan:5000", "'mirror.lan:5000': it must begin with"),
         ("ftp://mirror.lan", "'ftp://mirror.lan': it must begin with"),
         ("", "'': it must begin with"),
-        ("https://", "'https://': it names no host"),
-        ("https:///v2", "it names no host"),
-        ("https://a b", "it names no host"),
-        ("https://a:x", "it names no host"),
-        ("https://a:99999", "it names no host"),
-        ("https://[::1", "it names no host"),
+        ("https://", "'https://': it has no valid host"),
+        ("https:///v2", "it has no valid host"),
+        ("https://a b", "it has no valid host"),
+        ("https://a:x", "it has no valid host"),
+        ("https://a:99999", "it has no valid host"),
+        ("https://[::1", "it has no valid host"),
         ("https://a.lan/?x=1", "it has a query or a fragment"),
         ("https://a.lan/#x", "it has a query or a fragment"),
         ("https://ann:secret@a.lan", "'https://a.lan': it must not have a user name"),
@@ -50,8 +50,8 @@ def test_scheme_of_insecure_registry_is_stripped_with_a_warning() -> None:
     assert ("r.lan:5000", "s.lan", "10.0.0.0/8", "10.1.2.3/8", "fd00::/8", "10.0.0.1", "[::1]",
             "[::1]:5000") == read_insecure(entries)  # fmt: skip
     assert (
-        "insecure-registries: 'http://r.lan:5000' should not have a scheme; 'r.lan:5000' is taken",
-        "insecure-registries: 'HTTPS://s.lan/' should not have a scheme; 's.lan' is taken",
+        "insecure-registries: 'http://r.lan:5000' should not have a scheme; using 'r.lan:5000'",
+        "insecure-registries: 'HTTPS://s.lan/' should not have a scheme; using 's.lan'",
     ) == tuple(registry_warnings(entries, []))
 
 
@@ -63,4 +63,4 @@ def test_invalid_insecure_registry_is_ignored_with_a_warning(entry: str) -> None
     (warning,) = registry_warnings([entry], [])
 
     assert read_insecure([entry]) == ()
-    assert warning.startswith(f"insecure-registries: {entry!r} is no host")
+    assert warning.startswith(f"insecure-registries: {entry!r} is not a host")
