@@ -1,6 +1,7 @@
-"""Fields that were added to the API's types after their first release.
+"""Compute the oldest format version that can represent a value, from the fields added since.
 
-Older nodes can ignore an added field that has its default value, but would lose any other value.
+An older node can safely ignore an added field that has its default value, but would lose any other
+value.
 """
 
 from __future__ import annotations
@@ -11,26 +12,26 @@ from typing import Any, TypeAlias
 from msgspec import NODEFAULT, Struct, structs
 
 Additions: TypeAlias = Mapping[type[Struct], Mapping[str, int]]
-"""Added fields by Struct, with the version that introduced them."""
+"""Maps each Struct to its added fields, and each field to the version that introduced it."""
 
 
 def version_needed(value: Any, additions: Additions) -> int:
-    """Return the oldest version that can represent a value with all its parts."""
+    """Return the oldest version that can represent a value, including its nested values."""
     match value:
         case Struct():
             added = additions.get(type(value), {})
             return max(
                 (
-                    max(added.get(field.name, 1), version_needed(part, additions))
+                    max(added.get(field.name, 1), version_needed(child, additions))
                     for field in structs.fields(type(value))
-                    if not _is_default(part := getattr(value, field.name), field)
+                    if not _is_default(child := getattr(value, field.name), field)
                 ),
                 default=1,
             )
         case dict():
-            return max((version_needed(part, additions) for part in value.values()), default=1)
+            return max((version_needed(child, additions) for child in value.values()), default=1)
         case list() | tuple():
-            return max((version_needed(part, additions) for part in value), default=1)
+            return max((version_needed(child, additions) for child in value), default=1)
         case _:
             return 1
 

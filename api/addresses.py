@@ -1,4 +1,4 @@
-"""Allocate subnets to networks, and addresses to endpoints."""
+"""IP address management (IPAM): allocate subnets to networks, and addresses to endpoints."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class PoolsExhausted(Internal):
 
 
 class Subnet:
-    """The used addresses of one subnet, without their owners.
+    """Tracks which addresses of a subnet are allocated.
 
     The network address, the broadcast address (IPv4) and `reserved` addresses (the gateway) are
     never allocated. `ip_range` limits `allocate`, but not `claim`.
@@ -83,7 +83,7 @@ class Subnet:
         return self._format(candidate)
 
     def claim(self, address: str) -> str:
-        """Allocate this address.
+        """Allocate a specific address.
 
         Errors:  AddressTaken, AddressOutside, InvalidArgument (malformed).
         """
@@ -113,7 +113,7 @@ class Subnet:
         return unusable + len(self._used), self._last - self._first + 1 - used
 
     def status(self) -> SubnetStatus:
-        """Return `usage` as the API shows it, in 64 bits."""
+        """Return `usage` as the API type, with counts capped at 64 bits."""
         in_use, free = self.usage()
         return SubnetStatus(
             IPsInUse=min(in_use, _MAX_UINT64), DynamicIPsAvailable=min(free, _MAX_UINT64)
@@ -133,23 +133,23 @@ class Subnet:
 
 
 def parse_ip(text: str) -> IPv4Address | IPv6Address:
-    """Parse a user's address. Unlike `ipaddress`, refuse a zone ("%eth0"). Errors: ValueError."""
-    return ip_address(_without_zone(text))
+    """Parse an address. Unlike `ipaddress`, reject a zone id ("%eth0"). Errors: ValueError."""
+    return ip_address(_reject_zone(text))
 
 
 def parse_cidr(text: str) -> IPv4Network | IPv6Network:
-    """Parse a user's subnet, whose host bits may be set; refuse a zone. Errors: ValueError."""
-    return ip_network(_without_zone(text), strict=False)
+    """Parse a subnet, whose host bits may be set; reject a zone id. Errors: ValueError."""
+    return ip_network(_reject_zone(text), strict=False)
 
 
 def has_plain_zone(address: str) -> bool:
-    """Return whether an address has no zone, or one that can name an interface."""
+    """Return whether an address has no IPv6 zone id, or one that is a valid interface name."""
     _, has_zone, zone = address.partition("%")
     return not has_zone or _INTERFACE.fullmatch(zone) is not None
 
 
-def _without_zone(text: str) -> str:
-    # `ipaddress` keeps nearly any text as a zone, and would pass it on into firewall rules.
+def _reject_zone(text: str) -> str:
+    # `ipaddress` accepts almost any text as a zone id, which could end up in firewall rules.
     if "%" in text:
         raise ValueError(f"{text!r} has a zone")
     return text
@@ -158,7 +158,7 @@ def _without_zone(text: str) -> str:
 def local_address(listen: str) -> str:
     """Return the `host:port` at which this machine reaches its own gRPC server.
 
-    The advertised address is for other nodes: behind NAT it may not lead back here.
+    The advertised address is for other nodes: behind NAT it may be unreachable locally.
     """
     host, _, port = listen.rpartition(":")
     # gRPC binds both IP families for either wildcard.
@@ -166,15 +166,15 @@ def local_address(listen: str) -> str:
 
 
 def first_address(subnet: str) -> str:
-    """Return the first usable address, which a gateway gets by default."""
+    """Return the first usable address, the default for a subnet's gateway."""
     network = ip_network(subnet)
     return str(network[1] if network.num_addresses > 2 else network[0])
 
 
 def version_of(address: str) -> int:
-    """Return the IP version of a valid address, which may have a suffix such as a prefix length.
+    """Return the IP version of a valid address, with or without a prefix length.
 
-    Does not parse the address, for speed with thousands of them.
+    Does not parse the address, because callers process thousands of addresses.
     """
     return 6 if ":" in address else 4
 
@@ -231,7 +231,7 @@ class _PoolRange:
             yield type(self.pool)((base + (number << shift), self._prefix))
 
     def index_of(self, subnet: IPv4Network | IPv6Network) -> int | None:
-        """Return the index of the subnet in which `subnet` starts; None outside the pool."""
+        """Return the index of the pool's subnet that `subnet` starts in; None if outside."""
         if subnet.version != self.pool.version or not subnet.overlaps(self.pool):
             return None
         shift = self.pool.max_prefixlen - self._prefix

@@ -1,7 +1,7 @@
 """Errors about a cluster's objects, with Docker's messages.
 
-Messages of Docker's managers reach clients with gRPC's prefix, and clients match the whole text;
-`rpc_text` adds the prefix. `InvalidSpec` is for errors in the spec itself.
+Docker passes SwarmKit's errors to clients with the gRPC prefix (`rpc error: code = …`), and clients
+match the whole text, so `rpc_text` adds that prefix. `InvalidSpec` is for errors in a spec.
 Source of the statuses: Engine API 1.56; a failed precondition gives 400.
 """
 
@@ -13,12 +13,12 @@ from api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unsupport
 
 
 def rpc_text(code: str, text: str) -> str:
-    """Return a message as gRPC clients print it."""
+    """Format a message as a gRPC status error, as Go clients print it."""
     return f"rpc error: code = {code} desc = {text}"
 
 
 class InvalidSpec(InvalidArgument):
-    """A spec that the managers refuse: 400."""
+    """The spec is invalid: 400."""
 
     def __init__(self, text: str) -> None:
         super().__init__(rpc_text("InvalidArgument", text))
@@ -36,7 +36,7 @@ class FailedPrecondition(SkepError):
 
 
 class Unimplemented(Unsupported):
-    """A change that services do not allow: 501."""
+    """The requested change to a service is not supported: 501."""
 
     def __init__(self, text: str) -> None:
         super().__init__(rpc_text("Unimplemented", text))
@@ -103,21 +103,21 @@ class NameConflict(Conflict):
 
 
 class ServiceExists(NameConflict):
-    """A service has the name."""
+    """A service with this name already exists."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"name conflicts with an existing object: service {name} already exists")
 
 
 class SecretExists(NameConflict):
-    """A secret has the name."""
+    """A secret with this name already exists."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"secret {name} already exists")
 
 
 class ConfigExists(NameConflict):
-    """A config has the name."""
+    """A config with this name already exists."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"config {name} already exists")
@@ -173,23 +173,23 @@ class OldNetworksChange(Unimplemented):
 
 
 class NoPreviousSpec(FailedPrecondition):
-    """A service that was never updated has nothing to roll back to."""
+    """A service that was never updated cannot be rolled back."""
 
     def __init__(self, service_id: str) -> None:
         super().__init__(f"service {service_id} does not have a previous spec")
 
 
 class PublishedPortTaken(InvalidSpec):
-    """Another service publishes the port; `how` is "an ingress" or "a host-published"."""
+    """Another service publishes the port; `mode` is "an ingress" or "a host-published"."""
 
-    def __init__(self, port: int, name: str, service_id: str, how: str) -> None:
+    def __init__(self, port: int, name: str, service_id: str, mode: str) -> None:
         super().__init__(
-            f"port '{port}' is already in use by service '{name}' ({service_id}) as {how} port"
+            f"port '{port}' is already in use by service '{name}' ({service_id}) as {mode} port"
         )
 
 
 class IngressAttachment(InvalidSpec):
-    """A service joins the ingress network by publishing ports, and cannot name it."""
+    """A service joins the ingress network by publishing ports, not by attaching explicitly."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f'Service cannot be explicitly attached to the ingress network "{name}"')

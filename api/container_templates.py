@@ -1,7 +1,7 @@
 """Expand template placeholders in a service's container spec.
 
 Managers expand them with sample values to validate them; agents use the task's own values.
-Source: docker service create, `--hostname`, `--env` and `--mount` may hold placeholders.
+Source: docker service create, `--hostname`, `--env` and `--mount` may contain placeholders.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class TemplateContext(Struct, frozen=True, kw_only=True):
     task_slot: str
 
     def to_record(self) -> Record:
-        """Return the context as templates see it."""
+        """Return the context as a Go struct, the template's data."""
         service = {
             b"ID": self.service_id.encode(),
             b"Name": self.service_name.encode(),

@@ -1,4 +1,4 @@
-"""Advice for bind mounts of Docker's data root, which has none of Skep's data."""
+"""A hint for bind mounts of `/var/lib/docker`, which contains none of Skep's data."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ _DOCKER_DATA_ROOT = PurePosixPath("/var/lib/docker")
 
 
 def data_root_hint(source: str, data_root: str = "/var/lib/skep") -> str:
-    """Return the advice for a source inside Docker's data root; "" for any other source."""
+    """Return a hint if a mount's source is inside Docker's data root; otherwise ""."""
     path, own_root = PurePosixPath(source), PurePosixPath(data_root)
     if not path.is_relative_to(_DOCKER_DATA_ROOT) or own_root.is_relative_to(_DOCKER_DATA_ROOT):
         return ""

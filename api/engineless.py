@@ -1,6 +1,6 @@
 """Managers without an engine: their nodes cannot run tasks, and stay drained.
 
-Such a node lists a marker among its plugins, a field that managers of every release store.
+Such a node reports a marker in its plugin list, because managers of all releases store that field.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The errors that Skep returns to clients: HTTP status, gRPC code and message.
 
 Clients match on messages, so each text exists only once, in its class. An error that only one
-feature raises is defined beside that feature; shared errors are defined here.
+feature raises is defined in that feature's package; shared errors are defined here.
 
 Source of the statuses: Engine API 1.56, the responses of each operation.
 """
@@ -12,7 +12,7 @@ from typing import ClassVar
 
 
 class SkepError(Exception):
-    """Base of all errors for clients; `message` is the text that they read."""
+    """Base class of all errors that are returned to clients, with `message` as their text."""
 
     http: ClassVar[int] = 500
     grpc: ClassVar[str] = "INTERNAL"

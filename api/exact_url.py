@@ -1,4 +1,4 @@
-"""URLs for aiohttp that are sent as they were written. Import this module only with aiohttp."""
+"""Build URLs that aiohttp sends verbatim. Import this module only where aiohttp is used."""
 
 from __future__ import annotations
 

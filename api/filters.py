@@ -1,4 +1,4 @@
-"""The `filters` argument of lists, prunes and events."""
+"""Parse and apply the `filters` query parameter (`--filter`) of list, prune and event requests."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class Filters(Mapping[str, tuple[str, ...]]):
                 raise InvalidFilter(key)
 
     def flag(self, key: str) -> bool | None:
-        """Return a boolean filter; None if it is missing. Errors: InvalidFilter."""
+        """Return the value of a boolean filter; None if it is absent. Errors: InvalidFilter."""
         values = frozenset(self._values.get(key, ()))
         if not values:
             return None
@@ -68,8 +68,8 @@ class Filters(Mapping[str, tuple[str, ...]]):
 def parse_filters(text: str) -> Filters:
     """Parse the filters of a query string: `{"k": {"v": true}}` or the older `{"k": ["v"]}`.
 
-    One object may mix both forms. As in Docker, a value that is marked as false still filters, so
-    that a prune never selects more because of it; only `flag` ignores it. "" means no filters.
+    One object may mix both forms. As in Docker, a value mapped to false still applies, so it can
+    never widen a prune; only `Filters.flag` ignores it. "" means no filters.
     Errors:  InvalidArgument for any other text.
     """
     if not text:

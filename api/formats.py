@@ -1,6 +1,6 @@
 """The format versions of this release's files and of the cluster's state.
 
-`docs/formats.md` describes them. A release reads all earlier versions, and tests check that.
+`docs/formats.md` describes them. Every release can read all earlier versions.
 """
 
 from __future__ import annotations

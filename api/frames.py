@@ -1,6 +1,6 @@
-"""The multiplexed stream that attach, exec and logs send when there is no terminal.
+"""The multiplexed stream (Docker's stdcopy format) of attach, exec and logs without a TTY.
 
-Shape of a frame:   1 byte stream number, 3 zero bytes, payload length (uint32, big-endian),
+Frame layout:       1 byte stream number, 3 zero bytes, payload length (uint32, big-endian),
                     payload.
 Source:             Engine API, "Attach to a container", stream format.
 """

@@ -1,13 +1,13 @@
-"""Read JSON as Go's decoder does: null means absent, and field names ignore case.
+"""Decode JSON as Go's `encoding/json` does: null means absent, and field names ignore case.
 
-A key that differs from a field's name only by case stands for that field. If the object also has
-the exact name, the field is named twice, which is refused unless the values are equal.
+A cleaner is a function that normalizes decoded JSON before msgspec converts it to a type:
 
-Clients written in Go send null for every empty list and map. A null is dropped if the field's type
-has no None, so that the default applies. Inside a map or list, it becomes the zero value of its
-type, which keeps the key or position. If the type allows None, it stays.
-
-A string becomes a list with one element if the type says so (`takes_string`).
+- A key that differs from a field's name only by case is renamed to that field. If the field is
+  then specified twice with different values, the object is rejected.
+- Go clients send null for every empty list and map. A null field is dropped, so that its default
+  applies. A null in a map or list becomes the element type's zero value. If the type allows None,
+  the null is kept.
+- A string becomes a one-element list if the type is marked with `takes_string`.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from msgspec.inspect import (
 
 from api.json_keys import DuplicateKey, check_value_count, fold_key
 
-Clean = Callable[[Any], Any]
+Cleaner = Callable[[Any], Any]
 
 _ZEROS: dict[type[Type], Callable[[], Any]] = {
     BoolType: bool,
@@ -48,8 +48,8 @@ _ZEROS: dict[type[Type], Callable[[], Any]] = {
 }
 
 
-def go_cleaner(kind: Any) -> Clean:
-    """Return the function that prepares decoded JSON for conversion to `kind`."""
+def go_cleaner(kind: Any) -> Cleaner:
+    """Return the function that normalizes decoded JSON for conversion to the type `kind`."""
     return _CleanerFactory().for_type(type_info(kind))
 
 
@@ -57,7 +57,7 @@ _cached_cleaner = cache(go_cleaner)
 
 
 def decode_like_go(text: str, kind: Any) -> Any:
-    """Decode JSON that a request holds in a string, such as a query argument.
+    """Decode JSON that is embedded in a string, such as a query parameter.
 
     Errors:  msgspec.MsgspecError; DuplicateKey, TooManyValues.
     """
@@ -73,9 +73,9 @@ class _CleanerFactory:
     """Builds one cleaner per struct and reuses it, so that recursive types terminate."""
 
     def __init__(self) -> None:
-        self._structs: dict[type, Clean] = {}
+        self._structs: dict[type, Cleaner] = {}
 
-    def for_type(self, kind: Type) -> Clean:
+    def for_type(self, kind: Type) -> Cleaner:
         match kind:
             case StructType():
                 return self._for_struct(kind)
@@ -89,10 +89,10 @@ class _CleanerFactory:
                 return self._for_union(kind)
         return _identity
 
-    def _for_struct(self, kind: StructType) -> Clean:
+    def _for_struct(self, kind: StructType) -> Cleaner:
         if kind.cls in self._structs:
             return self._structs[kind.cls]
-        fields: dict[str, tuple[bool, Clean]] = {}
+        fields: dict[str, tuple[bool, Cleaner]] = {}
         names: dict[str, str] = {}
 
         def clean(value: Any) -> Any:
@@ -120,10 +120,10 @@ class _CleanerFactory:
             names.setdefault(fold_key(field.encode_name), field.encode_name)
         return clean
 
-    def _for_field(self, field: Field) -> tuple[bool, Clean]:
+    def _for_field(self, field: Field) -> tuple[bool, Cleaner]:
         return _accepts_none(field.type), self.for_type(field.type)
 
-    def _for_map(self, item: Type) -> Clean:
+    def _for_map(self, item: Type) -> Cleaner:
         inner, zero = self.for_type(item), _zero_factory(item)
 
         def clean(value: Any) -> Any:
@@ -137,7 +137,7 @@ class _CleanerFactory:
 
         return clean
 
-    def _for_list(self, item: Type, *, takes_string: bool = False) -> Clean:
+    def _for_list(self, item: Type, *, takes_string: bool = False) -> Cleaner:
         inner, zero = self.for_type(item), _zero_factory(item)
 
         def clean(value: Any) -> Any:
@@ -149,7 +149,7 @@ class _CleanerFactory:
 
         return clean
 
-    def _for_union(self, kind: UnionType) -> Clean:
+    def _for_union(self, kind: UnionType) -> Cleaner:
         cleaners = [
             cleaner for part in kind.types if (cleaner := self.for_type(part)) is not _identity
         ]
@@ -163,7 +163,7 @@ class _CleanerFactory:
 
 
 def _canonical(value: Any) -> bytes:
-    """Encode a value for comparison: in Python, 1 equals True."""
+    """Encode a value for strict comparison, since `1 == True` in Python."""
     return msgspec.json.encode(value, order="deterministic")
 
 

@@ -1,4 +1,4 @@
-"""Parse booleans and sizes as Go programs do."""
+"""Parse booleans and sizes as Go's `strconv` and Docker's `go-units` do."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def parse_bool(text: str) -> bool | None:
 def parse_size(text: str, kilo: int = 1024) -> int | None:
     """Parse a size such as "10m" or "1.5 GB" into bytes; return None for any other text.
 
-    `kilo` is the number of bytes that a k means: 1024 for memory, 1000 for log files.
+    `kilo` is the base of the unit prefixes: 1024 for memory, 1000 for log files.
     """
     match = _SIZE.fullmatch(text)
     return int(float(match[1]) * kilo ** _POWERS[match[2].lower()]) if match else None

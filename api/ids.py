@@ -1,6 +1,7 @@
-"""Identifiers: 64 hex digits for containers, networks and execs, of which 12 are the short form.
+"""Generate random ids.
 
-Objects of a cluster have 25 letters and digits instead.
+Containers, networks and execs have 64 hex digits, of which the first 12 are the short id. Swarm
+objects have 25 base-36 digits.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ def new_id() -> str:
 
 
 def short_id(full_id: str) -> str:
-    """Return the first 12 digits, after any algorithm (`sha256:`)."""
+    """Return the first 12 digits of an id, without any algorithm prefix (`sha256:`)."""
     return full_id.rpartition(":")[2][:12]
 
 

@@ -1,4 +1,4 @@
-"""Word JSON syntax errors as Go's decoder does, since Docker's clients know those messages."""
+"""Translate JSON syntax errors into the messages of Go's decoder, which Docker clients expect."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _CONTEXTS = {
 
 
 def describe_json_error(raw: bytes, reason: str) -> str:
-    """Return the message for a body that msgspec refused with `reason`."""
+    """Return the error message for a body that msgspec rejected with `reason`."""
     if reason == "Input data was truncated":
         return "invalid JSON: unexpected EOF"
     match = _MALFORMED.fullmatch(reason)

@@ -1,8 +1,8 @@
-"""Check the keys of a request's JSON: no conflicting duplicates, and the spelling of fields.
+"""Validate request JSON: size limits, conflicting duplicate keys, and the case of field names.
 
-Go's decoder ignores the case of field names, and of two keys for one field it takes the last. A
-proxy in front of the daemon may have checked the other key, so duplicates whose values differ are
-refused. Equal values cannot deceive it, and docker-java sends such a pair.
+Go's decoder ignores the case of field names, and the last duplicate key wins. An authorizing proxy
+in front of the daemon may have checked the other key, so duplicates with different values are
+rejected. Duplicates with equal values are harmless, and docker-java sends them.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from msgspec.inspect import (
 
 from api.errors import InvalidArgument
 
-# Decoding takes time and memory for each value, however short its text is. The members of a map
-# are cheap; each array element and each object is validated later.
+# Decoding costs time and memory per value, however short. Map members are cheap, so their limit is
+# higher than that of array elements and objects, which are each validated later.
 VALUE_LIMIT = 25_000
 MEMBER_LIMIT = 110_000
 _TOO_DEEP = b"[" * 1000
@@ -53,10 +53,10 @@ class DuplicateKey(InvalidArgument):
 
 
 def check_value_count(raw: bytes) -> None:
-    """Refuse JSON with too many values, without decoding it. Errors: InvalidArgument."""
+    """Reject JSON with too many values, without decoding it. Errors: InvalidArgument."""
     if len(raw) <= VALUE_LIMIT:
         return
-    # Count outside the strings. A member has at most two: its key, and its value.
+    # Count the punctuation outside of strings. A member has at most two strings: key and value.
     max_quotes = 4 * MEMBER_LIMIT + 2 * VALUE_LIMIT
     unescaped = raw.replace(b"\\\\", b"..").replace(b'\\"', b"..") if b'\\"' in raw else raw
     if unescaped.count(b'"') > max_quotes:
@@ -78,7 +78,7 @@ def check_value_count(raw: bytes) -> None:
 
 
 def fold_key(key: str) -> str:
-    """Return a key in the form in which Go's decoder compares it."""
+    """Case-fold a key as Go's decoder does when it matches field names."""
     if len(key) > _FIELD_NAME_LIMIT:
         return key
     return (
@@ -92,13 +92,13 @@ class KeyScanner:
     def __init__(self, kind: Any) -> None:
         names = set(_field_names(type_info(kind), set()))
         spellings = Counter(map(fold_key, names))
-        # The scanner does not know which struct an object is. If one struct has `name` and
-        # another `Name`, either key may be misspelled in this object.
+        # The scanner does not know which struct an object belongs to. If one struct has `name` and
+        # another `Name`, neither key counts as an exact match.
         self._names = frozenset(name for name in names if spellings[fold_key(name)] == 1)
         self._folded_names = frozenset(spellings)
 
     def has_exact_keys(self, text: str) -> bool:
-        """Return whether all keys are spelled exactly like their fields. Thread-safe.
+        """Return whether all keys match their field names in case too. Thread-safe.
 
         Errors:  DuplicateKey; json.JSONDecodeError.
         """
@@ -125,7 +125,7 @@ class KeyScanner:
         return is_exact
 
     def _has_exact_members(self, members: dict[str, Any]) -> bool:
-        if len(members) > _MAX_FIELDS:  # a map: cleaning it is cheaper than folding its keys
+        if len(members) > _MAX_FIELDS:  # a map: cheaper to normalize than to case-fold
             return False
         return self._names.issuperset(members) or self._folded_names.isdisjoint(
             map(fold_key, members.keys() - self._names)

@@ -1,4 +1,4 @@
-"""Check the labels of requests whose responses have no field for warnings."""
+"""Validate labels and log the warnings, for endpoints whose responses cannot carry warnings."""
 
 from __future__ import annotations
 

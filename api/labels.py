@@ -1,4 +1,4 @@
-"""Skep's own labels, the objects that they apply to, and checks for mistyped labels."""
+"""The registry of `skep.*` labels and their scopes, and detection of mistyped labels."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class LabelScope(StrEnum):
 
     SERVICE = "a service (--label, or deploy.labels in a stack file)"
     CONTAINER = "a container"
-    SECRET = "a secret or config"  # noqa: S105 - no password
+    SECRET = "a secret or config"  # noqa: S105 - not a password
     NETWORK = "a network's labels"
     NETWORK_OPTIONS = "a network's options (--opt, or driver_opts in a stack file)"
     VOLUME = "a volume"
@@ -29,7 +29,10 @@ class LabelScope(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Label:
-    """A label that Skep reads. is_switch: `auto` turns it on. is_internal: Skep also writes it."""
+    """A label that Skep reads.
+
+    is_switch: the value `auto` enables it. is_internal: Skep also sets it itself.
+    """
 
     scopes: tuple[LabelScope, ...] = (LabelScope.SERVICE,)
     is_switch: bool = False
@@ -92,23 +95,23 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.version-of": Label((LabelScope.SECRET,), is_internal=True),
 }
 
-# Any other label of these families is a mistake.
-_FAMILIES: Final = ("skep.acme.", "skep.http.", "skep.rollout.", "skep.schedule.")
+# An unknown label under one of these prefixes is always rejected.
+_RESERVED_PREFIXES: Final = ("skep.acme.", "skep.http.", "skep.rollout.", "skep.schedule.")
 _OFF: Final = frozenset({"off", "false", "no", "0", "never", "none", "manual", "disabled", ""})
 _PREFIX: Final = re.compile(r"""[\s"']{0,8}skep(?P<separator>[._-])""", re.IGNORECASE)
 _SEPARATORS: Final = re.compile(r"""[\s"'._-]+""")
-# Managers index every label of an object in one turn of their event loop.
+# Managers index all labels of an object without yielding to the event loop, so limit their number.
 COUNT_LIMIT: Final = 5000
 _UNINDEXED: Final = (LabelScope.CONTAINER, LabelScope.VOLUME, LabelScope.NETWORK_OPTIONS)
-_KEY_LIMIT: Final = 100
-_COMPARED_LIMIT: Final = 48
-_REPORT_LIMIT: Final = 20
+_MAX_QUOTED_LENGTH: Final = 100
+_MAX_COMPARED_LENGTH: Final = 48
+_MAX_WARNINGS: Final = 20
 _TYPO_SIMILARITY: Final = 0.85
 _HINT_SIMILARITY: Final = 0.7
 
 
 class MistypedLabel(InvalidArgument):
-    """A label is evidently meant for Skep, but would have no effect."""
+    """A label is clearly intended for Skep, but would have no effect."""
 
 
 def check_labels(
@@ -116,7 +119,7 @@ def check_labels(
 ) -> list[str]:
     """Return a warning for each label that has Skep's prefix but no effect in this scope.
 
-    stored: labels that the object has or had. They are never refused, so it can still be updated.
+    stored: the object's current and earlier labels. These are never rejected, to allow updates.
     Errors:  MistypedLabel, for a new label that is clearly a mistake; InvalidArgument for too many.
     """
     if scope not in _UNINDEXED and len(labels) > max([COUNT_LIMIT, *map(len, stored)]):
@@ -129,20 +132,20 @@ def check_labels(
     unchanged = {key for old in stored for key in suspects if old.get(key) == labels[key]}
     suspects.sort(key=unchanged.__contains__)
     warnings = []
-    for key in suspects[:_REPORT_LIMIT]:
-        advice, is_mistake = _diagnose(key, scope)
-        message = f"label {json.dumps(key[:_KEY_LIMIT])} has no effect: {advice}"
+    for key in suspects[:_MAX_WARNINGS]:
+        hint, is_mistake = _diagnose(key, scope)
+        message = f"label {json.dumps(key[:_MAX_QUOTED_LENGTH])} has no effect: {hint}"
         if is_mistake and key not in unchanged:
             raise MistypedLabel(message)
-        if advice:
+        if hint:
             warnings.append(message)
-    if warnings and len(suspects) > _REPORT_LIMIT:
-        warnings.append(f"{len(suspects) - _REPORT_LIMIT} more labels of this kind have no effect")
+    if warnings and len(suspects) > _MAX_WARNINGS:
+        warnings.append(f"{len(suspects) - _MAX_WARNINGS} more labels of this kind have no effect")
     return warnings
 
 
 def check_network_labels(request: NetworkCreateRequest) -> str:
-    """Return the warning about a new network's labels and options. Errors: MistypedLabel."""
+    """Return the warnings about a new network's labels and options. Errors: MistypedLabel."""
     warnings = check_labels(request.Labels or {}, LabelScope.NETWORK)
     return "; ".join(warnings + check_labels(request.Options or {}, LabelScope.NETWORK_OPTIONS))
 
@@ -159,7 +162,7 @@ def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
 
 
 def _diagnose(key: str, scope: LabelScope) -> tuple[str, bool]:
-    """Return advice on a label without effect ("" for none), and whether it is a clear mistake."""
+    """Return a hint for an ineffective label ("" for none), and whether to reject the label."""
     if label := LABELS.get(_table_key(key)):
         if scope in label.scopes:
             return "write the value auto or off", True
@@ -168,22 +171,22 @@ def _diagnose(key: str, scope: LabelScope) -> tuple[str, bool]:
 
 
 def _diagnose_unknown(key: str, scope: LabelScope) -> tuple[str, bool]:
-    name, similarity = _closest_label(key[:_COMPARED_LIMIT])
+    name, similarity = _closest_label(key[:_MAX_COMPARED_LENGTH])
     scopes = LABELS[name].scopes
     scope_hint = "" if scope in scopes else f" on {' or '.join(scopes)}"
     if similarity >= _TYPO_SIMILARITY:
         return f"write {name}{scope_hint}", True
-    for family in _FAMILIES:
-        if key.lower().startswith(family):
-            members = ", ".join(member for member in LABELS if member.startswith(family))
+    for reserved_prefix in _RESERVED_PREFIXES:
+        if key.lower().startswith(reserved_prefix):
+            members = ", ".join(member for member in LABELS if member.startswith(reserved_prefix))
             return f"the labels of this kind are {members}", True
     prefix = _PREFIX.match(key)
     if prefix is None or prefix["separator"] != ".":
-        return "", False  # `skep-demo` is the user's own
+        return "", False  # a label such as `skep-demo` is not meant for Skep
     if similarity >= _HINT_SIMILARITY:
-        # The response for a secret or the swarm has no warnings that a client would show.
-        is_refused = scope in scopes and scope is not LabelScope.SERVICE
-        return f"Skep has no such label; did you mean {name}{scope_hint}?", is_refused
+        # Clients show no warnings for secrets or the swarm, so reject the label instead.
+        is_rejected = scope in scopes and scope is not LabelScope.SERVICE
+        return f"Skep has no such label; did you mean {name}{scope_hint}?", is_rejected
     return "Skep has no such label", False
 
 

@@ -1,6 +1,6 @@
-"""Filter values that are patterns: regular expressions in the syntax of Go's `regexp`, RE2.
+"""Match filter values as regular expressions in RE2 syntax, as Go's `regexp` does.
 
-RE2 takes time linear in pattern and text, whatever a client sends; Python's `re` does not.
+RE2 runs in linear time for any pattern that a client sends; Python's `re` does not.
 Why this library: docs/decisions/0017-patterns-by-re2.md
 """
 

@@ -1,4 +1,4 @@
-"""Remove the fields of a request that its API version does not have, as Docker does."""
+"""Ignore request fields that are newer than the request's API version, as Docker does."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def without_newer_fields(
 ) -> tuple[T, list[str]]:
     """Return the request with newer fields reset, and a warning for each of them that was set.
 
-    `added` has the first version of each field by its path. A path passes through lists and maps:
+    `added` maps each field's path to the version that added it. Paths traverse lists and maps:
     "HostConfig.Mounts.BindOptions.NonRecursive".
     """
     warnings = []

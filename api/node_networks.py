@@ -1,4 +1,4 @@
-"""The predefined networks of every node, with ids that are the same on all nodes.
+"""The predefined networks (bridge, host, none), whose ids are the same on all nodes.
 
 The Docker CLI replaces a network's name with its id on the node that it is connected to. Fixed ids
 let managers recognize a predefined network, whichever node runs the tasks.
@@ -13,7 +13,7 @@ NODE_NETWORKS: Mapping[str, str] = {
     name: hashlib.sha256(f"node network {name}".encode()).hexdigest()
     for name in ("bridge", "host", "none")
 }
-"""Ids by name."""
+"""Maps each network's name to its id."""
 
 _NAMES = {network_id: name for name, network_id in NODE_NETWORKS.items()}
 

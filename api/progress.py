@@ -1,4 +1,4 @@
-"""Progress messages: the JSON objects, one per line, that long image operations stream.
+"""Progress messages (Docker's `jsonmessage`): the JSON lines that pull, push and build stream.
 
 The Docker CLI draws its progress bars from them. Field order is fixed: status, progressDetail,
 progress, id.
@@ -36,19 +36,19 @@ class _ErrorLine(Struct):
     error: str
 
 
-def status_line(status: str, item: str = "") -> bytes:
-    """Return a plain status message; `item` is the id that it refers to, if any."""
-    return _encode_line(_Line(status, id=item or UNSET))
+def status_line(status: str, item_id: str = "") -> bytes:
+    """Return a plain status message; `item_id` is the id that it refers to, if any."""
+    return _encode_line(_Line(status, id=item_id or UNSET))
 
 
-def step_line(status: str, item: str) -> bytes:
+def step_line(status: str, item_id: str) -> bytes:
     """Return a message with the current status of a layer."""
-    return _encode_line(_Line(status, _Detail(), id=item))
+    return _encode_line(_Line(status, _Detail(), id=item_id))
 
 
-def progress_line(status: str, item: str, current: int, total: int) -> bytes:
+def progress_line(status: str, item_id: str, current: int, total: int) -> bytes:
     """Return a message that updates a layer's bar; sizes in bytes, `total` 0 when unknown."""
-    return _encode_line(_Line(status, _Detail(current, total), render_bar(current, total), item))
+    return _encode_line(_Line(status, _Detail(current, total), render_bar(current, total), item_id))
 
 
 def stream_line(text: str) -> bytes:
@@ -61,9 +61,9 @@ def aux_line(value: object) -> bytes:
     return _encoder.encode({"progressDetail": {}, "aux": value}) + b"\r\n"
 
 
-def build_aux_line(value: object, item: str = "") -> bytes:
-    """Return a build's `aux` message; `item` is the id that names the kind of data."""
-    id_field = {"id": item} if item else {}
+def build_aux_line(value: object, item_id: str = "") -> bytes:
+    """Return a build's `aux` message; `item_id` is the id that names the kind of data."""
+    id_field = {"id": item_id} if item_id else {}
     return _encoder.encode({**id_field, "aux": value}) + b"\r\n"
 
 
@@ -80,7 +80,7 @@ def _encode_line(line: _Line) -> bytes:
 
 
 def render_bar(current: int, total: int) -> str:
-    """Return `[=====>     ]  1.05MB/4.2MB`, or the size alone when the total is unknown."""
+    """Return `[=====>     ]  1.05MB/4.2MB`, or only the size if the total is unknown."""
     if total <= 0:
         return f"{human_size(current):>8}" if current > 0 else ""
     current = min(current, total)

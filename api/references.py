@@ -17,9 +17,9 @@ from api.errors import InvalidArgument
 DEFAULT_DOMAIN = "docker.io"
 DEFAULT_TAG = "latest"
 _LEGACY_DOMAIN = "index.docker.io"
-_OFFICIAL = "library"
-_PATH_LIMIT = 255
-_TEXT_LIMIT = 4096
+_OFFICIAL_NAMESPACE = "library"
+_MAX_PATH_LENGTH = 255
+_MAX_REFERENCE_LENGTH = 4096
 
 _COMPONENT = r"[a-z0-9]+(?:(?:__|[._]|-+)[a-z0-9]+)*"
 _LABEL = r"[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?"
@@ -39,7 +39,7 @@ DIGEST_HEX_LENGTHS = {"sha256": 64, "sha384": 96, "sha512": 128}
 
 
 class InvalidReference(InvalidArgument):
-    """The text is not an image name."""
+    """The string is not a valid image reference."""
 
     def __init__(self, message: str = "invalid reference format") -> None:
         super().__init__(message)
@@ -48,7 +48,7 @@ class InvalidReference(InvalidArgument):
 class Reference(Struct, frozen=True, order=True):
     """A complete image name: `domain/path[:tag][@digest]`, the domain always present.
 
-    `tag` and `digest` are "" when the name has none; both may be there.
+    `tag` and `digest` are "" when the name has none; it may have both.
     """
 
     domain: str
@@ -67,7 +67,7 @@ class Reference(Struct, frozen=True, order=True):
         if self.domain != DEFAULT_DOMAIN:
             return self.name
         first, _, rest = self.path.partition("/")
-        return rest if first == _OFFICIAL and rest and "/" not in rest else self.path
+        return rest if first == _OFFICIAL_NAMESPACE and rest and "/" not in rest else self.path
 
     @property
     def familiar(self) -> str:
@@ -115,11 +115,13 @@ def parse_normalized(text: str) -> Reference:
         raise InvalidReference(
             f"invalid reference format: repository name ({repository}) must be lowercase"
         )
-    parts = _REFERENCE.fullmatch(f"{domain}/{rest}") if len(text) <= _TEXT_LIMIT else None
+    parts = _REFERENCE.fullmatch(f"{domain}/{rest}") if len(text) <= _MAX_REFERENCE_LENGTH else None
     if parts is None:
         raise InvalidReference
-    if len(parts["path"]) > _PATH_LIMIT:
-        raise InvalidReference(f"repository name must not be more than {_PATH_LIMIT} characters")
+    if len(parts["path"]) > _MAX_PATH_LENGTH:
+        raise InvalidReference(
+            f"repository name must not be more than {_MAX_PATH_LENGTH} characters"
+        )
     digest = check_digest(parts["digest"]) if parts["digest"] else ""
     return Reference(parts["domain"], parts["path"], parts["tag"] or "", digest)
 
@@ -135,7 +137,7 @@ def _split_domain(text: str) -> tuple[str, str]:
     if domain == _LEGACY_DOMAIN:
         domain = DEFAULT_DOMAIN
     if domain == DEFAULT_DOMAIN and "/" not in rest:
-        rest = f"{_OFFICIAL}/{rest}"
+        rest = f"{_OFFICIAL_NAMESPACE}/{rest}"
     return domain, rest
 
 
@@ -158,7 +160,7 @@ def check_digest(text: str) -> str:
 
 
 def is_domain(text: str) -> bool:
-    """Return whether a text can be a registry's host and port in an image name."""
+    """Return whether a string is a valid registry domain, with an optional port."""
     return _WHOLE_DOMAIN.fullmatch(text) is not None
 
 

@@ -12,7 +12,7 @@ from api.errors import Conflict, InvalidArgument, Unauthenticated, Unavailable
 
 
 class NotInSwarm(Unavailable):
-    """The node is in no swarm."""
+    """The node is not part of a swarm."""
 
     def __init__(self) -> None:
         super().__init__("This node is not part of a swarm")
@@ -29,7 +29,7 @@ class AlreadyInSwarm(Unavailable):
 
 
 class NotManager(Unavailable):
-    """The node is in no swarm, and the request needs a manager."""
+    """The request needs a manager, but the node is not part of a swarm."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -103,7 +103,7 @@ class CertificatesExpired(Unavailable):
 
 
 class JoinTimedOut(Unavailable):
-    """The join takes longer than the client waits, and continues."""
+    """The join request timed out; the join continues in the background."""
 
     def __init__(self, last_error: str = "") -> None:
         super().__init__(
@@ -114,7 +114,7 @@ class JoinTimedOut(Unavailable):
 
 
 class ManagerLeaves(Unavailable):
-    """A manager can leave only by force; `warning` is the reason."""
+    """A manager can leave the swarm only with `--force`; `warning` explains why."""
 
     warning: ClassVar[str] = (
         "The only way to restore a swarm that has lost consensus is to reinitialize it with "
@@ -148,7 +148,7 @@ class QuorumLeaves(ManagerLeaves):
 
 
 class CutOffManagerLeaves(ManagerLeaves):
-    """The leaving manager does not know the state of the other managers."""
+    """The leaving manager cannot determine whether the others would keep their quorum."""
 
     def __init__(self) -> None:
         super().__init__("Doing so may lose the consensus of your cluster. ")
@@ -169,7 +169,7 @@ class InvalidJoinToken(InvalidSpec):
 
 
 class FingerprintMismatch(InvalidArgument):
-    """The token belongs to another cluster."""
+    """The remote CA does not match the fingerprint in the join token."""
 
     def __init__(self, expected: str) -> None:
         super().__init__(f"remote CA does not match fingerprint. Expected: {expected}")

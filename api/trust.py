@@ -1,4 +1,4 @@
-"""Trust CA certificates as Docker and other Go programs do."""
+"""Configure TLS contexts to trust CA certificates as Go's `crypto/x509` does."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ _CERTIFICATE = re.compile(
 def allow_partial_chain(context: ssl.SSLContext) -> None:
     """Accept every trusted certificate as a trust anchor, even an intermediate CA's.
 
-    By default, OpenSSL requires a self-signed root, which users have no reason to provide. Newer
-    Python versions also reject CAs without an extension that `openssl req -x509` omits.
+    By default, OpenSSL requires a self-signed root, which users have no reason to provide. Python
+    3.13 also rejects CAs without the key usage extension, which `openssl req -x509` omits.
     """
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT

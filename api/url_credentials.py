@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-# Over HTTP a user name alone may be a token.
+# In an HTTP URL, a user name without a password may be an access token.
 _CREDENTIALS = re.compile(r"(https?://)[^/?#\s]*@|((?:ssh|git)://)[^/?#\s:]*:[^/?#\s]*@", re.I)
 
 

@@ -15,7 +15,7 @@ CURRENT: Version = (1, 56)
 # The Docker release that serves API CURRENT. Clients compare the server's version with Docker's
 # releases and refuse a low one, so /version and /info show this in place of Skep's own version.
 DOCKER_RELEASE = "29.8.0"
-# The component of /version that has Skep's own version.
+# The name of the /version component that reports Skep's version.
 OWN_COMPONENT = "Skep"
 
 _PREFIX = re.compile(r"/v([0-9]{1,4})(?:\.([0-9]{1,4}))?(?:\.[0-9]{1,4})*(?=/)")

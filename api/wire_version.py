@@ -1,9 +1,9 @@
-"""The version of the API's types that managers and nodes exchange.
+"""Versioning of the API types that managers and nodes exchange, for mixed-version clusters.
 
-VERSION is the newest version that this release reads. A version only adds fields with a default. So
-a value is sent in the oldest version that can represent it, and older nodes accept every value that
-uses no new field. A node advertises its version among its plugins, a field that managers of every
-release store. Tasks that need a newer version are scheduled on other nodes.
+VERSION is the newest version that this release supports. A new version only adds fields with
+defaults. Each value is sent in the oldest version that can represent it, so older nodes accept all
+values that use no new field. A node advertises its version in its plugin list, because managers of
+all releases store that field. The scheduler places a task only on nodes that support its version.
 """
 
 from __future__ import annotations
@@ -38,5 +38,5 @@ def version_plugins(version: int = VERSION) -> list[PluginDescription]:
 
 
 def supported_version(node: NodeDescription) -> int:
-    """Return the newest version that a node reads."""
+    """Return the newest version that a node supports."""
     return 1 + sum(plugin.Type == _PLUGIN_TYPE for plugin in node.Engine.Plugins)

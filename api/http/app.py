@@ -1,4 +1,4 @@
-"""The FastAPI application: API versions in paths, Docker's error bodies, checks on browsers."""
+"""The FastAPI application: versioned paths, Docker's error bodies, cross-origin protection."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ log = structlog.get_logger(__name__)
 
 _SLASHES = re.compile(r"/{2,}")
 _DOT_SEGMENT = re.compile(r"/\.(?=/|\Z)")
-_BODILESS = frozenset({204, 304})
+_STATUSES_WITHOUT_BODY = frozenset({204, 304})
 
 
 class Api(FastAPI):
-    """FastAPI's routing and injection, with our own errors, versions and limits.
+    """A FastAPI application with Docker's error format, API versioning and request limits.
 
-    The wiring sets `<noun>_env` on `state` and includes the routers. One middleware replaces
-    FastAPI's five, since each adds to the cost of every request. `Dispatcher` finds and calls most
-    routes without FastAPI.
+    Callers include the routers, and set their dependencies on `state` (`<feature>_env`). A single
+    middleware replaces FastAPI's five, since each adds overhead to every request. `Dispatcher`
+    serves most routes without FastAPI's router.
     """
 
     def __init__(self) -> None:
@@ -54,7 +54,7 @@ class Api(FastAPI):
         await self.prepare()(scope, receive, send)
 
     def prepare(self) -> ASGIApp:
-        """Build the routing table, unless it exists.
+        """Build the routing table on first use, and return the middleware stack.
 
         This takes 50 ms, so do it before the first request.
         """
@@ -82,8 +82,8 @@ class ApiMiddleware:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request; never raises.
 
-        A request is a task of its own, which only the stopping server cancels. The cancellation
-        ends here, by closing the connection.
+        Each request runs in its own task, which is cancelled only at server shutdown. Cancellation
+        closes the connection, and is not propagated.
         """
         if scope["type"] != "http":
             return
@@ -113,16 +113,16 @@ class ApiMiddleware:
 
 
 def _preprocess(scope: Scope) -> BufferedResponse | None:
-    """Prepare a request for the routes; return the response if it needs no route."""
+    """Normalize the path and extract the API version. Return a response to skip routing."""
     if scope["client"] is not None:
-        _check_browser(scope)
+        _reject_browser_request(scope)
     path: str = scope["path"]
     if "/." in path and _DOT_SEGMENT.search(path):
         return _redirect_to_clean_path(path, scope["query_string"])
     if "//" in path:
         path = _SLASHES.sub("/", path)
     if path.endswith("\n"):
-        raise _PageNotFound  # the `$` of a route's pattern would match before it
+        raise _PageNotFound  # `$` in a route's regex would match before the newline
     # All requests of a connection share its state, so give each a copy.
     version, path = split_version(path)
     scope["path"] = path.rstrip("/") or "/"
@@ -138,11 +138,11 @@ def _redirect_to_clean_path(path: str, query: bytes) -> BufferedResponse:
     return BufferedResponse(301, b"Location: %b\r\nContent-Length: 0\r\n" % location, b"")
 
 
-def _check_browser(scope: Scope) -> None:
-    """Refuse requests over TCP that a web page in a user's browser could send.
+def _reject_browser_request(scope: Scope) -> None:
+    """Reject TCP requests that a web page could have sent (CSRF and DNS rebinding).
 
-    Pages send an Origin header to other servers. With DNS rebinding they use their own host name
-    instead, which always has a dot.
+    Cross-origin requests carry an Origin header. With DNS rebinding, the Host header is the
+    attacker's domain, which always contains a dot.
     """
     host = b""
     for name, value in scope["headers"]:
@@ -205,7 +205,7 @@ def _first_validation_error(error: RequestValidationError) -> str:
 async def _send_error(send: Send, error: SkepError) -> None:
     headers: list[tuple[bytes, bytes]] = []
     content = b""
-    if error.http not in _BODILESS:
+    if error.http not in _STATUSES_WITHOUT_BODY:
         content = msgspec.json.encode({"message": error.message}) + b"\n"
         headers = [
             (b"content-type", b"application/json"),

@@ -1,6 +1,7 @@
-"""The author of a request: the user of a unix socket, or the name in a client's certificate.
+"""Identify a request's author: the peer user of a Unix socket, or a client certificate's CN.
 
-The daemon or standalone manager inserts it as a header, ahead of any that the client sent.
+The daemon or standalone manager inserts the author as the first `Skep-Author` header, so it takes
+precedence over any such header that the client sent.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from starlette.requests import Request
 HEADER: Final = b"Skep-Author"
 
 _UNPRINTABLE = re.compile(r"[^ -~]")
-_CREDENTIALS = struct.Struct("3i")
+_UCRED = struct.Struct("3i")
 
 
 def author_of(request: Request) -> str:
@@ -26,7 +27,7 @@ def author_of(request: Request) -> str:
 
 
 def author_header(author: str) -> tuple[bytes, bytes]:
-    """Return the header that names the sender; "?" replaces all but printable ASCII."""
+    """Return the author header, with "?" in place of any character but printable ASCII."""
     return HEADER, _UNPRINTABLE.sub("?", author).strip().encode()
 
 
@@ -45,19 +46,19 @@ def peer_identity(transport: Any) -> str:
     connection = transport.get_extra_info("socket")
     if connection is None or connection.family != socket.AF_UNIX:
         return str((transport.get_extra_info("peername") or ("",))[0])
-    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    _, user_id, _ = _CREDENTIALS.unpack(credentials)
+    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
+    _, user_id, _ = _UCRED.unpack(credentials)
     return f"{_user_name(user_id)}@{socket.gethostname()}"
 
 
 def peer_process_name(transport: Any) -> str:
-    """Return the name of a unix socket's peer process, or "". A process can choose its name."""
+    """Return the name of a Unix socket's peer process, or "". The peer can forge this name."""
     connection = transport.get_extra_info("socket")
     if connection is None or connection.family != socket.AF_UNIX:
         return ""
     try:
-        raw = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-        name = Path(f"/proc/{_CREDENTIALS.unpack(raw)[0]}/comm").read_text(errors="replace")
+        raw = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
+        name = Path(f"/proc/{_UCRED.unpack(raw)[0]}/comm").read_text(errors="replace")
     except OSError:  # it has exited, or runs in another PID namespace
         return ""
     return name.strip()

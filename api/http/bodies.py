@@ -24,7 +24,7 @@ from api.json_keys import KeyScanner, check_value_count
 from process.tasks import race
 
 JSON_LIMIT_BYTES = 4 << 20
-# A larger body is decoded in a thread, so that the event loop runs between its passes.
+# Larger bodies are decoded in a thread, so that they do not block the event loop.
 INLINE_LIMIT_BYTES = 128 << 10
 
 T = TypeVar("T")
@@ -47,7 +47,7 @@ class BodyTooLarge(SkepError):
 def body(kind: type[Any], *, optional: bool = False) -> Any:
     """Return the dependency that decodes a request's JSON body into `kind`, a Struct.
 
-    Null means absent, and field names ignore case; a key with two values is refused. An optional
+    Null means absent, and field names ignore case; conflicting duplicate keys fail. An optional
     body defaults to `kind()`.
     Use:     `Annotated[ContainerCreateRequest, body(ContainerCreateRequest)]`.
     Errors:  InvalidArgument with the field's path; BodyTooLarge.
@@ -72,7 +72,7 @@ def json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
 
     @cache
     def build_decoders() -> tuple[msgspec.json.Decoder[Any], Callable[[Any], Any], KeyScanner]:
-        """Build the decoders lazily: building them for all types would slow the start."""
+        """Build the decoders lazily: building them for all types would slow down startup."""
         return msgspec.json.Decoder(kind), go_cleaner(kind), KeyScanner(kind)
 
     def decode(raw: bytes) -> Any:
@@ -91,7 +91,7 @@ def json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
 
 
 def _decode_exact(decoder: msgspec.json.Decoder[T], clean: Callable[[Any], Any], raw: bytes) -> T:
-    """Return the value of JSON with correctly spelled keys; clean it only if decoding fails."""
+    """Decode JSON whose keys match the field names exactly; normalize it only on failure."""
     try:
         return decoder.decode(raw)
     except msgspec.ValidationError as error:
@@ -144,7 +144,7 @@ def _check_content_type(media_type: str) -> None:
 
 
 class BufferedResponse(Response):
-    """A response with known content, sent in one piece by our own server.
+    """A response with a complete body, which Skep's server sends in a single write.
 
     `header_lines` are the encoded headers, each ending in CRLF.
     """
@@ -197,7 +197,7 @@ class EmptyResponse(BufferedResponse):
 
 
 class StreamResponse(Response):
-    """A response whose chunks are sent as they arrive, no faster than the client reads.
+    """A streaming response that sends chunks as they are produced, with backpressure.
 
     Status and headers are sent before the first chunk exists. If the client disconnects, the
     iterator is cancelled and closed. If the iterator raises, the connection is aborted, so that the
@@ -222,13 +222,13 @@ class StreamResponse(Response):
         try:
             await send({**start, "headers": self.raw_headers})
             if connection is None:
-                await self._pump(send)
+                await self._send_chunks(send)
             else:
-                await _run_until_disconnect(self._pump(send), connection.disconnected)
+                await _run_until_disconnect(self._send_chunks(send), connection.disconnected)
         finally:
             await _close(self._chunks)
 
-    async def _pump(self, send: Send) -> None:
+    async def _send_chunks(self, send: Send) -> None:
         async for chunk in self._chunks:
             if chunk:
                 await send({"type": "http.response.body", "body": chunk, "more_body": True})
@@ -238,7 +238,7 @@ class StreamResponse(Response):
 async def while_connected(request: Request, work: Awaitable[T]) -> T:
     """Return the result of `work`; cancel it if the client disconnects.
 
-    For work that only this client needs and that waits for others, such as a registry.
+    Use it for work that only this client needs and that may block, such as a registry request.
     Errors:  ClientDisconnect, which `ApiMiddleware` handles; any error of `work`.
     """
     connection = connection_of(request.scope)

@@ -1,8 +1,8 @@
 """Dispatch requests faster than FastAPI does, by analyzing each route once.
 
-For each request, FastAPI tries one pattern after another and prepares for all kinds of
-dependencies. This module finds routes by method, first and last path segment, and calls only the
-functions that a route declares. Other routes and requests go to FastAPI.
+For each request, FastAPI tries the route patterns in turn and runs its general dependency solver.
+This module indexes routes by method and by first and last path segment, and calls only the
+dependencies that a route declares. All other routes and requests fall back to FastAPI.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ Resolve = Callable[[Request], Awaitable[Any]]
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """A route whose arguments come only from the path and from functions of the request."""
+    """A route whose arguments are path parameters, or dependencies that take only the request."""
 
     path: str
     pattern: Pattern[str]
@@ -53,8 +53,8 @@ class Dispatcher:
     def __init__(self, contexts: Iterable[RouteContext], fallback: ASGIApp) -> None:
         self._fallback = fallback
         self._exact: dict[tuple[str, str], Route] = {}
-        self._by_ends: dict[tuple[str, str, str], list[Route]] = {}
-        self._open_ended: dict[tuple[str, str], list[Route]] = {}
+        self._by_first_and_last: dict[tuple[str, str, str], list[Route]] = {}
+        self._by_first: dict[tuple[str, str], list[Route]] = {}
         for context in contexts:
             route = _to_simple_route(context)
             if route is None:
@@ -72,8 +72,8 @@ class Dispatcher:
         first = path[1:].partition("/")[0]
         last = path.rpartition("/")[2]
         for routes in (
-            self._by_ends.get((method, first, last), ()),
-            self._open_ended.get((method, first), ()),
+            self._by_first_and_last.get((method, first, last), ()),
+            self._by_first.get((method, first), ()),
         ):
             for route in routes:
                 if match := route.pattern.match(path):
@@ -92,9 +92,9 @@ class Dispatcher:
         if "{" in first:
             return
         if "{" in last:
-            self._open_ended.setdefault((method, first), []).append(route)
+            self._by_first.setdefault((method, first), []).append(route)
         else:
-            self._by_ends.setdefault((method, first, last), []).append(route)
+            self._by_first_and_last.setdefault((method, first, last), []).append(route)
 
 
 def _to_simple_route(context: RouteContext) -> Route | None:
@@ -108,7 +108,7 @@ def _to_simple_route(context: RouteContext) -> Route | None:
     ):
         return None
     dependant: Dependant | None = getattr(context, "dependant", None)
-    if dependant is None:  # a plain route of Starlette's
+    if dependant is None:  # a plain Starlette route
         return None if convertors else Route(path, pattern, endpoint, "request", ())
     resolvers = [
         (dependency.name or "", _to_resolver(dependency)) for dependency in dependant.dependencies
@@ -133,7 +133,7 @@ def _returns_response(endpoint: Callable[..., Any]) -> bool:
 
 
 def _to_resolver(dependant: Dependant) -> Resolve | None:
-    """Return the dependency if it is a coroutine function of the request alone."""
+    """Return the dependency's coroutine function if its only parameter is the request."""
     call = dependant.call
     is_plain = not (dependant.dependencies or dependant.path_params)
     if (

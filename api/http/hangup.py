@@ -8,12 +8,12 @@ from collections.abc import Callable
 
 
 class HangupWatch:
-    """Calls back once when both directions of a connection are shut.
+    """Invokes a callback once, when the peer has closed both directions of a connection.
 
-    After a client's end of stream, reading shows nothing more. But the kernel reports a hang-up
-    when the client closes a unix socket, or resets a TCP connection. The file descriptor is in an
-    epoll of its own without any requested event, since hang-ups are always reported; the event loop
-    waits until that epoll is readable.
+    After EOF, reading cannot detect a later disconnect. However, the kernel reports EPOLLHUP when
+    the client closes a Unix socket or resets a TCP connection. The socket is registered in a
+    separate epoll instance with an empty event mask, since EPOLLHUP is always reported, and the
+    event loop waits for that instance to become readable.
     """
 
     def __init__(self, transport: asyncio.BaseTransport, on_hangup: Callable[[], None]) -> None:

@@ -1,6 +1,6 @@
 """Capitalize header names as Docker does: `Api-Version`, where ASGI uses lower case.
 
-Header names ignore case, but scripts search for them with grep.
+Header names are case-insensitive, but shell scripts often grep for Docker's spelling.
 """
 
 from __future__ import annotations
@@ -8,11 +8,11 @@ from __future__ import annotations
 import asyncio
 from functools import lru_cache
 
-_INTERIM = b"HTTP/1.1 100 "
+_CONTINUE_STATUS_LINE = b"HTTP/1.1 100 "
 
 
 def canonicalize_head(head: bytes) -> bytes:
-    """Return a response's head with every name in canonical spelling."""
+    """Return a response head (status line and headers) with canonical header names."""
     first, *lines = head.split(b"\r\n")
     return b"\r\n".join([first, *map(_canonicalize_line, lines)])
 
@@ -24,7 +24,7 @@ def _canonicalize_line(line: bytes) -> bytes:
 
 @lru_cache(maxsize=128)
 def canonical_name(name: bytes) -> bytes:
-    """Return a header's name with a capital at the start of each word."""
+    """Return the canonical form of a header name, such as `Content-Type`."""
     return name.title()
 
 
@@ -37,7 +37,7 @@ class CanonicalHeaderTransport:
 
     def write(self, data: bytes) -> None:
         """Send bytes of the response."""
-        if self._is_head_pending and not data.startswith(_INTERIM):
+        if self._is_head_pending and not data.startswith(_CONTINUE_STATUS_LINE):
             self._is_head_pending = False
             data = canonicalize_head(data)
         self._transport.write(data)
@@ -47,5 +47,5 @@ class CanonicalHeaderTransport:
         return self._transport.is_closing()
 
     def close(self) -> None:
-        """Close the connection once all is sent."""
+        """Close the connection after flushing buffered data."""
         self._transport.close()

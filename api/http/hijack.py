@@ -26,7 +26,7 @@ class Duplex(Protocol):
         ...
 
     async def flush(self) -> None:
-        """Wait until the kernel has all written data, which survives this process."""
+        """Wait until all written data is in the kernel's buffer, so it survives our exit."""
         ...
 
     def write_eof(self) -> None:
@@ -43,7 +43,7 @@ class Duplex(Protocol):
 
 
 class Connection(Protocol):
-    """The server's functions beyond ASGI, which a response finds among the scope's extensions."""
+    """Server features beyond ASGI. Responses get this object from the scope's extensions."""
 
     @property
     def wants_upgrade(self) -> bool:
@@ -79,7 +79,7 @@ class Connection(Protocol):
 
 
 def connection_of(scope: Scope) -> Connection | None:
-    """Return our server's connection for a request; None for another server."""
+    """Return a request's connection; None if it is served by another ASGI server."""
     connection: Connection | None = scope.get("extensions", {}).get(EXTENSION)
     return connection
 

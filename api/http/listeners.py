@@ -1,4 +1,4 @@
-"""Listeners of the API: unix sockets, TCP, TLS, and sockets passed by systemd."""
+"""The API's listeners (`--host`): Unix sockets, TCP, TLS, and systemd socket activation."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ TLS_PORT = 2376
 
 
 class CannotListen(SkepError):
-    """An address cannot be used; the message names it and the reason."""
+    """Listening on an address failed; the message gives the address and the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class UnixAddress:
-    """A socket file."""
+    """The path of a Unix socket."""
 
     path: Path
 
@@ -57,7 +57,7 @@ class TcpAddress:
 
 @dataclass(frozen=True, slots=True)
 class InheritedAddress:
-    """Sockets from systemd: all, or those with a name or number."""
+    """Sockets passed by systemd, selected by name or descriptor number; "" selects all."""
 
     name: str
 
@@ -70,9 +70,9 @@ Address = UnixAddress | TcpAddress | InheritedAddress
 
 @dataclass(frozen=True, slots=True)
 class TlsFiles:
-    """PEM files; with `verify` clients must show a certificate signed by `ca`.
+    """The server's PEM files. With `verify`, clients must present a certificate signed by `ca`.
 
-    With `verify` and without `ca`, no client is accepted.
+    If `verify` is set without `ca`, all clients are rejected.
     """
 
     cert: Path
@@ -85,7 +85,7 @@ class TlsFiles:
 class Access:
     """Access control for listeners: the group of unix sockets, TLS files, and plain TCP.
 
-    Plain TCP beyond this machine must be permitted explicitly.
+    Plain TCP on a non-loopback address must be allowed explicitly.
     """
 
     group: str = ""
@@ -108,7 +108,7 @@ class Listener:
 
 
 def parse_address(text: str) -> Address:
-    """Return the address that `unix:///path`, `tcp://host:port` or `fd://` names.
+    """Parse an address of the form `unix:///path`, `tcp://host:port` or `fd://`.
 
     Errors:  InvalidArgument.
     """
@@ -128,7 +128,7 @@ def parse_address(text: str) -> Address:
 
 
 def listen(addresses: Sequence[Address], access: Access) -> list[Listener]:
-    """Return the bound sockets; on failure none is left bound.
+    """Bind all addresses and return the listeners. On failure, close those already bound.
 
     Errors:  CannotListen naming the address.
     """
@@ -152,9 +152,9 @@ def listen(addresses: Sequence[Address], access: Access) -> list[Listener]:
 
 
 def socket_paths(listeners: Sequence[Listener]) -> tuple[str, ...]:
-    """Return the real paths of the listeners' socket files, also of those passed by systemd."""
+    """Return the resolved paths of all Unix sockets, including those passed by systemd."""
     names = (listener.socket.getsockname() for listener in listeners)
-    # The name of a TCP socket is a tuple, that of an abstract one is bytes.
+    # getsockname() returns a tuple for TCP sockets, and bytes for abstract Unix sockets.
     return tuple(os.path.realpath(name) for name in names if isinstance(name, str) and name)
 
 
@@ -191,7 +191,9 @@ def _remove_stale(path: Path) -> None:
     """Remove an unused socket file. Errors: CannotListen if a process listens on it."""
     try:
         if not stat.S_ISSOCK(path.lstat().st_mode):
-            raise CannotListen(f"cannot listen on unix://{path}: a file of another kind is there")
+            raise CannotListen(
+                f"cannot listen on unix://{path}: the file exists and is not a socket"
+            )
     except FileNotFoundError:
         return
     with socket.socket(socket.AF_UNIX) as probe:
@@ -216,7 +218,7 @@ def _chown_to_group(path: Path, group: str) -> None:
         log.warning(
             "daemon.socket_for_root_alone",
             path=str(path),
-            reason=f"there is no group {name}: make it, and add the users who may be root here",
+            reason=f"there is no group {name}: create it, and add users trusted with root access",
         )
         return
     os.chown(path, -1, gid)
@@ -251,7 +253,7 @@ def _resolve_tcp(
 
 
 def _check_plain_tcp(host: str, display_name: str, access: Access) -> None:
-    """Refuse an address beyond this machine without TLS. Errors: CannotListen."""
+    """Reject a non-loopback address without TLS, unless it is allowed. Errors: CannotListen."""
     if not access.allow_plain_tcp and not ip_address(host.partition("%")[0]).is_loopback:
         raise CannotListen(
             f"refusing to listen on {display_name} without TLS: whoever reaches it is root "
@@ -290,7 +292,7 @@ def _systemd_fds() -> list[tuple[int, str]]:
 
 
 def _inherit_by_path(path: Path, group: str) -> Listener | None:
-    """Return systemd's socket at a path, if any. It queues clients during a restart."""
+    """Return systemd's socket for a path, if any. It queues connections while we restart."""
     real_path = os.path.realpath(path)
     for fd, _ in _systemd_fds():
         inherited = socket.socket(fileno=fd)

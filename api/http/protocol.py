@@ -1,9 +1,9 @@
-"""HTTP/1.1 by uvicorn, extended by hijacking and half-closed connections.
+"""uvicorn's HTTP/1.1 protocol, extended with connection hijacking and half-close.
 
-uvicorn's parser treats all bytes as HTTP. So it gets only a request's head and body. Bytes after
-them wait until the response is complete, and then start the next request, or until the connection
-is hijacked, and then start the raw stream. The `Upgrade` header is removed before parsing, so that
-the body of an upgrading request is read like any other.
+uvicorn's parser treats all input as HTTP, so it is fed only the current request's head and body.
+Later bytes are buffered. They become the next request once the response is complete, or the start
+of the raw stream if the connection is hijacked. The `Upgrade` header is removed before parsing, so
+that the body of an upgrade request is read like any other.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ from api.http.raw_stream import RawStream
 HEAD_LIMIT_BYTES = 64 << 10
 AHEAD_LIMIT_BYTES = 256 << 10
 DRAIN_LIMIT_BYTES = 1 << 20
-# The same limit for a connection that will be closed: clients that read a response stop long
-# before it.
+# How much input is discarded on a closing connection. A client that reads the response stops
+# sending well before this limit.
 DROP_LIMIT_BYTES = 32 << 20
 HEAD_TIMEOUT_S = 300.0
 
 _END_OF_HEAD = b"\r\n\r\n"
 _LAST_CHUNK = b"0\r\n\r\n"
-# The preface with which gRPC's clients may start a connection since API 1.53.
+# Since API 1.53, gRPC clients may open a connection directly with the HTTP/2 preface.
 _HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\n"
 _GRPC_UPGRADE_REQUEST = b"POST /grpc HTTP/1.1\r\nConnection: Upgrade\r\n\r\n"
 _UPGRADE = re.compile(rb"\r\nupgrade:[ \t]*([^\r\n]*)", re.IGNORECASE)
@@ -44,17 +44,17 @@ _CONNECTION_UPGRADE = re.compile(rb"\r\nconnection:[^\r\n]*\bupgrade\b", re.IGNO
 
 @lru_cache(maxsize=8)
 def header_lines(headers: tuple[tuple[bytes, bytes], ...]) -> bytes:
-    """Return headers in the form sent to clients."""
+    """Encode headers as CRLF-terminated lines."""
     return b"".join(name + b": " + value + b"\r\n" for name, value in headers)
 
 
 class RequestPhase(Enum):
-    """A connection's position in a request."""
+    """The parsing state of a connection's current request."""
 
     HEAD = auto()  # between requests, or in a request's head
-    SIZED = auto()  # in a body of known length
-    CHUNKED = auto()  # in a body whose end the parser finds
-    AHEAD = auto()  # the request is complete, its response is not
+    SIZED = auto()  # in a body with a Content-Length
+    CHUNKED = auto()  # in a body with chunked transfer encoding
+    AHEAD = auto()  # the request is complete; input is buffered until the response ends
 
 
 class HijackProtocol(HttpToolsProtocol):
@@ -75,15 +75,15 @@ class HijackProtocol(HttpToolsProtocol):
         self.wants_upgrade = False
         self.phase = RequestPhase.HEAD
         self.partial_request = b""
-        self._body_left = 0
-        self._drained = 0
-        self._chunked = False
-        self._complete = False
+        self._body_bytes_left = 0
+        self._drained_bytes = 0
+        self._is_chunked = False
+        self._is_request_complete = False
         self._read_ahead = bytearray()
         self._eof = False
         self._has_http2 = False
         self._is_closing = False
-        self._watch: HangupWatch | None = None
+        self._hangup_watch: HangupWatch | None = None
         self._head_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override] # as uvicorn's own
@@ -94,7 +94,7 @@ class HijackProtocol(HttpToolsProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Wake the tasks that wait for a disconnect."""
         self.disconnected.set()
-        self._stop_watches()
+        self._stop_watch_and_timer()
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
@@ -122,11 +122,11 @@ class HijackProtocol(HttpToolsProtocol):
         Over TCP, a client that has half-closed looks like one that has disconnected. If it
         requested an upgrade, it counts as connected; otherwise as disconnected, as in Go.
         """
-        unix = self.client is None
-        if self.phase is not RequestPhase.AHEAD or (not unix and not self.wants_upgrade):
+        is_unix = self.client is None
+        if self.phase is not RequestPhase.AHEAD or (not is_unix and not self.wants_upgrade):
             return None
         self._eof = True
-        self._watch = HangupWatch(self.transport, self.transport.abort)
+        self._hangup_watch = HangupWatch(self.transport, self.transport.abort)
         return True
 
     def on_headers_complete(self) -> None:
@@ -140,9 +140,9 @@ class HijackProtocol(HttpToolsProtocol):
             self.cycle.keep_alive = False
         for name, value in self.headers:
             if name == b"content-length":
-                self._body_left = int(value)
+                self._body_bytes_left = int(value)
             elif name == b"transfer-encoding":
-                self._chunked = True
+                self._is_chunked = True
 
     @cached_property
     def author(self) -> str:
@@ -155,18 +155,18 @@ class HijackProtocol(HttpToolsProtocol):
         return peer_process_name(self.transport)
 
     def on_message_begin(self) -> None:
-        """Forget the previous request."""
+        """Reset the per-request state."""
         super().on_message_begin()
-        self._complete = self._chunked = False
-        self._body_left = self._drained = 0
+        self._is_request_complete = self._is_chunked = False
+        self._body_bytes_left = self._drained_bytes = 0
 
     def on_message_complete(self) -> None:
-        """Note that the parser has seen the end of the request."""
+        """Record that the parser has reached the end of the request."""
         super().on_message_complete()
-        self._complete = True
+        self._is_request_complete = True
 
     def on_response_complete(self) -> None:
-        """Continue with the bytes that the client sent meanwhile."""
+        """Process any input that was buffered during the response."""
         super().on_response_complete()
         if self.phase is not RequestPhase.AHEAD or self.transport.is_closing():
             return
@@ -197,8 +197,8 @@ class HijackProtocol(HttpToolsProtocol):
     async def hijack(self, head: bytes) -> RawStream:
         """Send the head and hand over the connection. Errors: ConnectionResetError."""
         if self.disconnected.is_set() or self.transport.is_closing():
-            raise ConnectionResetError("the client is gone")
-        self._stop_watches()
+            raise ConnectionResetError("the client has disconnected")
+        self._stop_watch_and_timer()
         self._unset_keepalive_if_required()
         stream = RawStream(self.transport, self.disconnected)
         if not self._has_http2:
@@ -256,22 +256,21 @@ class HijackProtocol(HttpToolsProtocol):
             self._head_timer = None
 
     def _start_body(self) -> None:
-        if self._complete:
+        if self._is_request_complete:
             self._finish_request()
-        elif self._chunked:
+        elif self._is_chunked:
             self.phase = RequestPhase.CHUNKED
-        elif self._body_left:
+        elif self._body_bytes_left:
             self.phase = RequestPhase.SIZED
         else:
-            # The parser waits for more data after another protocol's start, such as the preface of
-            # HTTP/2.
+            # The parser would wait forever on input of another protocol, such as an HTTP/2 preface.
             self._reject("400 Bad Request")
 
     def _consume_sized(self, data: bytes) -> bytes:
-        body = data[: self._body_left] if len(data) > self._body_left else data
-        self._body_left -= len(body)
+        body = data[: self._body_bytes_left] if len(data) > self._body_bytes_left else data
+        self._body_bytes_left -= len(body)
         self._feed(body)
-        if self._complete:
+        if self._is_request_complete:
             self._finish_request()
         return data[len(body) :]
 
@@ -280,15 +279,15 @@ class HijackProtocol(HttpToolsProtocol):
         end = data.find(_LAST_CHUNK)
         cut = len(data) if end < 0 else end + len(_LAST_CHUNK)
         self._feed(data[:cut] if cut < len(data) else data)
-        if self._complete:
+        if self._is_request_complete:
             self._finish_request()
         return data[cut:]
 
     def _limit_drain(self, size: int) -> None:
         """Close the connection if the client keeps sending the body after the response."""
         if self.cycle.response_complete:
-            self._drained += size
-            if self._drained > DRAIN_LIMIT_BYTES:
+            self._drained_bytes += size
+            if self._drained_bytes > DRAIN_LIMIT_BYTES:
                 self._close_gracefully()
 
     def _finish_request(self) -> None:
@@ -313,7 +312,7 @@ class HijackProtocol(HttpToolsProtocol):
 
     def _close_gracefully(self) -> None:
         """Close the connection, but let a client that is still sending read the response first."""
-        self._stop_watches()
+        self._stop_watch_and_timer()
         self._unset_keepalive_if_required()
         self.connections.discard(self)
         if self.cycle is not None:
@@ -326,9 +325,9 @@ class HijackProtocol(HttpToolsProtocol):
             stream.eof_received()
         stream.close(DROP_LIMIT_BYTES)
 
-    def _stop_watches(self) -> None:
-        if self._watch is not None:
-            self._watch.close()
+    def _stop_watch_and_timer(self) -> None:
+        if self._hangup_watch is not None:
+            self._hangup_watch.close()
         if self._head_timer is not None:
             self._head_timer.cancel()
             self._head_timer = None

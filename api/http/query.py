@@ -1,4 +1,4 @@
-"""Query arguments with Docker's meaning of booleans, numbers, times and filters."""
+"""Parse query parameters as Docker does: booleans, integers, timestamps and filters."""
 
 from __future__ import annotations
 
@@ -27,18 +27,20 @@ _INT64 = 1 << 63
 class Arguments:
     """The query arguments of a request. As in Go, the first value of a repeated name wins."""
 
-    __slots__ = ("_first", "_params")
+    __slots__ = ("_first_values", "_params")
 
     def __init__(self, params: QueryParams) -> None:
         self._params = params
-        self._first = dict(reversed(params.multi_items()))
+        self._first_values = dict(reversed(params.multi_items()))
 
     def __contains__(self, name: str) -> bool:
         return name in self._params
 
     def in_version(self, version: Version, added: Mapping[str, Version]) -> Arguments:
-        """Return the arguments that an API version has; `added` has the first version by name."""
-        newer = {name for name, since in added.items() if version < since and name in self._first}
+        """Drop the arguments that are newer than `version`; `added` maps names to versions."""
+        newer = {
+            name for name, since in added.items() if version < since and name in self._first_values
+        }
         if not newer:
             return self
         return Arguments(
@@ -46,16 +48,16 @@ class Arguments:
         )
 
     def text(self, name: str, default: str = "") -> str:
-        """Return an argument unparsed; `default` if it is absent."""
-        return self._first.get(name, default)
+        """Return an argument's raw value; `default` if it is absent."""
+        return self._first_values.get(name, default)
 
     def texts(self, name: str) -> list[str]:
         """Return all values of an argument that may be repeated."""
         return self._params.getlist(name)
 
     def boolean(self, name: str, default: bool = False) -> bool:
-        """Return true for all but "", 0, no, false and none; `default` if it is absent."""
-        value = self._first.get(name)
+        """Return False for "", 0, no, false and none, else True; `default` if it is absent."""
+        value = self._first_values.get(name)
         return default if value is None else value.strip().lower() not in _FALSY
 
     def strict_boolean(self, name: str) -> bool:
@@ -63,17 +65,17 @@ class Arguments:
 
         Errors:  InvalidArgument for any other value.
         """
-        value = self._first.get(name, "")
+        value = self._first_values.get(name, "")
         if value and value not in _TRUE | _FALSE:
             raise InvalidArgument(f"invalid value for {name}: {value[:64]}")
         return value in _TRUE
 
     def integer(self, name: str, default: int = 0) -> int:
-        """Return a decimal number of 64 bits; `default` if it is absent or empty.
+        """Parse a signed 64-bit integer; return `default` if it is absent or empty.
 
         Errors:  InvalidArgument for anything else.
         """
-        value = self._first.get(name)
+        value = self._first_values.get(name)
         if not value:
             return default
         if not _INTEGER.fullmatch(value):
@@ -84,11 +86,11 @@ class Arguments:
         return number
 
     def timestamp_ns(self, name: str) -> int | None:
-        """Return nanoseconds since the epoch of `seconds[.fraction]`; None if absent.
+        """Parse a Unix time, `seconds[.fraction]`, into nanoseconds; None if it is absent.
 
         Errors:  InvalidArgument for anything else.
         """
-        value = self._first.get(name)
+        value = self._first_values.get(name)
         if not value:
             return None
         match = _TIME.fullmatch(value)
@@ -101,7 +103,7 @@ class Arguments:
 
     def filters(self, name: str = "filters") -> Filters:
         """Return the filters. Errors: InvalidArgument."""
-        return parse_filters(self._first.get(name, ""))
+        return parse_filters(self._first_values.get(name, ""))
 
 
 _NO_ARGUMENTS = Arguments(QueryParams())
@@ -122,5 +124,5 @@ async def _parse_query_and_form(request: Request) -> Arguments:
 
 
 Query = Annotated[Arguments, Depends(_parse_query)]
-# For POST routes without a body of their own: Go also reads arguments from a form (`curl -d`).
+# For POST routes without a JSON body: Go also reads arguments from a form body (`curl -d`).
 Form = Annotated[Arguments, Depends(_parse_query_and_form)]

@@ -12,7 +12,7 @@ READ_AHEAD_BYTES = 512 << 10
 WRITE_AHEAD_BYTES = 512 << 10
 # How long a client may take to close its side after it has received everything.
 LINGER_S = 60.0
-# The same limit for a client that sends more than is discarded.
+# The linger time for a client that keeps sending beyond the discard limit.
 OVERFLOW_LINGER_S = 1.0
 
 
@@ -23,10 +23,10 @@ class RawStream(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._transport = transport
         self._disconnected = disconnected
-        self._watch: HangupWatch | None = None
+        self._hangup_watch: HangupWatch | None = None
         self._chunks: deque[bytes] = deque()
         self._offset = 0
-        self._unread = 0
+        self._unread_bytes = 0
         self._eof = False
         self._reading_paused = False
         self._waiting_reader: asyncio.Future[None] | None = None
@@ -34,17 +34,17 @@ class RawStream(asyncio.Protocol):
         self._writable.set()
         self._is_closing = False
         self._drop_budget_bytes = math.inf
-        self._linger: asyncio.TimerHandle | None = None
+        self._linger_timer: asyncio.TimerHandle | None = None
         transport.set_write_buffer_limits(high=WRITE_AHEAD_BYTES)
 
     def data_received(self, data: bytes) -> None:
-        """Queue received data; pause the client if too much is unread."""
+        """Buffer received data; pause reading if the buffer exceeds its limit."""
         if self._is_closing:
             self._drop(len(data))
             return
         self._chunks.append(data)
-        self._unread += len(data)
-        if self._unread > READ_AHEAD_BYTES and not self._reading_paused:
+        self._unread_bytes += len(data)
+        if self._unread_bytes > READ_AHEAD_BYTES and not self._reading_paused:
             self._reading_paused = True
             self._transport.pause_reading()
         self._wake_reader()
@@ -64,17 +64,17 @@ class RawStream(asyncio.Protocol):
         self._stop_watch_and_timer()
 
     def pause_writing(self) -> None:
-        """Make writers wait: the client is slow."""
+        """Block writers until the client has caught up."""
         self._writable.clear()
 
     def resume_writing(self) -> None:
         """Let writers continue. After `close`, this means that all output has been sent."""
         self._writable.set()
-        if self._is_closing and self._linger is None:
-            self._linger = self._loop.call_later(LINGER_S, self._transport.close)
+        if self._is_closing and self._linger_timer is None:
+            self._linger_timer = self._loop.call_later(LINGER_S, self._transport.close)
 
     async def read(self, limit: int = 65536) -> bytes:
-        """Return the next bytes, at most `limit`; b"" when the client sends no more."""
+        """Read up to `limit` bytes; return b"" at EOF."""
         while not self._chunks:
             if self._eof:
                 return b""
@@ -84,7 +84,7 @@ class RawStream(asyncio.Protocol):
             finally:
                 self._waiting_reader = None
         data = self._take(limit)
-        if self._reading_paused and self._unread < READ_AHEAD_BYTES // 2:
+        if self._reading_paused and self._unread_bytes < READ_AHEAD_BYTES // 2:
             self._reading_paused = False
             if not self._transport.is_closing():
                 self._transport.resume_reading()
@@ -94,7 +94,7 @@ class RawStream(asyncio.Protocol):
         first = self._chunks[0]
         end = self._offset + limit
         data = first[self._offset : end] if self._offset or end < len(first) else first
-        self._unread -= len(data)
+        self._unread_bytes -= len(data)
         if end < len(first):
             self._offset = end
         else:
@@ -103,7 +103,7 @@ class RawStream(asyncio.Protocol):
         return data
 
     async def write(self, data: bytes) -> None:
-        """Send, waiting while the client is slow. Errors: ConnectionResetError."""
+        """Send data, waiting while the send buffer is full. Errors: ConnectionResetError."""
         self._check_open()
         self._transport.write(data)
         if not self._writable.is_set():
@@ -111,7 +111,7 @@ class RawStream(asyncio.Protocol):
             self._check_open()
 
     async def flush(self) -> None:
-        """Wait until the kernel has all written data, or the client has disconnected."""
+        """Wait until the kernel has accepted all written data, or the client has disconnected."""
         if self._transport.is_closing():
             return
         self._transport.set_write_buffer_limits(high=0)
@@ -127,17 +127,18 @@ class RawStream(asyncio.Protocol):
 
     async def closed(self) -> None:
         """Wait until the client has disconnected; a half-close does not count."""
-        if self._watch is None and not self._transport.is_closing():
-            self._watch = HangupWatch(self._transport, self._transport.abort)
+        if self._hangup_watch is None and not self._transport.is_closing():
+            self._hangup_watch = HangupWatch(self._transport, self._transport.abort)
         await self._disconnected.wait()
 
     def close(self, drop_bytes: float = math.inf) -> None:
         """Half-close once all data is sent, and close when the client closes its side.
 
         Data that the client still sends is discarded. Otherwise, the kernel would respond with a
-        reset, and the client would lose unread output. A slow client has unlimited time for the
-        output, and LINGER_S after it.
-        drop_bytes: how much is discarded; a client that sends more is paused, then disconnected.
+        reset, and the client would lose unread output. A slow client may take any time to receive
+        the output, and then has LINGER_S to close.
+
+        drop_bytes: the most input to discard; a client that sends more is disconnected.
         """
         if self._is_closing or self._disconnected.is_set():
             return
@@ -159,17 +160,17 @@ class RawStream(asyncio.Protocol):
         if self._drop_budget_bytes < 0:
             self._stop_watch_and_timer()
             self._transport.pause_reading()
-            self._linger = self._loop.call_later(OVERFLOW_LINGER_S, self._transport.close)
+            self._linger_timer = self._loop.call_later(OVERFLOW_LINGER_S, self._transport.close)
 
     def _stop_watch_and_timer(self) -> None:
-        if self._watch is not None:
-            self._watch.close()
-        if self._linger is not None:
-            self._linger.cancel()
+        if self._hangup_watch is not None:
+            self._hangup_watch.close()
+        if self._linger_timer is not None:
+            self._linger_timer.cancel()
 
     def _check_open(self) -> None:
         if self._disconnected.is_set() or self._is_closing or self._transport.is_closing():
-            raise ConnectionResetError("the client is gone")
+            raise ConnectionResetError("the client has disconnected")
 
     def _wake_reader(self) -> None:
         if self._waiting_reader is not None and not self._waiting_reader.done():

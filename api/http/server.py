@@ -1,4 +1,4 @@
-"""Serve one application on several listeners, in one loop."""
+"""The HTTP server: serves one ASGI application on several listeners in one event loop."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from api.http.protocol import HijackProtocol
 from api.http.shortcut import Shortcut, ShortcutProtocol
 from api.http.tls import TlsProtocol
 
-# Clients reuse connections; closing one at the wrong moment costs them a request.
+# Long, because closing an idle connection races with the client's reuse of it and fails a request.
 KEEP_ALIVE_S = 3600
 BACKLOG = 1024
 
@@ -34,7 +34,7 @@ class ApiServer:
     ) -> None:
         """Create the server.
 
-        shortcut: handles requests from this machine before the application.
+        shortcut: a fast path that forwards simple Unix socket requests, bypassing the application.
         """
         self._shortcut = shortcut
         self._listeners = listeners
@@ -66,8 +66,8 @@ class ApiServer:
     async def stop(self, grace_s: float = 5.0) -> None:
         """Stop accepting, let requests finish within `grace_s`, then cancel them.
 
-        Endless streams (events, followed logs, attached clients) use all of that time, so choose a
-        short one.
+        Long-lived streams (events, followed logs, attach) always use up the grace period, so keep
+        it short.
         """
         for listener in self._listeners:
             listener.unlink()

@@ -1,7 +1,8 @@
-"""Forward requests to another server, and its responses to clients, as raw bytes.
+"""The shortcut: a fast path that proxies simple requests to another server as raw bytes.
 
-This saves parsing, a task and a scope for each request. Requests that the shortcut does not accept
-go through the ASGI application.
+The daemon uses it to forward requests to its manager process, which avoids HTTP parsing, a task and
+an ASGI scope per request. All other requests go through the ASGI application. A relay is one
+forwarded request in flight.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _END_OF_HEAD = b"\r\n\r\n"
 
 
 class Downstream(Protocol):
-    """The client's connection, as a relay sees it."""
+    """The client's connection, to which a relay writes the response."""
 
     def relay(self, data: bytes) -> None:
         """Send bytes of the response."""
@@ -41,11 +42,11 @@ class Relay(Protocol):
     """A forwarded request."""
 
     def pause(self) -> None:
-        """Pause the response: its reader is slow."""
+        """Stop reading the response, because the client is slow."""
         ...
 
     def resume(self) -> None:
-        """Continue the response."""
+        """Resume reading the response."""
         ...
 
     def abandon(self) -> None:
@@ -57,7 +58,7 @@ class Shortcut(Protocol):
     """Decides which requests can be forwarded as raw bytes."""
 
     def body_length(self, head: bytes) -> int | None:
-        """Return the length of the body of a request that can be forwarded; None for others."""
+        """Return a request's body length if it can be forwarded; otherwise None."""
         ...
 
     def forward(self, request: bytes, downstream: Downstream) -> Relay | None:
@@ -69,7 +70,7 @@ class Shortcut(Protocol):
 
 
 class ShortcutProtocol(HijackProtocol):
-    """A connection from a client on this machine, whose simple requests take the shortcut."""
+    """A Unix socket connection whose simple requests are forwarded through the shortcut."""
 
     def __init__(
         self,
@@ -86,7 +87,7 @@ class ShortcutProtocol(HijackProtocol):
         self._close_after_response = False
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Also abandon the relay."""
+        """Abort any forwarded request, then clean up the connection."""
         if self._relay is not None:
             relay = self._relay
             self._clear_relay()
@@ -100,7 +101,7 @@ class ShortcutProtocol(HijackProtocol):
             self._relay.pause()
 
     def resume_writing(self) -> None:
-        """Continue the response."""
+        """Resume the forwarded response."""
         super().resume_writing()
         if self._relay is not None:
             self._relay.resume()
@@ -117,7 +118,7 @@ class ShortcutProtocol(HijackProtocol):
         self.transport.write(data)
 
     def end_relay(self, *, keep_alive: bool) -> None:
-        """Continue with the bytes that the client sent meanwhile, or close."""
+        """Finish the response, then process buffered input or close the connection."""
         self._clear_relay()
         if not keep_alive or self._close_after_response:
             self.transport.close()
@@ -162,7 +163,7 @@ class ShortcutProtocol(HijackProtocol):
         self._relay = relay
         self._response_started = False
         self._relay_done = self.loop.create_future()
-        # A stopping server waits for responses in progress.
+        # Register as a task, so that a graceful shutdown waits for the response.
         self.tasks.add(self._relay_done)  # type: ignore[arg-type] # it is only waited for, or cancelled
 
     def _clear_relay(self) -> None:

@@ -1,4 +1,4 @@
-"""Media types of output streams, which tell newer clients whether a stream has frames."""
+"""Content types of output streams, which indicate whether a stream is multiplexed or raw."""
 
 from __future__ import annotations
 
@@ -8,5 +8,5 @@ _MULTIPLEXED_SINCE = (1, 42)
 
 
 def stream_media_type(*, tty: bool, version: tuple[int, int]) -> str:
-    """Return the type for a client of this API version; before 1.42 all streams were called raw."""
+    """Return a stream's content type. Before API 1.42, every stream was labelled as raw."""
     return RAW if tty or version < _MULTIPLEXED_SINCE else MULTIPLEXED

@@ -1,9 +1,9 @@
-"""TLS with half-close, which clients written in Go rely on.
+"""TLS with half-close, which Go clients rely on.
 
-A client that has no more input sends close_notify and continues to read (RFC 8446 §6.1). The event
-loops' own TLS then closes both directions, which loses the remaining output. Here, close_notify
-becomes `eof_received`, as for a plain stream. A connection that ends without close_notify counts as
-a disconnect.
+At the end of its input, a client sends close_notify and continues to read (RFC 8446 §6.1). The TLS
+transports of asyncio and uvloop then close both directions, which loses the remaining output. This
+module reports close_notify as `eof_received`, as for a plain TCP stream. A connection that ends
+without close_notify counts as a disconnect.
 """
 
 from __future__ import annotations
@@ -34,13 +34,13 @@ class TlsProtocol(asyncio.Protocol):
         self._ignores_input = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Start the time limit for the handshake."""
+        """Start the handshake timeout."""
         self._transport = cast("asyncio.Transport", transport)
         loop = asyncio.get_running_loop()
         self._timer = loop.call_later(HANDSHAKE_TIMEOUT_S, transport.abort)  # type: ignore[attr-defined] # it is a Transport
 
     def data_received(self, data: bytes) -> None:
-        """Decrypt data, and pass it on."""
+        """Decrypt data, and deliver it to the application protocol."""
         if self._ignores_input:
             return
         self._incoming.write(data)
@@ -56,7 +56,7 @@ class TlsProtocol(asyncio.Protocol):
         except ssl.SSLWantReadError:
             self._flush()
         except ssl.SSLError:
-            # The alert tells the client the reason, such as a missing certificate.
+            # Send the TLS alert with the reason, such as a missing certificate.
             self._flush()
             if self._sent_close_notify:
                 # The client may send after our close_notify, and must still get the rest of our
@@ -76,11 +76,11 @@ class TlsProtocol(asyncio.Protocol):
             self.app.connection_lost(exc)
 
     def pause_writing(self) -> None:
-        """Make the application wait."""
+        """Propagate backpressure to the application protocol."""
         self.app.pause_writing()
 
     def resume_writing(self) -> None:
-        """Let the application continue."""
+        """Let the application protocol resume writing."""
         self.app.resume_writing()
 
     @property
@@ -193,7 +193,7 @@ class TlsTransport(asyncio.Transport):
         self._protocol.tcp.resume_reading()
 
     def is_reading(self) -> bool:
-        """Return whether the client may send."""
+        """Return whether the transport is receiving data."""
         return self._protocol.tcp.is_reading()
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:

@@ -1,4 +1,4 @@
-"""Raw streams inside a websocket, for web pages."""
+"""Serve a raw stream over a WebSocket, as for `/containers/{id}/attach/ws`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class WebSocketResponse(Response):
         self._key = key
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Take the connection over and serve it to the end."""
+        """Hijack the connection, complete the handshake, and run `serve`."""
         # Imported at first use, so that the daemon starts without wsproto.
         from api.http.websocket_stream import WebSocketStream, accept_key  # noqa: PLC0415
 
@@ -47,9 +47,9 @@ class WebSocketResponse(Response):
 
 
 def handshake_key(request: Request) -> str:
-    """Return the key of a client that requests a websocket.
+    """Validate a WebSocket handshake, and return its Sec-WebSocket-Key.
 
-    Over TCP, web pages of other hosts are refused, since browsers do not prevent their requests.
+    Cross-origin requests over TCP are rejected: the same-origin policy does not cover WebSockets.
     Errors:  InvalidArgument (no handshake), Forbidden (another origin).
     """
     key = request.headers.get("sec-websocket-key", "")

@@ -1,4 +1,4 @@
-"""A byte stream over WebSocket frames (RFC 6455), the server's side."""
+"""The server side of a byte stream over WebSocket frames (RFC 6455)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def accept_key(key: str) -> str:
 
 
 class _FrameSizeLimit(Extension):
-    """Rejects a frame by its declared length, which wsproto shows only to extensions."""
+    """Rejects a frame by its declared length, which wsproto exposes only to extensions."""
 
     def offer(self) -> bool:
         return False

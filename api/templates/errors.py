@@ -12,7 +12,7 @@ class TemplateError(InvalidArgument):
 
 
 class CallError(TemplateError):
-    """A function refused the values of its arguments; it may accept those of another task."""
+    """A function rejected its arguments' values. The template may still work for another task."""
 
 
 class LimitError(TemplateError):
@@ -20,6 +20,6 @@ class LimitError(TemplateError):
 
 
 def excerpt(source: bytes) -> str:
-    """Return a part of a template, shortened for a message."""
+    """Return a fragment of a template, truncated for an error message."""
     text = source[:_QUOTE_LIMIT_BYTES].decode(errors="replace")
     return text + "..." if len(source) > _QUOTE_LIMIT_BYTES else text

@@ -19,7 +19,7 @@ _QUOTE_SPECIAL = {quote: re.compile(rf"[^ -~]|[\\{quote}]") for quote in "\"'"}
 def replace_special(
     budget: Budget, special: re.Pattern[str], replace: Callable[[str], str], text: bytes
 ) -> bytes:
-    """Replace each match of `special`, at the cost of a step. Errors: LimitError."""
+    """Replace each match of `special`, charging one budget step per match. Errors: LimitError."""
 
     def substitute(match: re.Match[str]) -> str:
         budget.spend_steps(1)
@@ -30,7 +30,7 @@ def replace_special(
 
 
 def is_invalid_byte(rune: str) -> bool:
-    """Return whether a character of `to_runes` stands for a byte that is not UTF-8."""
+    """Return whether a character from `to_runes` is the surrogate escape of an invalid byte."""
     return "\udc80" <= rune <= "\udcff"
 
 

@@ -1,4 +1,4 @@
-"""Parse and execute a template."""
+"""Parse and execute a Go template (`text/template`)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from api.templates.values import NO_VALUE, TYPE_NAMES, Function, Record, Value, 
 
 _SHORT_CIRCUIT_ON = {"and": False, "or": True}
 _NAME_BYTES_PER_STEP = 4096
-# The cost of starting, which matters when a spec has thousands of short templates.
+# The fixed cost per template, which matters when a spec has thousands of short templates.
 _TOKENS_PER_TEMPLATE = 5
 
 
@@ -61,7 +61,7 @@ def render(
 
 
 class _Scope:
-    """The variables of one running template; an inner declaration hides an outer one."""
+    """The variables of one running template; inner declarations shadow outer ones."""
 
     def __init__(self, data: Value) -> None:
         self._values: dict[bytes, list[Value]] = {b"$": [data]}
@@ -76,7 +76,7 @@ class _Scope:
             self._values[self.declared.pop()].pop()
 
     def stack_of(self, name: bytes) -> list[Value]:
-        """Return the values of a name, the visible one last."""
+        """Return the stack of a variable's values; the innermost is last."""
         values = self._values.get(name)
         if not values:
             raise TemplateError(f"undefined variable: {excerpt(name)}")
@@ -93,7 +93,7 @@ class _Execution:
         self._functions = functions
         self._budget = budget
         self._scope = _Scope(None)
-        self._depth = -1  # the outermost body is no nesting
+        self._depth = -1  # so that the outermost body has depth 0
         self.output: list[bytes] = []
         self.span = (0, 0)
 
@@ -227,11 +227,11 @@ class _Execution:
         self, chain: Chain, arguments: list[Operand], dot: Value, piped: list[Value]
     ) -> Value:
         value = self._evaluate(chain.receiver, dot)
-        for remaining, name in enumerate(chain.names, 1 - len(chain.names)):
+        for position, name in enumerate(chain.names, 1):
             self._budget.spend_steps(1 + len(name) // _NAME_BYTES_PER_STEP)
             if value is None:
                 break
-            is_last = remaining == 0
+            is_last = position == len(chain.names)
             if isinstance(value, Record) and name in value.methods:
                 values = [self._evaluate(operand, dot) for operand in arguments if is_last]
                 values += piped if is_last else []
@@ -275,7 +275,7 @@ class _Execution:
         for position, value in enumerate(values):
             kind = parameters[position] if position < len(parameters) else function.rest or object
             if kind is not object and type(value) is not kind:
-                # A missing key has no type, and may be there for another task.
+                # A missing map key has no type, and may exist for another task.
                 raise (CallError if value is None else TemplateError)(
                     f"wrong type for value; expected {TYPE_NAMES[kind]}; got {type_name(value)}"
                 )

@@ -1,4 +1,4 @@
-"""Format one value for one verb, as Go's package fmt does."""
+"""Format a value for a printf verb (`%v`, `%d`, `%q`, ...), as Go's `fmt` package does."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def format_value(budget: Budget, value: Value, verb: Verb = PLAIN) -> bytes:
     return text
 
 
-def _format(budget: Budget, value: Value, verb: Verb) -> bytes | None:  # noqa: PLR0911 - by type
+def _format(budget: Budget, value: Value, verb: Verb) -> bytes | None:  # noqa: PLR0911 - one return per type
     if verb.letter == "T":
         return _pad(_truncate(type_name(value).encode(), verb), verb)
     match value:

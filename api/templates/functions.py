@@ -1,4 +1,4 @@
-"""The predefined functions of Go's templates. `and` and `or` are lazy, so `execute` has them."""
+"""The predefined functions of Go templates. `and` and `or` short-circuit, and are in `execute`."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ def _length(_: Budget, value: Value) -> int:
     return len(value)
 
 
-def _position(index: Value, largest: int) -> int:
+def _check_index(index: Value, max_index: int) -> int:
     if _kind(index) is not int:
         raise CallError(f"cannot index slice/array with type {type_name(index)}")
-    if not 0 <= index <= largest:
+    if not 0 <= index <= max_index:
         raise CallError("index out of range")
     return int(index)
 
@@ -42,9 +42,9 @@ def _index(budget: Budget, value: Value, *keys: Value) -> Value:
             budget.spend_steps(len(key) // _COMPARED_BYTES_PER_STEP)
             value = value.get(key, b"")
         elif isinstance(value, list):
-            value = value[_position(key, len(value) - 1)]
+            value = value[_check_index(key, len(value) - 1)]
         elif isinstance(value, bytes):
-            value = Byte(value[_position(key, len(value) - 1)])
+            value = Byte(value[_check_index(key, len(value) - 1)])
         else:
             raise CallError(f"can't index item of type {type_name(value)}")
     return value
@@ -55,7 +55,7 @@ def _slice(budget: Budget, value: Value, *indexes: Value) -> Value:
         raise CallError(f"can't slice item of type {type_name(value)}")
     if len(indexes) > (2 if isinstance(value, bytes) else 3):
         raise CallError(f"too many slice indexes: {len(indexes)}")
-    bounds = [_position(index, len(value)) for index in indexes]
+    bounds = [_check_index(index, len(value)) for index in indexes]
     if bounds != sorted(bounds):
         raise CallError("invalid slice index: the start is after the end")
     start = bounds[0] if bounds else 0
@@ -117,7 +117,7 @@ def _escaper(escape: Callable[[Budget, bytes], bytes]) -> Function:
     return Function(call, rest=object)
 
 
-_TWO = (object, object)
+_TWO_OPERANDS = (object, object)
 
 PREDEFINED: Mapping[str, Function] = {
     "not": Function(lambda _, value: not value, (object,)),
@@ -125,12 +125,12 @@ PREDEFINED: Mapping[str, Function] = {
     "index": Function(_index, (object,), object),
     "slice": Function(_slice, (object,), object),
     "call": Function(_call, (object,), object),
-    "eq": Function(_equals_any, _TWO, object),
-    "ne": Function(lambda *arguments: not _equals(*arguments), _TWO),
-    "lt": Function(_is_less, _TWO),
-    "le": Function(_is_at_most, _TWO),
-    "gt": Function(lambda *arguments: not _is_at_most(*arguments), _TWO),
-    "ge": Function(lambda *arguments: not _is_less(*arguments), _TWO),
+    "eq": Function(_equals_any, _TWO_OPERANDS, object),
+    "ne": Function(lambda *arguments: not _equals(*arguments), _TWO_OPERANDS),
+    "lt": Function(_is_less, _TWO_OPERANDS),
+    "le": Function(_is_at_most, _TWO_OPERANDS),
+    "gt": Function(lambda *arguments: not _is_at_most(*arguments), _TWO_OPERANDS),
+    "ge": Function(lambda *arguments: not _is_less(*arguments), _TWO_OPERANDS),
     "print": Function(sprint, rest=object),
     "printf": Function(sprintf, (bytes,), object),
     "println": Function(sprintln, rest=object),

@@ -13,7 +13,7 @@ _SPACE = b" \t\r\n"
 _OPEN = re.compile(rb"\{\{(?P<trim>-[ \t\r\n])?(?P<comment>[ \t\r\n]*+/\*)?")
 _CLOSE = rb"[ \t\r\n]++-\}\}|[ \t\r\n]*+\}\}"
 _COMMENT_CLOSE = re.compile(_CLOSE)
-# Possessive repeats keep no state for backtracking, so a long token takes no memory.
+# Possessive quantifiers keep no backtracking state, so long tokens need no extra memory.
 _TOKEN = re.compile(
     rb"(?P<close>" + _CLOSE + rb")|[ \t\r\n]*+(?:"
     rb"(?P<number>(?:[+-]\.?|\.)?[0-9](?:[eEpP][+-]|[\w.]|[+-](?=[0-9.])){0,200}+)"
@@ -49,11 +49,11 @@ class Lexer:
         self.position = 0
 
     def __iter__(self) -> Iterator[Token]:
-        source, trims = self._source, False
+        source, trims_left = self._source, False
         while True:
             opening = _OPEN.search(source, self.position)
             text = source[self.position : opening.start() if opening else None]
-            if trims:
+            if trims_left:
                 text = text.lstrip(_SPACE)
             if opening and opening["trim"]:
                 text = text.rstrip(_SPACE)
@@ -66,7 +66,7 @@ class Lexer:
                 self._skip_comment()
             else:
                 yield from self._read_action()
-            trims = source.endswith(b"-}}", 0, self.position)
+            trims_left = source.endswith(b"-}}", 0, self.position)
         while True:
             yield Token("end", b"EOF", len(source))
 
@@ -90,7 +90,7 @@ class Lexer:
                 raise TemplateError(_UNTERMINATED.get(rest[:1], unexpected))
             kind = match.lastgroup or ""
             text = match[kind]
-            # Each name of a chain and each escape of a string is handled by itself later.
+            # Charge for each field of a chain and each string escape, which are processed singly.
             count = text.count(b".") if kind == "field" else 1 + text.count(b"\\")
             self._budget.spend_tokens(count)
             self.position = match.end()

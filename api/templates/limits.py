@@ -16,8 +16,8 @@ _STEPS_PER_STORED_TOKEN = 4
 class Budget:
     """Counts the work of one template, or of all templates of one spec.
 
-    is_stored: the template was accepted earlier, maybe by a release without limits. Its size is not
-    limited then, and only its loops can use up the steps.
+    is_stored: the template was accepted earlier, possibly by a release without limits. It is exempt
+    from the token limit, and gets extra steps per token, so only loops can exhaust the budget.
     """
 
     __slots__ = ("_is_stored", "steps", "text_bytes", "tokens")
@@ -52,6 +52,6 @@ class Budget:
 
 
 def check_depth(depth: int) -> None:
-    """Refuse blocks, parentheses and template calls that nest too deeply. Errors: LimitError."""
+    """Reject blocks, parentheses and template calls that nest too deeply. Errors: LimitError."""
     if depth > DEPTH_LIMIT:
         raise LimitError(f"nested too deeply: the limit is {DEPTH_LIMIT} levels")

@@ -1,4 +1,4 @@
-"""The functions that Docker adds for log tags: json, split, join, title, lower, upper, pad, ..."""
+"""Docker's extra template functions for log tags (`--log-opt tag`): json, split, join, etc."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from api.templates.values import Function, Record, Value, from_runes, to_runes
 
 _JSON_SPECIAL = re.compile('[\0-\x1f"\\\\\u2028\u2029\udc80-\udcff]')
 _NOT_ASCII = re.compile("[^\0-\x7f]")
-# Go starts a word after white space, and after ASCII other than letters, digits and `_`.
+# Go's `strings.Title` starts a word after whitespace, or any ASCII but letters, digits and `_`.
 _WORD_START = re.compile(r"(?:\A|(?<=[\s\0-/:-@\[-^`{-\x7f]))[a-z\x80-\U0010ffff]")
 
 
@@ -57,7 +57,7 @@ def _map_runes(
     budget: Budget, special: re.Pattern[str], convert: Callable[[str], str], text: bytes
 ) -> bytes:
     def map_rune(rune: str) -> str:
-        """Map one character to one, as Go does: ß stays ß."""
+        """Apply only one-to-one case mappings, as Go does: ß stays ß."""
         converted = "\ufffd" if is_invalid_byte(rune) else convert(rune)
         return converted if len(converted) == 1 else rune
 

@@ -14,7 +14,7 @@ class Constant(Struct):
 
 
 class Variable(Struct):
-    """`$name`, `$`, or `.` for the cursor."""
+    """`$name`, `$`, or `.` (dot, the current value)."""
 
     name: bytes
 
@@ -42,7 +42,7 @@ class CommandNode(Struct):
 
 
 class Pipeline(Struct):
-    """Commands joined by `|`. The result declares `variables`, or is assigned to them."""
+    """Commands joined by `|`. The result initializes `variables`, or is assigned to them."""
 
     commands: list[CommandNode]
     variables: list[bytes]
@@ -57,7 +57,7 @@ class Branch(Struct):
 
 
 class Conditional(Struct):
-    """`if` or `with`, with its `else if` or `else with` branches. `with` moves the cursor."""
+    """`if` or `with`, with its `else if` or `else with` branches. `with` sets dot."""
 
     branches: list[Branch]
     else_body: list[Node]
@@ -80,7 +80,7 @@ class TemplateCall(Struct):
 
 
 class Jump(Enum):
-    """Ends an iteration of the innermost `range`."""
+    """A `break` or `continue` in the innermost `range`."""
 
     BREAK = b"break"
     CONTINUE = b"continue"

@@ -35,12 +35,12 @@ _LITERALS: dict[str, Callable[[bytes], bytes | complex]] = {
     "number": parse_number,
     "character": parse_character,
 }
-_CURSOR = Variable(b".")
+_DOT = Variable(b".")
 _COMMAND_ENDS = frozenset({"|", ")", "close"})
 
 
 class Parser:
-    """Parses one source. `functions` are the names that it may call."""
+    """Parses one template source. `functions` are the function names that it may call."""
 
     def __init__(self, lexer: Lexer, functions: Container[str]) -> None:
         self._tokens = iter(lexer)
@@ -50,12 +50,12 @@ class Parser:
         self._previous_end = 0
         self._templates: dict[bytes, list[Node]] = {}
         self._defined: set[bytes] = set()  # only blank definitions may be replaced
-        self._variables = {b"$": None}  # ordered, so that a scope can drop its own
+        self._variables = {b"$": None}  # ordered, so that leaving a scope pops its variables
         self._depth = 0
         self._is_in_loop = False
 
     def parse(self, name: bytes) -> dict[bytes, list[Node]]:
-        """Return the template called `name`, and those that it defines. Errors: TemplateError."""
+        """Return the main template and all nested definitions, by name. Errors: TemplateError."""
         self._advance()
         body = self._parse_body()
         if self._token.kind != "end":
@@ -197,7 +197,7 @@ class Parser:
         commands: list[CommandNode] = []
         while self._token.kind not in _COMMAND_ENDS:
             command = self._parse_command()
-            if commands and (isinstance(command.head, Constant) or command.head is _CURSOR):
+            if commands and (isinstance(command.head, Constant) or command.head is _DOT):
                 raise TemplateError(f"non executable command in pipeline stage {len(commands) + 1}")
             commands.append(command)
             if self._token.kind == "|":
@@ -237,13 +237,13 @@ class Parser:
         return CommandNode(head, arguments, start, self._previous_end)
 
     def _parse_operand(self) -> Operand:
-        receiver: Operand = _CURSOR
+        receiver: Operand = _DOT
         if self._token.kind != "field":
             receiver = self._parse_term()
             is_adjacent = self._token.kind == "field" and self._token.start == self._previous_end
             if not is_adjacent or isinstance(receiver, Constant):
                 return receiver
-            if receiver is _CURSOR:
+            if receiver is _DOT:
                 raise self._unexpected("operand")
         return Chain(receiver, self._advance().text[1:].split(b"."))
 
@@ -268,7 +268,7 @@ class Parser:
                 raise TemplateError(f'undefined variable "{excerpt(text)}"')
             term = Variable(text)
         elif kind == ".":
-            term = _CURSOR
+            term = _DOT
         else:
             raise self._unexpected("operand")
         self._advance()

@@ -1,4 +1,4 @@
-"""The functions that SwarmKit adds: `join` everywhere; `secret`, `config` and `env` in payloads."""
+"""SwarmKit's template functions: `join`, and for secrets and configs `secret`, `config`, `env`."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from api.templates.limits import Budget
 from api.templates.values import NO_VALUE, Function, Value, type_name
 
 Lookup = Callable[[bytes], bytes]
-"""Returns the secret, config or variable of a name; raises CallError if it must exist."""
+"""Looks up a secret, config or variable by name; raises CallError if a required one is missing."""
 
 
 def _to_string(budget: Budget, value: Value) -> bytes:
-    """Convert an argument. Unlike Go, accept numbers and missing labels, as releases did."""
+    """Convert an argument to a string. Unlike Go, accept numbers and nil, for compatibility."""
     if value is None:
         return NO_VALUE
     if type(value) not in (bytes, int):

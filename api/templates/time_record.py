@@ -1,4 +1,4 @@
-"""Go's `time.Time` in UTC, with the methods that make sense in a log tag."""
+"""Go's `time.Time` in UTC for templates, with the methods that are useful in log tags."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from api.templates.limits import Budget
 from api.templates.values import Function, Record, Value
 
 _NS = 10**9
-# The parts of Go's reference time; a longer spelling precedes its prefixes.
+# Maps the elements of Go's reference time layout to strftime. Longer keys precede their prefixes.
 _STRFTIME: Mapping[bytes, str] = {
     b"January": "%B", b"Jan": "%b", b"Monday": "%A", b"Mon": "%a", b"MST": "UTC", b"2006": "%Y",
     b"002": "%j", b"01": "%m", b"02": "%d", b"03": "%I", b"04": "%M", b"05": "%S", b"06": "%y",
@@ -22,7 +22,7 @@ _PART = re.compile(rb"[.,](?:0{1,9}|9{1,9})(?![0-9])|" + b"|".join(map(re.escape
 
 
 def time_record(time_ns: int) -> Record:
-    """Return a time as templates see it."""
+    """Return a Unix time in nanoseconds as a `time.Time` value for templates."""
     seconds, nanoseconds = divmod(time_ns, _NS)
     utc_time = datetime.fromtimestamp(seconds, UTC)
 

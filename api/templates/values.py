@@ -1,4 +1,4 @@
-"""Go's values in Python.
+"""The Python representation of Go values in templates.
 
 A string is `bytes`, a `[]string` a list, a `map[string]string` a dict, and a struct a `Record`.
 None is both `nil` and the result of a missing key.
@@ -69,5 +69,5 @@ def to_runes(text: bytes) -> str:
 
 
 def from_runes(runes: str) -> bytes:
-    """Reverse `to_runes`."""
+    """Encode a string to bytes; the inverse of `to_runes`."""
     return runes.encode(errors="surrogateescape")

@@ -27,11 +27,11 @@ def _running() -> TaskState:
 
 
 class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A task for its node. Slot is 0 for global services, where the node is the slot.
+    """A task assigned to a node. Slot is 0 for tasks of global services.
 
-    Status is the last that managers saw, for nodes that have lost the task. Ports are the service's
-    published ports. RegistryAuth has the credentials for the image, in the form of X-Registry-Auth;
-    nodes do not store it.
+    Status is the last status reported to the managers, for a node that has lost its local state.
+    Ports are the service's published ports. RegistryAuth holds the image's registry credentials in
+    the X-Registry-Auth format; nodes do not persist it.
     """
 
     ID: str
@@ -53,7 +53,7 @@ class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class AssignedSecret(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A secret with its content; Templating means that placeholders are filled in."""
+    """A secret with its data. If Templating is set, the data is a template to expand."""
 
     ID: str
     Name: str = ""
@@ -65,7 +65,7 @@ class AssignedSecret(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class AssignedConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A config with its content; Templating means that placeholders are filled in."""
+    """A config with its data. If Templating is set, the data is a template to expand."""
 
     ID: str
     Name: str = ""

@@ -1,6 +1,6 @@
-"""Networks of the cluster, and services' settings for them (Engine API 1.56).
+"""Swarm-scoped networks, and the network and port settings of services (Engine API 1.56).
 
-Managers store this form, and tasks show it. GET /networks uses `api.types.networks.Network`.
+Managers store this form, and tasks embed it. GET /networks uses `api.types.networks.Network`.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class Endpoint(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class NetworkAttachmentConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A network for tasks, by name or id."""
+    """A network to attach tasks to; Target is its name or id."""
 
     Target: str = ""
     Aliases: list[str] = field(default_factory=list)
@@ -83,7 +83,7 @@ class IPAMOptions(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class NetworkSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
-    """A user's settings for a cluster network."""
+    """The user-defined configuration of a swarm network."""
 
     DriverConfiguration: Driver | None = None
     IPv6Enabled: bool = False
@@ -96,7 +96,7 @@ class NetworkSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class ClusterNetwork(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
-    """A cluster network: the user's settings, and the allocator's results."""
+    """A swarm network: its spec, and the state that the allocator has assigned."""
 
     Spec: NetworkSpec = field(default_factory=NetworkSpec)
     DriverState: Driver = field(default_factory=Driver)

@@ -20,7 +20,7 @@ class TypeMount(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class VolumeAccessMode(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Scope: single, multi. Sharing: none, readonly, onewriter, all."""
+    """How tasks may use a volume. Scope: single, multi. Sharing: none, readonly, onewriter, all."""
 
     Scope: str = ""
     Sharing: str = ""
@@ -29,14 +29,14 @@ class VolumeAccessMode(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class VolumeSecret(Struct, frozen=True, kw_only=True):
-    """A secret for the plugin, by name or id, with its key."""
+    """A swarm secret (by name or id) that is passed to the CSI plugin under Key."""
 
     Key: str = ""
     Secret: str = ""
 
 
 class TopologyRequirement(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Where a volume must be reachable, and where it should be."""
+    """The topologies from which a volume must be accessible, and the preferred ones."""
 
     Requisite: list[Topology] = field(default_factory=list)
     Preferred: list[Topology] = field(default_factory=list)
@@ -50,7 +50,7 @@ class CapacityRange(Struct, frozen=True, kw_only=True):
 
 
 class ClusterVolumeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A user's settings for a cluster volume."""
+    """The user-defined configuration of a cluster volume."""
 
     Group: str = ""
     AccessMode: VolumeAccessMode | None = None
@@ -61,7 +61,7 @@ class ClusterVolumeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class VolumeInfo(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The plugin's data about a volume."""
+    """Information about a volume, as reported by the CSI plugin."""
 
     CapacityBytes: int = 0
     VolumeContext: dict[str, str] = field(default_factory=dict)

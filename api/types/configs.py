@@ -9,7 +9,7 @@ from api.types.secrets import FileTarget
 
 
 class ConfigSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
-    """A config: Data is base64 on the wire."""
+    """The definition of a config. Data is base64-encoded in JSON."""
 
     Data: bytes = b""
     Templating: Driver | None = None
@@ -26,7 +26,7 @@ class RuntimeTarget(Struct, frozen=True):
 
 
 class ConfigReference(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A config that a service uses: as a file, or by its runtime."""
+    """A service's reference to a config, which is mounted as a file or used by the runtime."""
 
     File: FileTarget | None = None
     Runtime: RuntimeTarget | None = None

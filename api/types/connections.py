@@ -11,7 +11,7 @@ from msgspec import Struct
 
 
 class ConnectionCount(Struct, frozen=True, gc=False):
-    """Connections to one port: started, refused by a reset, and unanswered for seconds."""
+    """Counts of TCP connections to one port: attempted (`begun`), reset, and timed out."""
 
     begun: int = 0
     refused: int = 0
@@ -30,7 +30,7 @@ class ConnectionCount(Struct, frozen=True, gc=False):
         return self.refused + self.unanswered
 
     def since(self, before: ConnectionCount) -> ConnectionCount:
-        """Return the increase since an earlier count; all of it if the node has restarted."""
+        """Return the increase since an earlier count, or the full count after a counter reset."""
         if self.begun < before.begun:
             return self
         return ConnectionCount(
@@ -41,4 +41,4 @@ class ConnectionCount(Struct, frozen=True, gc=False):
 
 
 ConnectionCounts = Mapping[tuple[str, int], ConnectionCount]
-"""By task and port."""
+"""Connection counts by task id and port."""

@@ -1,4 +1,4 @@
-"""The containers of a service's tasks, (Engine API 1.56)."""
+"""The container spec of a service's tasks (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from api.types.secrets import SecretReference
 
 
 class CredentialSpec(Struct, frozen=True, kw_only=True):
-    """Credentials of a Windows service account: one of the three is set."""
+    """The credential spec of a Windows service account. Exactly one field is set."""
 
     Config: str = ""
     File: str = ""
@@ -29,14 +29,14 @@ class SELinuxContext(Struct, frozen=True, kw_only=True):
 
 
 class SeccompOptions(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Mode is default, unconfined or custom; Profile, for custom, base64 on the wire."""
+    """Seccomp settings. Mode is default, unconfined or custom; Profile is base64 in JSON."""
 
     Mode: str = ""
     Profile: bytes = b""
 
 
 class AppArmorOptions(Struct, frozen=True, omit_defaults=True):
-    """Mode is default or disabled."""
+    """AppArmor settings. Mode is default or disabled."""
 
     Mode: str = ""
 

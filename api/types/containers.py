@@ -17,7 +17,7 @@ StrSlice = Annotated[list[str], Meta(extra={"takes_string": True})]
 
 
 class HealthConfig(Struct, frozen=True):
-    """How to probe a container; durations in nanoseconds, 0 means inherit."""
+    """A container's health check. Durations are in nanoseconds; 0 inherits the image's value."""
 
     Test: list[str] | UnsetType = UNSET
     Interval: int | UnsetType = UNSET
@@ -28,7 +28,7 @@ class HealthConfig(Struct, frozen=True):
 
 
 class ContainerConfig(Struct, frozen=True, kw_only=True):
-    """Portable settings, which images have and containers may override."""
+    """Host-independent container settings. An image provides their defaults."""
 
     Hostname: str = ""
     Domainname: str = ""
@@ -58,7 +58,7 @@ class ContainerConfig(Struct, frozen=True, kw_only=True):
 
 
 class RestartPolicy(Struct, frozen=True):
-    """When to start a container again: "", no, always, unless-stopped, on-failure."""
+    """A container's restart policy. Name is "", no, always, unless-stopped or on-failure."""
 
     Name: str = ""
     MaximumRetryCount: int = 0
@@ -152,7 +152,7 @@ class ImageOptions(Struct, frozen=True):
 
 
 class ClusterOptions(Struct, frozen=True):
-    """Options of a mount of a cluster's volume: there are none."""
+    """Options of a cluster volume mount; currently empty."""
 
 
 class Mount(Struct, frozen=True, kw_only=True):
@@ -171,7 +171,7 @@ class Mount(Struct, frozen=True, kw_only=True):
 
 
 class Resources(Struct, frozen=True, kw_only=True):
-    """Limits: memory in bytes, CPU in shares, quota and nano-CPUs; 0 is no limit."""
+    """Resource limits. Memory is in bytes; 0 means unlimited."""
 
     CpuShares: int = 0
     Memory: int = 0
@@ -423,7 +423,7 @@ class ContainerSummary(Struct, frozen=True, kw_only=True):
 
 
 class ContainerWaitExitError(Struct, frozen=True):
-    """The reason of a failed wait."""
+    """The error of a failed wait."""
 
     Message: str
 

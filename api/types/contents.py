@@ -1,4 +1,4 @@
-"""New versions of secrets and configs."""
+"""Request and response types for rotating secrets and configs."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from msgspec import Struct
 
 
 class ContentVersion(Struct, frozen=True, kw_only=True):
-    """The content of a new version; base64 in JSON."""
+    """The data of a new version of a secret or config; base64-encoded in JSON."""
 
     Data: bytes
 
@@ -14,8 +14,8 @@ class ContentVersion(Struct, frozen=True, kw_only=True):
 class RotateResponse(Struct, frozen=True, kw_only=True):
     """The id of the newest version, and the services that are updated to it.
 
-    Jobs: the services among them that use it from their next task on. Unchanged: the newest version
-    already had this content.
+    Jobs: the job services among Services, which use the new version from their next task on.
+    Unchanged: the newest version already had this content.
     """
 
     ID: str

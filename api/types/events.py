@@ -6,7 +6,7 @@ from msgspec import UNSET, Struct, UnsetType, field
 
 
 class EventActor(Struct, frozen=True):
-    """The object of an event."""
+    """The object that an event is about."""
 
     ID: str
     Attributes: dict[str, str] = field(default_factory=dict)
@@ -15,8 +15,8 @@ class EventActor(Struct, frozen=True):
 class EventMessage(Struct, frozen=True, kw_only=True):
     """One event; `time` in seconds and `timeNano` in nanoseconds since the epoch.
 
-    `status`, `id` and `from` repeat the action and actor for clients older than API 1.22's
-    actors; newer versions leave them out.
+    `status`, `id` and `from` are legacy fields from before API 1.22 that duplicate Action and
+    Actor. Newer API versions omit them.
     """
 
     status: str | UnsetType = UNSET

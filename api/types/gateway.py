@@ -1,7 +1,7 @@
 """HTTP routes as managers describe them to nodes, and the reports of the nodes' gateways.
 
-Only managers and agents use these types. Their texts come from users' labels: they are data, and
-never part of a proxy's syntax.
+Only managers and agents use these types. Their strings come from users' labels, and must never be
+interpreted as proxy configuration syntax. A target is a backend task of a service.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class TaskProtocol(StrEnum):
 
 
 class Side(StrEnum):
-    """A side of a rollout."""
+    """A side of a rollout: the stable (old) or the canary (new) tasks."""
 
     STABLE = "stable"
     CANARY = "canary"
@@ -51,17 +51,17 @@ class RequestField(Struct, frozen=True, kw_only=True):
 
 
 class Split(Struct, frozen=True, kw_only=True):
-    """The division of a route's requests between the sides of a rollout.
+    """The traffic split of a route between a rollout's stable and canary tasks.
 
-    canaries:  the targets on the new side; all others are stable.
-    share:     the percentage of requests for the new side.
-    matches:   requests with one of these fields go to the new side, whatever the share.
-    sticky:    a field that identifies a user; its hash with `salt` decides the side.
-    sets_sticky_cookie: the gateway gives `sticky` a random value where a request has none.
-    period:    the name under which requests are counted; a new one starts new counts.
+    canaries:  the ids of the canary targets; all other targets are stable.
+    share:     the canary weight, as a percentage of requests.
+    matches:   requests with one of these fields go to the canary, regardless of the weight.
+    sticky:    a field that identifies a user; its hash with `salt` selects the side.
+    sets_sticky_cookie: the gateway sets `sticky` to a random value if a request lacks it.
+    period:    the key under which requests are counted; a new period starts at zero.
 
-    Without new targets, all requests go to the stable side. Without stable targets, all go to the
-    new side, unless the share is 0.
+    Without canary targets, all requests go to the stable side. Without stable targets, all go to
+    the canary, unless the weight is 0.
     """
 
     period: str
@@ -76,9 +76,9 @@ class Split(Struct, frozen=True, kw_only=True):
 class HostRule(Struct, frozen=True, kw_only=True):
     """A host name in lower case, and a path prefix, on ports 80 and 443.
 
-    The name may begin with `*.`, which stands for one label. The prefix is "" or begins with a
+    The name may begin with `*.`, which matches one DNS label. The prefix is "" or begins with a
     slash, and matches whole segments. An exact name wins over `*.`, then the longest prefix.
-    is_preview: requests go to the new side while it has targets.
+    is_preview: requests go to the canary as long as it has targets.
     """
 
     name: str
@@ -97,7 +97,7 @@ class HostCertificate(Struct, frozen=True, kw_only=True):
 
 
 class HttpRoute(Struct, frozen=True, kw_only=True):
-    """A service's HTTP port, whose requests the gateway balances one by one.
+    """A service's HTTP port, which the gateway load-balances per request.
 
     Only one of a service's networks has its `hosts`, `certificates` and `acme_thumbprint`.
     certificates:    plain requests for a name with a certificate are redirected to HTTPS.
@@ -117,9 +117,9 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
 class RequestCount(Struct, frozen=True, gc=False):
     """Counts of requests, of failed requests, and of responses by latency bucket.
 
-    A request has failed if its status is 5xx, its gRPC status blames the server, or its task did
-    not respond. Latency is the time to the response's head; missing buckets are empty.
-    abandoned: further requests, whose clients disconnected before the response's head.
+    A request has failed if its status is 5xx, its gRPC status is a server error, or its task did
+    not respond. Latency is the time until the response headers; missing buckets are empty.
+    abandoned: requests whose clients disconnected before the response; not part of `requests`.
     """
 
     requests: int = 0
@@ -140,7 +140,7 @@ class RequestCount(Struct, frozen=True, gc=False):
 class SideCount(Struct, frozen=True, kw_only=True):
     """The requests to one side in one period, since the node's proxy started.
 
-    is_chosen: a match or a preview host routed them, not the share.
+    is_chosen: the requests were routed by a header, cookie or preview host, not by weight.
     """
 
     service_id: str
@@ -151,9 +151,9 @@ class SideCount(Struct, frozen=True, kw_only=True):
 
 
 class GatewayReport(Struct, frozen=True, kw_only=True):
-    """A node's counts for rollouts in progress, and why its gateway does not work ("" if it does).
+    """A node's request counts for active rollouts, and its gateway's error ("" if healthy).
 
-    instance: changes whenever the counts start again at zero.
+    instance: changes whenever the counters are reset.
     """
 
     instance: str = ""

@@ -21,7 +21,7 @@ class RouteStatus(Struct, frozen=True, kw_only=True):
 
 
 class GatewayStatus(Struct, frozen=True, kw_only=True):
-    """The cluster's HTTP routes, and a sentence for each problem of a certificate or gateway."""
+    """The cluster's HTTP routes, and a message for each certificate or gateway problem."""
 
     Routes: list[RouteStatus]
     Problems: list[str]

@@ -10,7 +10,7 @@ from api.types.containers import ContainerConfig, DriverData, HealthConfig
 
 
 class ManifestSize(Struct, frozen=True):
-    """The size of the blobs, alone and together with their unpacked content, in bytes."""
+    """Sizes in bytes: Content counts the blobs, and Total adds their unpacked layers."""
 
     Total: int
     Content: int
@@ -37,9 +37,9 @@ class AttestationManifestData(Struct, frozen=True):
 
 
 class ImageManifestSummary(Struct, frozen=True, kw_only=True):
-    """A manifest, as lists and inspect show it when asked for `manifests`.
+    """A manifest of an image, returned by list and inspect with `manifests=true`.
 
-    `Descriptor` and `Platform` are as the OCI image spec has them. `Kind` is image, attestation or
+    `Descriptor` and `Platform` follow the OCI image specification. `Kind` is image, attestation or
     unknown, and determines which data field is set.
     """
 
@@ -108,7 +108,7 @@ class FullImageConfig(Struct, frozen=True, kw_only=True):
 
 
 class RootFS(Struct, frozen=True):
-    """Uncompressed layers, base first."""
+    """The diff ids of an image's layers, base layer first."""
 
     Type: str
     Layers: list[str] | UnsetType = UNSET
@@ -158,7 +158,7 @@ class ImageHistoryItem(Struct, frozen=True, kw_only=True):
 
 
 class ImageDeleteItem(Struct, frozen=True, omit_defaults=True):
-    """One effect of a removal; one of the two fields is set."""
+    """One entry of an image removal's response. Exactly one field is set."""
 
     Untagged: str = ""
     Deleted: str = ""
@@ -172,7 +172,7 @@ class ImagesPruneReport(Struct, frozen=True):
 
 
 class LoadManifestItem(Struct, frozen=True):
-    """One image in the manifest.json of a docker archive; names are of archive members."""
+    """One image in the manifest.json of a `docker save` archive; paths are archive members."""
 
     Config: str
     RepoTags: list[str] | None = None

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 
 class LogPosition(Struct, frozen=True):
-    """A position in a log: a record's time, and the number of records of that time already read.
+    """A cursor in a log: a timestamp, and how many records with that timestamp were read.
 
-    Records that were written together have the same time.
+    The count is needed because records that are written together share a timestamp.
     """
 
     moment_ns: int
@@ -17,10 +17,11 @@ class LogPosition(Struct, frozen=True):
 
 
 class LogOptions(Struct, frozen=True, kw_only=True):
-    """since_ns: 0 reads from the beginning. tail: lines per task, None for all.
+    """Options of a task log request.
 
-    skip: how many records of the time since_ns itself to skip.
-
+    since_ns: the start time; 0 reads from the beginning.
+    skip: the number of records to skip whose timestamp equals `since_ns`.
+    tail: the number of lines per task; None for all.
     details: prefix each line with its origin, `com.docker.swarm.node.id=...,...` and a space.
     """
 

@@ -80,7 +80,7 @@ class EndpointResource(Struct, frozen=True, kw_only=True):
 
 
 class PeerInfo(Struct, frozen=True):
-    """A node that has a network of the cluster."""
+    """A node that participates in an overlay network."""
 
     Name: str = ""
     IP: str = ""
@@ -112,19 +112,19 @@ class SubnetStatus(Struct, frozen=True, kw_only=True):
 
 
 class IPAMStatus(Struct, frozen=True):
-    """The use of a network's subnets, by CIDR."""
+    """The usage of a network's subnets, by CIDR."""
 
     Subnets: dict[str, SubnetStatus] = field(default_factory=dict)
 
 
 class NetworkStatus(Struct, frozen=True):
-    """A network's present state (API 1.52 and newer)."""
+    """A network's current state (API 1.52 and newer)."""
 
     IPAM: IPAMStatus = field(default_factory=IPAMStatus)
 
 
 class Network(Struct, frozen=True, kw_only=True):
-    """GET /networks, and with the containers GET /networks/{id}."""
+    """A network in GET /networks and GET /networks/{id}; only the latter has Containers."""
 
     Name: str
     Id: str

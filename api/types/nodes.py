@@ -18,7 +18,7 @@ class NodeRole(StrEnum):
 
 
 class NodeAvailability(StrEnum):
-    """Whether a node accepts new tasks, only keeps its own, or has none."""
+    """Whether a node accepts new tasks (active), keeps only existing ones, or is drained."""
 
     ACTIVE = "active"
     PAUSE = "pause"
@@ -43,7 +43,7 @@ class Reachability(StrEnum):
 
 
 class NodeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A user's settings for a node. The operations check Role and Availability."""
+    """The user-defined configuration of a node. Managers validate Role and Availability."""
 
     Name: str = ""
     Labels: dict[str, str] = field(default_factory=no_labels)
@@ -52,7 +52,7 @@ class NodeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Platform(Struct, frozen=True, omit_defaults=True):
-    """Architecture as uname or Go spells it, and operating system."""
+    """A CPU architecture (as in `uname -m` or GOARCH) and an operating system."""
 
     Architecture: str = ""
     OS: str = ""
@@ -66,7 +66,7 @@ class PluginDescription(Struct, frozen=True, omit_defaults=True):
 
 
 class EngineDescription(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The engine of a node: version, labels of its configuration, drivers."""
+    """A node's engine: its version, engine labels and plugins."""
 
     EngineVersion: str = ""
     Labels: dict[str, str] = field(default_factory=dict)
@@ -82,7 +82,7 @@ class TLSInfo(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class NodeCSIInfo(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A storage plugin's data about a node."""
+    """Information about a node, as reported by a CSI plugin."""
 
     PluginName: str = ""
     NodeID: str = ""
@@ -91,7 +91,7 @@ class NodeCSIInfo(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Topology(Struct, frozen=True, omit_defaults=True):
-    """Segments by domain: region, zone, as storage plugins name them."""
+    """A CSI topology: maps domains such as region or zone to segments."""
 
     Segments: dict[str, str] = field(default_factory=dict)
 
@@ -124,7 +124,7 @@ class ManagerStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Node(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
-    """A node of the cluster: the user's settings, the agent's description, the status."""
+    """A swarm node: its spec, its agent's description, and its status."""
 
     Spec: NodeSpec = field(default_factory=NodeSpec)
     Description: NodeDescription = field(default_factory=NodeDescription)

@@ -1,9 +1,9 @@
 """Fields that all objects of a cluster share (Engine API 1.56).
 
-The cluster's types omit the same values as Go's `omitempty`, by msgspec's `omit_defaults`: zero,
-"", false, an empty list or map, and None, which is Go's nil. So code reads plain values where older
-types have UNSET, and equal specs compare as equal, however they were sent. A field that Go always
-shows has a default factory other than `list` and `dict`.
+Swarm types use msgspec's `omit_defaults` to omit the same values as Go's `omitempty`: zero, "",
+false, an empty list or map, and None (Go's nil). Unlike the engine's types they need no UNSET, and
+equivalent specs compare equal however they were encoded. A field that Go always emits gets a
+default factory other than `list` or `dict`, which stops msgspec from omitting it.
 Durations are nanoseconds; times are RFC 3339 with nanoseconds.
 """
 
@@ -30,13 +30,13 @@ def always_null() -> None:
 
 
 class ObjectVersion(Struct, frozen=True, omit_defaults=True):
-    """The index of the state change that last wrote an object; an update must name it."""
+    """An object's version, which updates must specify for optimistic concurrency control."""
 
     Index: Natural = 0
 
 
 class ClusterObject(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Id, version and times of every stored object."""
+    """The id, version and timestamps that every swarm object has."""
 
     ID: str = field(default_factory=str)
     Version: ObjectVersion = field(default_factory=ObjectVersion)
@@ -52,7 +52,7 @@ class Annotations(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Driver(Struct, frozen=True, omit_defaults=True):
-    """A driver with its options: of networks, of addresses, of logs, of secrets, of templates."""
+    """A network, IPAM, log, secret or templating driver, with its options."""
 
     Name: str = ""
     Options: dict[str, str] = field(default_factory=dict)

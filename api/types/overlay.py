@@ -14,7 +14,7 @@ from api.types.gateway import HttpRoute
 
 
 class Member(Struct, frozen=True, kw_only=True):
-    """An endpoint on a network: of a task, of another container, or of a node itself.
+    """An endpoint on an overlay network: a task, a standalone container, or a node itself.
 
     `addresses` have no prefix length, IPv4 first; `node_address` is its node's tunnel endpoint.
     """
@@ -27,13 +27,15 @@ class Member(Struct, frozen=True, kw_only=True):
 
 
 class OverlayService(Struct, frozen=True, kw_only=True):
-    """A service on a network: its name, then aliases, and virtual IPs without prefix length.
+    """A service on an overlay network.
 
-    `targets` are the members that may receive traffic, with their weights. Without a virtual
-    address, the names resolve to the targets in turn. `ports` are published on all nodes; only
-    services on the ingress network have them. With `is_local_only`, a node sends its clients only
-    to its own targets. On `health_port`, each node reports their number; 0 for none. With `http`,
-    a node's gateway takes the connections to that port; a node without one uses the weights.
+    names:         the service's name, followed by its aliases.
+    addresses:     its VIPs, without prefix length. If empty, the names use DNS round robin.
+    targets:       the weight of each member that may receive traffic.
+    ports:         the ports published on all nodes; set only on the ingress network.
+    is_local_only: a node forwards its clients only to targets on the same node.
+    health_port:   the port on which each node reports its number of local targets; 0 for none.
+    http:          a route that the gateway serves; nodes without a gateway use the weights.
     """
 
     id: str
@@ -47,7 +49,7 @@ class OverlayService(Struct, frozen=True, kw_only=True):
 
 
 class TargetsChange(Struct, frozen=True, kw_only=True):
-    """New targets of a service with their weights, and removed ones."""
+    """An incremental change of a service's targets: new or reweighted, and removed."""
 
     service_id: str
     targets: Mapping[str, int] = {}
@@ -62,9 +64,9 @@ class TargetsChange(Struct, frozen=True, kw_only=True):
 
 
 class NetworkUpdate(Struct, frozen=True, kw_only=True):
-    """Changes of one network. With `network` set it is complete; with `is_gone` it is a removal.
+    """An update of one network: full if `network` is set, a deletion if `is_gone` is set.
 
-    `targets` change services that otherwise stay the same; apply them after `services`.
+    `targets` holds changes to otherwise unchanged services; apply it after `services`.
     """
 
     network_id: str
@@ -81,7 +83,7 @@ class NetworkUpdate(Struct, frozen=True, kw_only=True):
 
 
 class OverlayKey(Struct, frozen=True):
-    """A key of encrypted networks; a higher `clock` means a newer key."""
+    """An encryption key for overlay networks; a higher `clock` means a newer key."""
 
     clock: int
     secret: bytes
@@ -91,10 +93,11 @@ class OverlayKey(Struct, frozen=True):
 
 
 class OverlayUpdate(Struct, frozen=True, kw_only=True):
-    """Changes by network. If it `is_complete`, the node has no other networks.
+    """An update of a node's overlay networks.
 
-    `keys` replaces all keys, unless it is None. The node confirms the update by its number,
-    `sequence`.
+    is_complete: this is a full snapshot, so the node removes all other networks.
+    keys:        replaces all encryption keys, unless it is None.
+    sequence:    the number with which the node acknowledges the update.
     """
 
     is_complete: bool = False
@@ -104,7 +107,7 @@ class OverlayUpdate(Struct, frozen=True, kw_only=True):
 
 
 class Settled(Struct, frozen=True):
-    """Whether all nodes have the present state, and whether a task must still finish requests."""
+    """Whether all nodes have applied the current state, and whether a task is still draining."""
 
     is_settled: bool
     is_draining: bool = False

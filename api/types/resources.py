@@ -1,4 +1,4 @@
-"""Resources that tasks request and nodes offer, (Engine API 1.56)."""
+"""Resources that tasks request and nodes provide (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ class NamedGenericResource(Struct, frozen=True, omit_defaults=True):
 
 
 class DiscreteGenericResource(Struct, frozen=True, omit_defaults=True):
-    """A number of equal items."""
+    """A countable resource of interchangeable units."""
 
     Kind: str = ""
     Value: int = 0
 
 
 class GenericResource(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An operator-defined resource: one of the two is set."""
+    """An operator-defined resource. Exactly one field is set."""
 
     NamedResourceSpec: NamedGenericResource | None = None
     DiscreteResourceSpec: DiscreteGenericResource | None = None
 
 
 class ResourceObject(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Resources of a node, or reserved by a task: billionths of a CPU, bytes."""
+    """The resources that a node provides or a task reserves."""
 
     NanoCPUs: int = 0
     MemoryBytes: int = 0
@@ -43,7 +43,7 @@ class Limit(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class ResourceRequirements(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Limits and reservations of each container of a service; swap in bytes, -1 is all."""
+    """The limits and reservations of each task. A SwapBytes of -1 means unlimited swap."""
 
     Limits: Limit | None = None
     Reservations: ResourceObject | None = None

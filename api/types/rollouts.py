@@ -1,4 +1,4 @@
-"""Rollouts of services, as `skep rollout` shows them."""
+"""Canary and blue-green rollouts of services, as `skep rollout` shows them."""
 
 from __future__ import annotations
 
@@ -6,18 +6,19 @@ from msgspec import Struct, field
 
 
 class RolloutStep(Struct, frozen=True, kw_only=True):
-    """A share of new connections in percent; Hold is in nanoseconds, null until promoted."""
+    """A canary weight in percent, and its duration in nanoseconds (null: until promoted)."""
 
     Share: int
     Hold: int | None
 
 
 class RolloutSide(Struct, frozen=True, kw_only=True):
-    """The traffic to the `stable` or the `canary` side. Shares are in percent.
+    """The traffic to the `stable` or the `canary` side. Shares are traffic weights in percent.
 
-    MeasuredShare covers the time of the present share, and the other numbers the whole rollout.
-    A service with an HTTP port has Requests and latencies; another has Connections. Errors are the
-    failed ones. ChosenRequests came by header, cookie or preview host, and are not in the share.
+    MeasuredShare covers the time since the weight last changed; the other metrics cover the whole
+    rollout. Services with an HTTP port report Requests and latencies, and other services report
+    Connections. Errors counts the failed requests or connections. ChosenRequests were routed by a
+    header, cookie or preview host, and do not count towards the share.
     """
 
     Side: str
@@ -32,7 +33,7 @@ class RolloutSide(Struct, frozen=True, kw_only=True):
 
 
 class RolloutCheck(Struct, frozen=True, kw_only=True):
-    """The latest result of a check: `pending`, `passing` or `failing`, and its numbers."""
+    """The latest result of a check: `pending`, `passing` or `failing`, with its metrics."""
 
     Name: str
     State: str
@@ -41,7 +42,7 @@ class RolloutCheck(Struct, frozen=True, kw_only=True):
 
 
 class RolloutResult(Struct, frozen=True, kw_only=True):
-    """A rollout that has `completed` or was `aborted`, with its final numbers."""
+    """A rollout that has `completed` or was `aborted`, with its final metrics."""
 
     Strategy: str
     State: str
@@ -59,11 +60,11 @@ class RolloutResult(Struct, frozen=True, kw_only=True):
 
 
 class RolloutStatus(Struct, frozen=True, kw_only=True):
-    """The status of a rollout. Step counts from 1; Share is the new revision's present part.
+    """The status of a rollout. Step counts from 1; Share is the current canary weight.
 
-    IsHalted: a failure or missing data paused it, not a gate or a user.
-    IsOutdated: it is over, and the service has since had an update that started no rollout.
-    IsStale: the manager has no leader, and returns the last state that it knows.
+    IsHalted: the rollout was paused by a failure or missing data, not by a manual gate or a user.
+    IsOutdated: the rollout has ended, and the service was since updated without a rollout.
+    IsStale: the manager cannot reach a leader, and returns its last known state.
     NotificationError: the last notification that was lost during this rollout, and why.
     """
 

@@ -24,9 +24,9 @@ class Secret(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class FileTarget(Struct, frozen=True, kw_only=True):
-    """The file of a secret or config in a task; Mode is as in chmod.
+    """The file as which a secret or config is mounted in a task. Mode is as in chmod.
 
-    Without a Mode the file is readable by all. Docker defaults to 0, but Skep never has.
+    If Mode is omitted, the file is world-readable, whereas Docker's daemon defaults to 0.
     """
 
     Name: str = ""

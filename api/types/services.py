@@ -13,7 +13,7 @@ from process.times import ZERO_TIME
 
 
 class FailureAction(StrEnum):
-    """The reaction of an update to too many failed tasks."""
+    """The action to take when too many tasks fail during an update."""
 
     PAUSE = "pause"
     CONTINUE = "continue"
@@ -39,13 +39,13 @@ class UpdateState(StrEnum):
 
 
 class ReplicatedService(Struct, frozen=True, omit_defaults=True):
-    """A number of tasks on any nodes; None means 1."""
+    """The mode with a fixed number of replicas; None means 1."""
 
     Replicas: Natural | None = None
 
 
 class GlobalService(Struct, frozen=True):
-    """One task on every suitable node."""
+    """The mode with one task on every eligible node."""
 
 
 class ReplicatedJob(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -59,11 +59,11 @@ class ReplicatedJob(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class GlobalJob(Struct, frozen=True):
-    """One completion on every suitable node."""
+    """A job that runs to completion once on every eligible node."""
 
 
 class ServiceMode(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How many tasks a service has: one of the fields is set."""
+    """The scheduling mode of a service. Exactly one field is set."""
 
     Replicated: ReplicatedService | None = None
     Global: GlobalService | None = None
@@ -86,7 +86,7 @@ _UpdateConfig = UpdateConfig
 
 
 class ServiceSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
-    """A user's settings for a service. Networks is deprecated for TaskTemplate.Networks."""
+    """The user-defined configuration of a service. TaskTemplate.Networks supersedes Networks."""
 
     TaskTemplate: TaskSpec = field(default_factory=TaskSpec)
     Mode: ServiceMode = field(default_factory=ServiceMode)
@@ -97,7 +97,7 @@ class ServiceSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class UpdateStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The present or last update; State is an UpdateState."""
+    """The status of the current or last update; State is an UpdateState."""
 
     State: str = ""
     StartedAt: str | None = None
@@ -106,7 +106,7 @@ class UpdateStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class ServiceStatus(Struct, frozen=True, kw_only=True):
-    """Numbers of tasks, for lists that request them."""
+    """A service's task counts, returned by GET /services with `status=true`."""
 
     RunningTasks: int = 0
     DesiredTasks: int = 0

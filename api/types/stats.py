@@ -28,7 +28,7 @@ class BlkioStatEntry(Struct, frozen=True):
 
 
 class BlkioStats(Struct, frozen=True, kw_only=True):
-    """Input and output by device."""
+    """Block I/O statistics by device."""
 
     io_service_bytes_recursive: list[BlkioStatEntry] | None = None
     io_serviced_recursive: list[BlkioStatEntry] | None = None
@@ -50,7 +50,7 @@ class CpuUsage(Struct, frozen=True, kw_only=True):
 
 
 class ThrottlingData(Struct, frozen=True, kw_only=True):
-    """How often, and for how long, the quota stopped a container."""
+    """How often, and for how long, the CPU quota throttled a container."""
 
     periods: int = 0
     throttled_periods: int = 0
@@ -67,7 +67,7 @@ class CpuStats(Struct, frozen=True, kw_only=True):
 
 
 class MemoryStats(Struct, frozen=True, kw_only=True):
-    """Present and highest memory use, by kind, and the limit."""
+    """Current and peak memory usage, the cgroup's detailed counters, and the limit."""
 
     usage: int | UnsetType = UNSET
     max_usage: int | UnsetType = UNSET
@@ -94,7 +94,7 @@ class StorageStats(Struct, frozen=True):
 
 
 class ContainerStatsResponse(Struct, frozen=True, kw_only=True):
-    """GET /containers/{id}/stats: a sample and the CPU times of the one before it."""
+    """GET /containers/{id}/stats: one sample, with the CPU statistics of the previous sample."""
 
     id: str
     name: str

@@ -27,7 +27,7 @@ class OrchestrationConfig(Struct, frozen=True, omit_defaults=True):
 
 
 class RaftConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Log entries between snapshots and for slow followers; ticks are seconds."""
+    """Raft's snapshot, log retention and timing settings. One tick is one second."""
 
     SnapshotInterval: Natural = 0
     KeepOldSnapshots: Natural | None = None
@@ -37,7 +37,7 @@ class RaftConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class DispatcherConfig(Struct, frozen=True, omit_defaults=True):
-    """How often agents report, in nanoseconds; 0 is the default."""
+    """The agents' heartbeat period in nanoseconds; 0 selects the default."""
 
     HeartbeatPeriod: int = 0
 
@@ -68,13 +68,13 @@ class TaskDefaults(Struct, frozen=True, omit_defaults=True):
 
 
 class EncryptionConfig(Struct, frozen=True):
-    """Whether managers need a key after a restart."""
+    """The autolock setting: whether managers need the unlock key after a restart."""
 
     AutoLockManagers: bool = False
 
 
 class SwarmSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
-    """A user's settings for the swarm."""
+    """The user-defined configuration of the swarm."""
 
     Orchestration: OrchestrationConfig = field(default_factory=OrchestrationConfig)
     Raft: RaftConfig = field(default_factory=RaftConfig)
@@ -145,7 +145,7 @@ class SwarmUnlockRequest(Struct, frozen=True):
 
 
 class UnlockKeyResponse(Struct, frozen=True):
-    """GET /swarm/unlockkey; "" where the swarm is not locked."""
+    """GET /swarm/unlockkey. UnlockKey is "" if autolock is disabled."""
 
     UnlockKey: str = ""
 

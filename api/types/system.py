@@ -42,7 +42,7 @@ class SystemVersion(Struct, frozen=True, kw_only=True):
 
 
 class PluginsInfo(Struct, frozen=True):
-    """Drivers by purpose."""
+    """The available plugins and built-in drivers, by type."""
 
     Volume: list[str]
     Network: list[str]
@@ -76,14 +76,14 @@ class Runtime(Struct, frozen=True):
 
 
 class Commit(Struct, frozen=True):
-    """The revision of an external program; before API 1.50, `Expected` repeats it."""
+    """The Git commit of an external binary. Before API 1.50, `Expected` duplicates `ID`."""
 
     ID: str = ""
     Expected: str | UnsetType = UNSET
 
 
 class AddressPoolInfo(Struct, frozen=True):
-    """A range for subnets of networks."""
+    """A default address pool, from which network subnets are allocated."""
 
     Base: str
     Size: int
@@ -186,9 +186,9 @@ class LegacyDataUsage(Struct, frozen=True, kw_only=True):
 
 
 class SystemDataUsage(LegacyDataUsage, frozen=True, kw_only=True):
-    """GET /system/df since API 1.52; kinds that were not asked for are absent.
+    """GET /system/df since API 1.52. Object types that were not requested are omitted.
 
-    The old fields are there unless the response is verbose: clients still read them.
+    The legacy fields are included unless the response is verbose, since clients still read them.
     """
 
     ImageUsage: UsageGroup | UnsetType = UNSET
@@ -213,7 +213,7 @@ class BuildCache(Struct, frozen=True, kw_only=True):
 
 
 class BuildPruneReport(Struct, frozen=True):
-    """POST /build/prune; bytes."""
+    """The response to POST /build/prune; SpaceReclaimed is in bytes."""
 
     CachesDeleted: list[str] | None = None
     SpaceReclaimed: int = 0

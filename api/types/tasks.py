@@ -61,7 +61,7 @@ class TaskState(Enum):
 
 
 class RestartCondition(StrEnum):
-    """When an ended task is replaced."""
+    """The condition under which a terminated task is restarted."""
 
     NONE = "none"
     ON_FAILURE = "on-failure"
@@ -77,7 +77,7 @@ class RuntimeType(StrEnum):
 
 
 class RestartPolicy(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """When and how often an ended task is replaced. MaxAttempts: 0 for no limit."""
+    """When and how often a terminated task is restarted. MaxAttempts: 0 for no limit."""
 
     Condition: str = ""
     Delay: int | None = None
@@ -125,14 +125,14 @@ class PluginSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class NetworkAttachmentSpec(Struct, frozen=True, omit_defaults=True):
-    """A plain container's request for a cluster network, optionally with bare addresses."""
+    """A standalone container's attachment to a swarm network, with any requested addresses."""
 
     ContainerID: str = ""
     Addresses: list[str] = field(default_factory=list)
 
 
 class TaskSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The settings of a service's tasks; Runtime selects one of the first three."""
+    """The spec of a service's tasks. Runtime selects which of the first three fields applies."""
 
     ContainerSpec: ContainerSpec | None = None
     PluginSpec: PluginSpec | None = None
@@ -168,10 +168,10 @@ UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 
 PORT_TIMEOUT_LABEL = "internal.skep.port-timeout"
-"""On a rollout's new task: how long its node may wait at the start for its ports to open."""
+"""A label of canary tasks: how long the node waits at startup for the task's ports to open."""
 
 READY_PORT_LABEL = "internal.skep.ready-port"
-"""Tells a task's node the port to which a proxy sends requests as soon as the task runs."""
+"""A label with the port to which a proxy sends requests as soon as the task is running."""
 
 NODE_RESTARTED = "the container ended while its node's daemon was down"
 """Suffix of the error of a task that died with its node. Rollouts do not count it as a failure."""

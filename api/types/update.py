@@ -8,7 +8,7 @@ from api.types.containers import Resources, RestartPolicy
 
 
 class ContainerUpdateRequest(Resources, frozen=True, kw_only=True):
-    """New limits (0 or absent keeps a limit), and the restart policy if it has a name."""
+    """New resource limits and restart policy. Zero or omitted values remain unchanged."""
 
     RestartPolicy: RestartPolicy = RestartPolicy()
 

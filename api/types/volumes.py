@@ -32,7 +32,7 @@ class Volume(Struct, frozen=True, kw_only=True):
 
 
 class VolumeCreateRequest(Struct, frozen=True, kw_only=True):
-    """The body of POST /volumes/create; an empty name asks for an anonymous volume."""
+    """The body of POST /volumes/create. An empty name creates an anonymous volume."""
 
     Name: str = ""
     Driver: str = ""
@@ -49,7 +49,7 @@ class VolumeListResponse(Struct, frozen=True):
 
 
 class VolumesPruneResponse(Struct, frozen=True):
-    """POST /volumes/prune; bytes."""
+    """The response to POST /volumes/prune; SpaceReclaimed is in bytes."""
 
     VolumesDeleted: list[str] = field(default_factory=list)
     SpaceReclaimed: int = 0

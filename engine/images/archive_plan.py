@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
-from api.go_json import Clean, go_cleaner
+from api.go_json import Cleaner, go_cleaner
 from api.references import InvalidReference, parse_normalized
 from api.types.images import LoadManifestItem
 from engine.core.images.digest import blob_member
@@ -106,7 +106,7 @@ def plan_archive(
 
 
 @cache
-def _cleaner() -> Clean:
+def _cleaner() -> Cleaner:
     return go_cleaner(list[LoadManifestItem])
 
 

@@ -16,7 +16,7 @@ from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.reasons import is_halted
 from manager.core.rollout.results import CheckState
 from manager.core.store.query import View
-from manager.gateway.core.monitor import RolloutMetrics, RolloutMonitor, metrics_of
+from manager.gateway.core.monitor import RolloutMetrics, RolloutMonitor, get_rollout_metrics
 from manager.ports.metrics import Gauge
 
 _Sample = tuple[str, tuple[str, ...], float | None]
@@ -45,7 +45,9 @@ def rollout_gauges(view: View, monitor: RolloutMonitor | None) -> list[Gauge]:
         service = view.services.get(rollout.id)
         if service is None or service.is_removed:
             continue
-        for name, labels, value in _collect_samples(rollout, metrics_of(view, rollout, monitor)):
+        for name, labels, value in _collect_samples(
+            rollout, get_rollout_metrics(view, rollout, monitor)
+        ):
             if value is not None:
                 values[name].append(((service.spec.Name, *labels), round(float(value), 6)))
     return [

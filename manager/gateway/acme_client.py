@@ -1,4 +1,4 @@
-"""An ACME server, reached with Certbot's `acme` library. Imported on first use."""
+"""ACME client (RFC 8555) built on Certbot's `acme` library. Imported on first use."""
 
 from __future__ import annotations
 
@@ -21,32 +21,32 @@ from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, R
 
 _TIMEOUT_S = 15
 # After these errors the same request may succeed, so the order is kept.
-_TRANSIENT = frozenset({"badNonce", "serverInternal", "rateLimited"})
+_TRANSIENT_ERRORS = frozenset({"badNonce", "serverInternal", "rateLimited"})
 
 
 class AcmeClient:
-    """Implements `AcmeServer`. It registers the account with the first request that needs one."""
+    """Implements `AcmeServer`. Registers the account on the first request that needs it."""
 
     def __init__(self, settings: AcmeSettings, account_key: bytes) -> None:
         self._settings = settings
         self._network = client.ClientNetwork(
             JWKEC.load(account_key), alg=ES256, user_agent="skep", timeout=_TIMEOUT_S
         )
-        self._network.session.mount("https://", _TrustingAdapter(settings.ca))
+        self._network.session.mount("https://", _ExtraRootsAdapter(settings.ca))
         # The library's errors lack the status and the headers of their response.
         self._network.session.hooks["response"].append(self._record_response)
         self._response: requests.Response | None = None
         self._client: client.ClientV2 | None = None
 
     def place_order(self, host: str) -> str:
-        """Order a certificate; return the order's address."""
+        """Create an order for a certificate; return the order's URL."""
         with self._translate_errors():
-            name = messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)
-            order = messages.NewOrder(identifiers=[name])
+            identifier = messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)
+            order = messages.NewOrder(identifiers=[identifier])
             return self._post(self._get_client().directory["newOrder"], order).headers["Location"]
 
     def read_order(self, url: str) -> OrderProgress:
-        """Return an order's progress. An invalid order is a refusal, with its reason."""
+        """Return an order's progress. An invalid order raises AcmeError with the CA's reason."""
         with self._translate_errors():
             order = messages.Order.from_json(self._post(url).json())
             if order.status == messages.STATUS_VALID:
@@ -58,23 +58,23 @@ class AcmeClient:
             return self._read_challenge(order)
 
     def answer_challenge(self, url: str) -> None:
-        """Tell the ACME server that it can fetch the response to an HTTP challenge."""
+        """Notify the ACME server that an HTTP-01 challenge is ready for validation."""
         with self._translate_errors():
             self._post(url, challenges.HTTP01Response())
 
     def finalize(self, url: str, host: str, key: bytes) -> None:
-        """Request the certificate of a ready order, for a private key in PEM."""
+        """Finalize a ready order by submitting a CSR for `key`, a private key in PEM."""
         with self._translate_errors():
-            request = x509.load_pem_x509_csr(crypto_util.make_csr(key, [host]))
-            self._post(url, messages.CertificateRequest(csr=request))
+            csr = x509.load_pem_x509_csr(crypto_util.make_csr(key, [host]))
+            self._post(url, messages.CertificateRequest(csr=csr))
 
     def download(self, url: str) -> bytes:
         """Return the chain of a valid order in PEM."""
         with self._translate_errors():
             return self._post(url).content
 
-    def advise(self, pem: bytes) -> RenewalInfo:
-        """Return the ACME server's advice on the renewal of a certificate."""
+    def fetch_renewal_info(self, pem: bytes) -> RenewalInfo:
+        """Fetch a certificate's ACME Renewal Information (ARI, RFC 9773)."""
         with self._translate_errors():
             renew_at, _ = self._get_client().renewal_time(pem)
             if renew_at is None:
@@ -92,11 +92,11 @@ class AcmeClient:
             error = next(
                 (challenge.error for challenge in http_challenges if challenge.error), order.error
             )
-            reason = _describe(error) if error else "the authority has ended the order"
+            reason = _describe(error) if error else "the CA has invalidated the order"
             raise AcmeError(reason, is_refusal=True)
         if authorization.status == messages.STATUS_PENDING:
             if not http_challenges:
-                raise AcmeError("the authority offers no HTTP challenge", is_refusal=True)
+                raise AcmeError("the CA offers no HTTP-01 challenge", is_refusal=True)
             if http_challenges[0].status == messages.STATUS_PENDING:
                 return OrderProgress(OrderStatus.CHALLENGED, http_challenges[0].uri)
         return OrderProgress(OrderStatus.WAITING, retry_after_s=self._retry_after_s())
@@ -114,15 +114,15 @@ class AcmeClient:
         return self._network.post(url, body, new_nonce_url=acme.directory["newNonce"])
 
     def _register(self, acme: client.ClientV2) -> None:
-        """Create the key's account, or find it and update its contact."""
+        """Register the account, or update its contact if the key is already registered."""
         registration = messages.NewRegistration.from_data(
             email=self._settings.email or None, terms_of_service_agreed=True
         )
         try:
             acme.new_account(registration)
-        except errors.ConflictError as exists:
+        except errors.ConflictError as conflict:
             resource = messages.RegistrationResource(
-                uri=exists.location, body=messages.Registration()
+                uri=conflict.location, body=messages.Registration()
             )
             account = acme.query_registration(resource)
             if registration.contact and account.body.contact != registration.contact:
@@ -132,11 +132,11 @@ class AcmeClient:
         self._response = response
 
     def _retry_after_s(self) -> float:
-        text = "" if self._response is None else self._response.headers.get("Retry-After", "")
+        header = "" if self._response is None else self._response.headers.get("Retry-After", "")
         try:
-            if text.isdecimal():
-                return float(text[:12])
-            return max(0.0, (parsedate_to_datetime(text) - datetime.now(UTC)).total_seconds())
+            if header.isdecimal():
+                return float(header[:12])
+            return max(0.0, (parsedate_to_datetime(header) - datetime.now(UTC)).total_seconds())
         except (TypeError, ValueError):
             return 0.0
 
@@ -147,7 +147,7 @@ class AcmeClient:
             yield
         except AcmeError:
             raise
-        # The library lets any error of a malformed response through.
+        # The library raises arbitrary exceptions on a malformed response.
         except Exception as error:
             raise self._to_acme_error(error) from error
 
@@ -162,14 +162,14 @@ class AcmeClient:
         status = 0 if self._response is None else self._response.status_code
         is_refusal, retry_after_s = 400 <= status < 500 and status != 429, self._retry_after_s()
         if isinstance(error, messages.Error):
-            is_refusal = is_refusal and error.code not in _TRANSIENT
+            is_refusal = is_refusal and error.code not in _TRANSIENT_ERRORS
             return AcmeError(_describe(error), is_refusal=is_refusal, retry_after_s=retry_after_s)
-        reason = f"{directory} gave no ACME answer (status {status}, {type(error).__name__})"
+        reason = f"{directory} gave no ACME response (status {status}, {type(error).__name__})"
         return AcmeError(reason, is_refusal=is_refusal, retry_after_s=retry_after_s)
 
 
-class _TrustingAdapter(HTTPAdapter):
-    """Trusts the system's roots and further ones, which `requests` would take only from a file."""
+class _ExtraRootsAdapter(HTTPAdapter):
+    """Trusts extra root CAs in addition to the system's; `requests` only accepts a CA file."""
 
     def __init__(self, roots: str) -> None:
         super().__init__()
@@ -184,7 +184,7 @@ class _TrustingAdapter(HTTPAdapter):
 
 def _describe(error: messages.Error) -> str:
     kind = error.typ.rpartition(":")[2]
-    return f"the authority says: {error.detail or error.description or 'no reason'} ({kind})"
+    return f"the CA returned an error: {error.detail or error.description or 'no reason'} ({kind})"
 
 
 def _root_cause(error: BaseException) -> str:

@@ -1,4 +1,4 @@
-"""The requests to an ACME server that the certificate loop needs."""
+"""The interface through which the certificate loop calls an ACME server (RFC 8555)."""
 
 from __future__ import annotations
 
@@ -16,29 +16,29 @@ class AcmeServer(Protocol):
     """
 
     def place_order(self, host: str) -> str:
-        """Order a certificate; return the order's address."""
+        """Create an order for a certificate; return the order's URL."""
         ...
 
     def read_order(self, url: str) -> OrderProgress:
-        """Return an order's progress. An invalid order is a refusal, with its reason."""
+        """Return an order's progress. An invalid order raises AcmeError with the CA's reason."""
         ...
 
     def answer_challenge(self, url: str) -> None:
-        """Tell the ACME server that it can fetch the response to an HTTP challenge."""
+        """Notify the ACME server that an HTTP-01 challenge is ready for validation."""
         ...
 
     def finalize(self, url: str, host: str, key: bytes) -> None:
-        """Request the certificate of a ready order, for a private key in PEM."""
+        """Finalize a ready order by submitting a CSR for `key`, a private key in PEM."""
         ...
 
     def download(self, url: str) -> bytes:
         """Return the chain of a valid order in PEM."""
         ...
 
-    def advise(self, pem: bytes) -> RenewalInfo:
-        """Return the ACME server's advice on the renewal of a certificate."""
+    def fetch_renewal_info(self, pem: bytes) -> RenewalInfo:
+        """Fetch a certificate's ACME Renewal Information (ARI, RFC 9773)."""
         ...
 
 
 ConnectAcme: TypeAlias = Callable[[AcmeSettings, bytes], AcmeServer]
-"""Returns the ACME server of the settings, for an account key in PEM. It may block."""
+"""Creates a client for the configured ACME server, given an account key in PEM. May block."""

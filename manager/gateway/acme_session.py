@@ -1,4 +1,4 @@
-"""Call the ACME server in a thread, and create the keys that it needs."""
+"""Run blocking ACME calls in a thread, and generate account and certificate keys."""
 
 from __future__ import annotations
 
@@ -26,19 +26,19 @@ _CALL_TIMEOUT_S = 120.0
 
 
 def connect_acme(settings: AcmeSettings, account_key: bytes) -> AcmeServer:
-    """Return a client for the ACME server of the settings."""
-    from manager.gateway.acme_client import AcmeClient  # noqa: PLC0415 - it is heavy
+    """Return a client for the configured ACME server."""
+    from manager.gateway.acme_client import AcmeClient  # noqa: PLC0415 - slow to import
 
     return AcmeClient(settings, account_key)
 
 
 def new_key() -> bytes:
-    """Return a private key for a certificate, in PEM."""
+    """Generate a P-256 private key for a certificate, in PEM."""
     return _to_pem(ec.generate_private_key(ec.SECP256R1()))
 
 
 def new_account() -> AcmeAccount:
-    """Return an account with a new key."""
+    """Generate an account key, and compute its JWK thumbprint (RFC 7638)."""
     key = ec.generate_private_key(ec.SECP256R1())
     point = key.public_key().public_numbers()
     x, y = (_base64url(number.to_bytes(32)) for number in (point.x, point.y))
@@ -48,7 +48,7 @@ def new_account() -> AcmeAccount:
 
 
 class AcmeSession:
-    """The connection to the ACME server, for one call at a time."""
+    """Caches the connection to the ACME server, and serializes calls to it."""
 
     def __init__(self, connect: ConnectAcme) -> None:
         self._connect = connect
@@ -86,7 +86,7 @@ async def _run_in_thread(work: Callable[[], T]) -> T:
     try:
         return await asyncio.wait_for(asyncio.wrap_future(future), _CALL_TIMEOUT_S)
     except TimeoutError:
-        raise AcmeError(f"the authority gave no answer in {_CALL_TIMEOUT_S:.0f} s") from None
+        raise AcmeError(f"the CA did not respond within {_CALL_TIMEOUT_S:.0f} s") from None
 
 
 def _to_pem(key: ec.EllipticCurvePrivateKey) -> bytes:

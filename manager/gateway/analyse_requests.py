@@ -1,4 +1,4 @@
-"""The leader's loop that analyses the HTTP requests of rollouts, on each report of a gateway."""
+"""The leader's canary analysis loop: evaluates HTTP request metrics on each gateway report."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ log = structlog.get_logger(__name__)
 
 
 class RequestAnalysisLoop:
-    """Fails a rollout whose requests exceed its limits."""
+    """Fails a rollout when the canary's error rate or latency violates its success criteria."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, reports: GatewayReports) -> None:
         self._store = store
@@ -29,10 +29,10 @@ class RequestAnalysisLoop:
 
     async def run(self) -> None:
         """Analyse rollouts until cancelled."""
-        arrived = asyncio.Event()
-        self._reports.on_report = arrived.set
+        has_report = asyncio.Event()
+        self._reports.on_report = has_report.set
         while True:
-            arrived.clear()
+            has_report.clear()
             for service_id, counts in self._reports.take_unread().items():
                 try:
                     await self._judge(service_id, counts)
@@ -40,14 +40,14 @@ class RequestAnalysisLoop:
                     raise
                 except Exception:  # one rollout must not stop the others
                     log.exception("rollout.judging_failed", service_id=service_id)
-            await arrived.wait()
+            await has_report.wait()
 
     async def _judge(
         self, service_id: str, counts: Iterable[tuple[str, str, list[SideCount]]]
     ) -> None:
         view = self._store.view()
         rollout = view.rollouts.get(service_id)
-        judge = None if rollout is None else self._reports.judge_of(view, rollout)
+        judge = None if rollout is None else self._reports.get_judge(view, rollout)
         if rollout is None or judge is None:
             return
         for node_id, instance, entries in counts:

@@ -1,4 +1,4 @@
-"""Order and renew the ACME certificates of host names. Runs while this manager leads."""
+"""The leader's loop that orders and renews ACME (Let's Encrypt) certificates for host names."""
 
 from __future__ import annotations
 
@@ -41,14 +41,14 @@ _MAX_WORKERS = 20
 _TICK_S = 0.25
 _MAX_POLL_S = 60.0
 _RETRY_S = 10.0
-# The system clock may be set while the loop sleeps.
+# Sleeps are capped because the wall clock may jump.
 _MAX_SLEEP_S = 60.0
-# A node that never confirms must not let certificates expire.
+# A node that never acknowledges its routes must not block renewals.
 _NODES_TIMEOUT_S = 60.0
 
 
 class CertificateLoop:
-    """Starts a worker for each host name with a step that is due.
+    """Starts a worker for each host name whose next order or renewal step is due.
 
     wait_confirmed: waits until all nodes have applied the routes of the current state.
     """
@@ -70,7 +70,7 @@ class CertificateLoop:
         self._workers: dict[str, asyncio.Task[None]] = {}
 
     async def run(self) -> None:
-        """Keep the certificates current until cancelled."""
+        """Order and renew certificates until cancelled."""
         tables = SERVICES, CLUSTERS, SECRETS, CONFIGS
         try:
             await run_controller(
@@ -98,7 +98,7 @@ class CertificateLoop:
         if not self._due_ns and not self._workers:
             return NEVER
         view, now_ns = self._store.view(), self._now_ns()
-        if view.schema < KINDS[CERTIFICATES.kind]:  # an older release stored the label
+        if view.schema < KINDS[CERTIFICATES.kind]:  # wait until all managers are upgraded
             return _RETRY_S
         for host in [host for host, worker in self._workers.items() if worker.done()]:
             del self._workers[host]
@@ -120,7 +120,7 @@ class CertificateLoop:
         changed_ns = last_change_ns(view, host)
         try:
             settings = acme_settings(view)
-        except InvalidSpec:  # an older release stored the labels; the status reports them
+        except InvalidSpec:  # stored by an older release; the gateway status reports the error
             self._due_ns[host] = now_ns + int(_MAX_SLEEP_S * 1e9)
             return
         if stored is None and changed_ns is None:
@@ -169,7 +169,7 @@ class CertificateLoop:
         log.info("certificate.ordered", host=certificate.host)
 
     async def _continue_order(self, certificate: Certificate, settings: AcmeSettings) -> None:
-        """Make the order's next request. Nothing is stored: the ACME server knows the status."""
+        """Poll the order and send its next request. Only the CA tracks the order's status."""
         host, order = certificate.host, certificate.order
         assert order is not None
         progress = await self._call(settings, lambda acme: acme.read_order(order.url))
@@ -181,7 +181,7 @@ class CertificateLoop:
         if progress.status is OrderStatus.READY:
             await self._call(settings, lambda acme: acme.finalize(progress.url, host, order.key))
         elif orders.is_overdue(order, self._now_ns()):
-            raise AcmeError("the authority did not finish the order in time", is_refusal=True)
+            raise AcmeError("the CA did not finish the order in time", is_refusal=True)
         elif progress.status is OrderStatus.CHALLENGED:
             await self._wait_for_nodes(host)
             await self._call(settings, lambda acme: acme.answer_challenge(progress.url))
@@ -190,14 +190,14 @@ class CertificateLoop:
         await self._clock.sleep(min(max(progress.retry_after_s, age_s / 5), _MAX_POLL_S))
 
     async def _fetch_renewal_info(self, certificate: Certificate, settings: AcmeSettings) -> None:
-        issued, advice = certificate.issued, RenewalInfo()
+        issued, info = certificate.issued, RenewalInfo()
         assert issued is not None
         with suppress(AcmeError):  # the planned renewal time still applies
-            advice = await self._call(settings, lambda acme: acme.advise(issued.pem))
-        await self._save(orders.with_renewal_info(certificate, advice, self._now_ns()))
+            info = await self._call(settings, lambda acme: acme.fetch_renewal_info(issued.pem))
+        await self._save(orders.with_renewal_info(certificate, info, self._now_ns()))
 
     async def _wait_for_nodes(self, host: str) -> None:
-        """Wait until each node answers challenges for a host name: any of them may be asked."""
+        """Wait until every node can answer HTTP-01 challenges: the CA may connect to any node."""
 
         async def wait_ready() -> None:
             while not has_gateways(self._store.view(), host):
@@ -213,9 +213,9 @@ class CertificateLoop:
     async def _call(self, settings: AcmeSettings, request: Callable[[AcmeServer], T]) -> T:
         account = self._store.view().acme_accounts.get(ACCOUNT_ID)
         if account is None:
-            new = new_account()
+            generated = new_account()
             account = await self._store.update(
-                lambda tx: tx.acme_accounts.get(ACCOUNT_ID) or tx.acme_accounts.create(new)
+                lambda tx: tx.acme_accounts.get(ACCOUNT_ID) or tx.acme_accounts.create(generated)
             )
         return await self._session.call(settings, account.key, request)
 

@@ -1,21 +1,21 @@
-"""Decide when a stopping task has finished the requests of all gateways."""
+"""Connection draining: delay a task's stop until all gateways have finished their requests."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Final
 
-from manager.gateway.core.drain import Drain, drain_of
+from manager.gateway.core.drain import DrainPolicy, compute_drain_policy
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 _POLL_S: Final = 0.05
 
 
-class Drains:
-    """The tasks that are draining in this term; a new leader restarts their timers.
+class DrainTracker:
+    """Tracks the tasks that are draining in this leader's term. A new leader restarts the timers.
 
-    has_requests: returns whether some node's gateway has requests in progress to a task.
+    has_requests: returns whether any node's gateway has in-flight requests to a task.
     """
 
     def __init__(
@@ -27,13 +27,14 @@ class Drains:
         self._since_s: dict[str, float] = {}
 
     async def is_draining(self, task_id: str, until_s: float, *, is_settled: bool) -> bool:
-        """Wait until a task may stop; return True if it still may not at `until_s`.
+        """Wait until a task may stop; return True if it is still draining at `until_s`.
 
-        is_settled: all nodes know that the task is not a target. Else some may still use it.
+        is_settled: all nodes have removed the task from their backends. Until then, the task is
+        assumed to have in-flight requests.
         """
         view = self._store.view()
-        drain = drain_of(view, task_id)
-        if drain == Drain():
+        drain = compute_drain_policy(view, task_id)
+        if drain == DrainPolicy():
             return False
         self._since_s = {key: at_s for key, at_s in self._since_s.items() if key in view.tasks}
         since_s = self._since_s.setdefault(task_id, self._clock.now_s())

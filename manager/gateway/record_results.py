@@ -1,4 +1,4 @@
-"""The leader's loop that stores each rollout's final statistics, and releases its counters."""
+"""The leader's loop that stores the final metrics of each rollout and frees its counters."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 
-class ResultLoop:
-    """Stores the final statistics of rollouts."""
+class RolloutResultLoop:
+    """Stores the final metrics of rollouts."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, monitor: RolloutMonitor) -> None:
         self._store = store
@@ -43,15 +43,17 @@ class ResultLoop:
         }
 
     def on_event(self, event: StoreEvent) -> None:
-        """Keep a rollout's last state: a replacement overwrites it in the store."""
+        """Remember a rollout's latest state, since the next rollout overwrites it in the store."""
         if not event.object.is_over:
             self._running[event.object.id, event.object.canary] = event.object
 
     async def reconcile(self) -> float:
-        """Store the statistics of the rollouts that have ended."""
-        for key, last in [*self._running.items()]:
-            current = self._store.view().rollouts.get(last.id)
-            rollout = current if current is not None and current.canary == last.canary else last
+        """Store the metrics of the rollouts that have ended."""
+        for key, last_seen in [*self._running.items()]:
+            current = self._store.view().rollouts.get(last_seen.id)
+            rollout = (
+                current if current is not None and current.canary == last_seen.canary else last_seen
+            )
             if rollout is current and not rollout.is_over:
                 continue
             try:
@@ -66,5 +68,7 @@ class ResultLoop:
                 log.exception("rollout.recording_failed", service_id=rollout.id)
             del self._running[key]
             self._monitor.forget(rollout)
-            self._monitor.board.keep_only({rollout.id for rollout in self._store.view().rollouts})
+            self._monitor.check_results.keep_only(
+                {rollout.id for rollout in self._store.view().rollouts}
+            )
         return NEVER

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
-from manager.gateway.record_results import ResultLoop
+from manager.gateway.record_results import RolloutResultLoop
 from manager.leader.run_loops import Loop
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
@@ -32,7 +32,11 @@ def create_service_loops(
     monitor: RolloutMonitor,
 ) -> Mapping[str, Loop]:
     """Return the loops of one term, by name. `now_ns` returns the wall-clock time."""
-    reports, connections, check_results = monitor.reports, monitor.connections, monitor.board
+    reports, connections, check_results = (
+        monitor.reports,
+        monitor.connections,
+        monitor.check_results,
+    )
     return {
         "orchestrate": OrchestrateLoop(store, clock, now_ns).run,
         "allocate": AllocateLoop(store, clock).run,
@@ -44,7 +48,7 @@ def create_service_loops(
         "rollouts": RolloutLoop(store, clock, now_ns, reports).run,
         "requests": RequestAnalysisLoop(store, clock, reports).run,
         "connections": ConnectionAnalysisLoop(store, clock, now_ns, connections, check_results).run,
-        "results": ResultLoop(store, clock, monitor).run,
+        "results": RolloutResultLoop(store, clock, monitor).run,
         "analysis": AnalysisLoop(store, clock, metrics_provider, connections, check_results).run,
         "notifications": NotificationLoop(store, clock, metrics_provider).run,
     }

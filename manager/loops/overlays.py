@@ -43,7 +43,7 @@ from manager.core.store.tables import (
 )
 from manager.core.store.watch import WatchFilter
 from manager.gateway.core.certificates import affected_services
-from manager.gateway.drain import Drains
+from manager.gateway.drain import DrainTracker
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
@@ -65,7 +65,7 @@ class OverlayLoop:
         self._sessions = sessions
         self._outboxes: dict[str, _Outbox] = {}
         self._ingress_id = ""
-        self.drains = Drains(store, clock, self._has_requests_in_flight)
+        self.drains = DrainTracker(store, clock, self._has_requests_in_flight)
 
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""

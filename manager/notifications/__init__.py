@@ -1,5 +1,5 @@
-"""Notifications: a webhook for each state and step of a rollout.
+"""Rollout notifications: call a webhook whenever a rollout changes its state or step.
 
-The entry that changes a rollout also appends to its queue (core/queue.py), so a new leader finds
-exactly the notifications that are still due. loop.py runs a sender (sender.py) for each queue.
+The transaction that updates a rollout also appends to its queue (core/queue.py), so a new leader
+sees exactly the undelivered notifications. loop.py runs a sender (sender.py) for each queue.
 """

@@ -1,4 +1,4 @@
-"""Run a sender for each rollout that has notifications, so that no receiver delays another."""
+"""Send rollout notifications, with one task per service so that a slow webhook blocks no others."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class NotificationLoop:
             self._start_sender(rollout.id)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Start a sender if a rollout's queue has none, and log a lost notification."""
+        """Start a sender for the rollout if needed, and log any dropped notification."""
         error = event.object.notify_error
         if error and event.old is not None and error != event.old.notify_error:
             log.warning("rollout.notification_lost", service_id=event.object.id, reason=error)
@@ -63,7 +63,7 @@ class NotificationLoop:
         return rollout is not None and bool(rollout.notifications)
 
     async def _send(self, service_id: str) -> None:
-        from manager.notifications.sender import NotificationSender  # noqa: PLC0415 - on first use
+        from manager.notifications.sender import NotificationSender  # noqa: PLC0415 - lazy import
 
         while self._has_queue(service_id):
             try:

@@ -1,4 +1,4 @@
-"""Send the notifications of one service, in order."""
+"""Deliver one service's rollout notifications to its webhook, in order and with retries."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ log = structlog.get_logger(__name__)
 
 MAX_ATTEMPTS: Final = 8
 _BACKOFF: Final = Backoff(first_s=1.0, longest_s=60.0)
-_STATISTICS_POLLS: Final = 10
-_STATISTICS_POLL_S: Final = 0.1
+_METRICS_POLLS: Final = 10
+_METRICS_POLL_S: Final = 0.1
 
 
 class NotificationSender:
-    """Empties the queue of one service's rollout."""
+    """Drains the notification queue of one service's rollout."""
 
     def __init__(
         self, store: ReplicatedStore, clock: Clock, http: MetricsProvider, service_id: str
@@ -41,7 +41,7 @@ class NotificationSender:
     async def run(self) -> None:
         """Return once the queue is empty. Errors: Unavailable, after the loss of leadership."""
         while queue := self._queue():
-            await self._wait_for_statistics(queue[0])
+            await self._wait_for_metrics(queue[0])
             error = await self._deliver(queue[0])
             await self._store.update(
                 partial(
@@ -53,8 +53,8 @@ class NotificationSender:
         rollout = self._store.view().rollouts.get(self._service_id)
         return [] if rollout is None else rollout.notifications
 
-    def _result(self, notification: Notification) -> RolloutResult | None:
-        """Return the result of the rollout that a notification ends, once it has statistics."""
+    def _find_result(self, notification: Notification) -> RolloutResult | None:
+        """Return the rollout's result for a final notification, once its metrics are stored."""
         rollout = self._store.view().rollouts.get(self._service_id)
         results = rollout.history if rollout is not None and notification.state.is_final else []
         return next(
@@ -62,15 +62,15 @@ class NotificationSender:
             None,
         )
 
-    async def _wait_for_statistics(self, notification: Notification) -> None:
-        """Wait briefly: the leader stores any statistics a moment after a rollout's end."""
-        for _ in range(_STATISTICS_POLLS):
-            if not notification.state.is_final or self._result(notification) is not None:
+    async def _wait_for_metrics(self, notification: Notification) -> None:
+        """Wait briefly for the final metrics, which the leader stores just after a rollout ends."""
+        for _ in range(_METRICS_POLLS):
+            if not notification.state.is_final or self._find_result(notification) is not None:
                 return
-            await self._clock.sleep(_STATISTICS_POLL_S)
+            await self._clock.sleep(_METRICS_POLL_S)
 
     async def _deliver(self, notification: Notification) -> str:
-        """Send a notification, with retries; return why it was given up, "" after success."""
+        """Send a notification with retries; return the last error, or "" on success."""
         event_log = log.bind(service_id=self._service_id, state=notification.state.value)
         for attempt in range(1, MAX_ATTEMPTS + 1):
             try:
@@ -89,18 +89,23 @@ class NotificationSender:
         return reason
 
     async def _send(self, notification: Notification) -> None:
-        """Make one attempt with the current labels, so that a correction applies to retries."""
+        """Make one attempt. Labels are read each time, so that retries pick up corrections."""
         view = self._store.view()
         service = view.services.get(self._service_id)
-        settings = None if service is None else labels.receiver_labels(view, service)
-        if service is None or settings is None:
+        notify_labels = None if service is None else labels.receiver_labels(view, service)
+        if service is None or notify_labels is None:
             return
-        labels.check_notify_labels(settings)  # an older release stored them unchecked
-        address, secret, form = (labels.label_value(settings, name) for name in labels.LABELS)
-        parse = partial(labels.parse_receiver_secret, labels=settings)
-        credentials = read_credentials(view, settings, secret, parse)
+        labels.check_notify_labels(notify_labels)  # older releases did not validate them
+        address, secret, format_name = (
+            labels.label_value(notify_labels, name) for name in labels.LABELS
+        )
+        parse = partial(labels.parse_receiver_secret, labels=notify_labels)
+        credentials = read_credentials(view, notify_labels, secret, parse)
         address = credentials.url or address
         body = render(
-            choose_format(form, address), service, notification, self._result(notification)
+            choose_format(format_name, address),
+            service,
+            notification,
+            self._find_result(notification),
         )
         await self._http.notify(address, body, credentials)

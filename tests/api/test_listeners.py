@@ -107,7 +107,7 @@ def test_regular_file_at_socket_path_is_not_replaced(tmp_path: Path) -> None:
     path = tmp_path / "api.sock"
     path.write_text("precious")
 
-    with pytest.raises(CannotListen, match="a file of another kind"):
+    with pytest.raises(CannotListen, match="is not a socket"):
         listen([UnixAddress(path)], Access())
 
     assert "precious" == path.read_text()

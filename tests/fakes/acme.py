@@ -21,7 +21,7 @@ from manager.core.objects.certificate import Certificate, certificate_id
 from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalInfo
-from manager.gateway.core.routes import route_of
+from manager.gateway.core.routes import build_route
 from manager.gateway.core.status import gateway_status
 from process.tasks import cancel
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
@@ -77,7 +77,7 @@ class FakeAcmeServer:
     def download(self, url: str) -> bytes:
         return self._order(url).chain
 
-    def advise(self, pem: bytes) -> RenewalInfo:
+    def fetch_renewal_info(self, pem: bytes) -> RenewalInfo:
         del pem
         self._check()
         return self.advice
@@ -145,7 +145,7 @@ class HttpsCluster:
         """Return a service's route on the ingress network."""
         view = self.services.store.view()
         [ingress] = view.networks
-        return route_of(view, view.services.find(name=service), ingress, ())
+        return build_route(view, view.services.find(name=service), ingress, ())
 
     def served(self, service: str = "web") -> dict[str, bytes]:
         """Return the certificates in a service's route, by host name."""

@@ -9,7 +9,7 @@ from random import Random
 
 from api.types.gateway import LATENCY_BOUNDS_MS, GatewayReport, RequestCount, Side, SideCount
 from manager.core.objects.rollout import Rollout
-from manager.gateway.core.split import period_of
+from manager.gateway.core.split import current_period
 
 # Multiples of the median, and the fraction of the remaining responses with that latency.
 _SPREAD = ((8, 0.02), (2.5, 0.15), (1, 0.6), (0.5, 1.0))
@@ -80,7 +80,7 @@ class FakeGateway:
             latencies[bisect_left(LATENCY_BOUNDS_MS, factor * version.median_ms)] += responses
             left -= responses
         errors = binomial(self.random, requests, version.error_ratio)
-        key = rollout.id, period_of(rollout), side, is_chosen
+        key = rollout.id, current_period(rollout), side, is_chosen
         count = RequestCount(requests, errors, tuple(latencies))
         self.counts[key] = self.counts.get(key, RequestCount()) + count
 

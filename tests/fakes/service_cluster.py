@@ -25,7 +25,7 @@ from manager.core.rollout.results import CheckResultCache
 from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
-from manager.gateway.record_results import ResultLoop
+from manager.gateway.record_results import RolloutResultLoop
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
@@ -165,7 +165,7 @@ class ServiceCluster:
             ConnectionAnalysisLoop(
                 store, clock, store.now_ns, self.sessions.connections, self.board
             ).run,
-            ResultLoop(store, clock, monitor).run,
+            RolloutResultLoop(store, clock, monitor).run,
             NotificationLoop(store, clock, self.metrics_provider).run,
             AnalysisLoop(
                 store, clock, self.metrics_provider, self.sessions.connections, self.board

@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Struct, field
 
 from api.errors import InvalidArgument
-from api.go_json import Clean, go_cleaner
+from api.go_json import Cleaner, go_cleaner
 from api.types.containers import ContainerConfig
 from engine.core.images.digest import is_canonical
 
@@ -79,5 +79,5 @@ def encode_config(config: ImageConfigFile) -> bytes:
 
 
 @cache
-def _cleaner() -> Clean:
+def _cleaner() -> Cleaner:
     return go_cleaner(ImageConfigFile)

@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct, field
 
 from api.errors import InvalidArgument
-from api.go_json import Clean, go_cleaner
+from api.go_json import Cleaner, go_cleaner
 from api.json_keys import fold_key
 from api.references import is_digest
 
@@ -118,7 +118,7 @@ def _decode(document: bytes) -> dict[str, Any]:
 
 
 @cache
-def _cleaner(kind: type) -> Clean:
+def _cleaner(kind: type) -> Cleaner:
     return go_cleaner(kind)
 
 

@@ -26,7 +26,7 @@ from manager.core.rollout.reasons import is_halted
 from manager.core.rollout.smoke import check_passed
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
-from manager.gateway.core.monitor import metrics_of
+from manager.gateway.core.monitor import get_rollout_metrics
 from process.times import to_api_time
 
 
@@ -58,7 +58,7 @@ def list_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
     results = [] if rollout is None else rollout.history[::-1]
     if rollout is not None and results and results[0].NewRevision == rollout.canary:
         # The final statistics are stored a moment after the rollout ends.
-        metrics = metrics_of(view, rollout, env.rollout_monitor())
+        metrics = get_rollout_metrics(view, rollout, env.rollout_monitor())
         results[0] = replace(results[0], Sides=metrics.sides, Checks=metrics.checks)
     return results
 
@@ -136,7 +136,7 @@ def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
     canary_tasks, stable_tasks = split_sides(view, service)
     if rollout.state is RolloutState.ABORTED:  # the service has its old spec again
         canary_tasks, stable_tasks = stable_tasks, canary_tasks
-    metrics = metrics_of(view, rollout, env.rollout_monitor())
+    metrics = get_rollout_metrics(view, rollout, env.rollout_monitor())
     return RolloutStatus(
         Service=service.spec.Name,
         Strategy=strategy_of(rollout),

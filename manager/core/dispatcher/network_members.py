@@ -28,7 +28,7 @@ from manager.core.objects.task import Task, TaskNetwork
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.traffic import compute_target_weights, side_name_and_tasks, split_id
 from manager.core.store.query import View
-from manager.gateway.core.routes import route_of
+from manager.gateway.core.routes import build_route
 
 
 def is_member(task: Task) -> bool:
@@ -90,7 +90,7 @@ def build_overlay_service(view: View, network: Network, endpoint_id: str) -> Ove
     ]
     targets = compute_target_weights(view, service, tasks)
     addresses = bare_vips_by_network(service.endpoint.VirtualIPs).get(network.id, ())
-    route = route_of(view, service, network, targets)
+    route = build_route(view, service, network, targets)
     if not targets and not addresses and (route is None or not route.hosts):
         return None
     is_ingress = network.spec.Ingress

@@ -11,13 +11,13 @@ from manager.core import cron_schedule, dependencies
 from manager.core.ingress_labels import check_ingress_labels
 from manager.core.rollout.policy import policy_of, validate_labels
 from manager.gateway.core import stop_delay
-from manager.gateway.core.admission import check_audience_labels, check_http_labels
+from manager.gateway.core.admission import check_http_labels, check_split_labels
 from manager.gateway.core.criteria import check_criteria_labels
 from manager.notifications.core import labels as notify_labels
 
 
 def _check_request_labels(spec: ServiceSpec) -> None:
-    check_audience_labels(spec)
+    check_split_labels(spec)
     check_criteria_labels(spec)
 
 

@@ -1,4 +1,4 @@
-"""The swarm's labels `skep.acme.…`: the ACME CA, and the account's contact."""
+"""The swarm's `skep.acme.*` labels: the ACME directory URL, its CA, and the contact email."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ EMAIL: Final = "skep.acme.email"
 CA: Final = "skep.acme.ca"
 LETS_ENCRYPT: Final = "https://acme-v02.api.letsencrypt.org/directory"
 
-# Messages do not quote a value: it may have a password in it.
+# Error messages never quote the value, which may contain a password.
 _PATTERNS: Final = {
     DIRECTORY: (
         re.compile(r"https://[A-Za-z0-9._:\[\]-]{1,260}(?:/[!-~]{0,500})?"),
@@ -39,7 +39,7 @@ _PATTERNS: Final = {
 
 
 class AcmeSettings(Struct, frozen=True, kw_only=True):
-    """The settings from the labels. ca: more roots in PEM, for the directory's own certificate."""
+    """The parsed labels. ca: extra root CAs in PEM, to verify the ACME server's certificate."""
 
     directory: str = LETS_ENCRYPT
     email: str = ""
@@ -62,7 +62,7 @@ def acme_settings(view: View) -> AcmeSettings:
 
 
 def check_acme_labels(view: View, labels: Mapping[str, str]) -> None:
-    """Reject new labels of the swarm with invalid values. Errors: InvalidSpec."""
+    """Validate the swarm's ACME labels that have changed. Errors: InvalidSpec."""
     stored = _swarm_labels(view)
     for label in _PATTERNS:
         if labels.get(label) != stored.get(label):
@@ -72,7 +72,7 @@ def check_acme_labels(view: View, labels: Mapping[str, str]) -> None:
 
 
 def check_acme_ca(tx: Transaction, name: str) -> None:
-    """Reject a change of the secret or config `name` that leaves the directory without its CA.
+    """Reject a change of the secret or config `name` that would invalidate `skep.acme.ca`.
 
     Errors:  InvalidArgument.
     """
@@ -91,11 +91,11 @@ def _swarm_labels(state: View | Transaction) -> Mapping[str, str]:
 
 
 def _parse_value(labels: Mapping[str, str], label: str) -> str:
-    text = unquote(labels.get(label, ""))
-    pattern, advice = _PATTERNS[label]
-    if text and not pattern.fullmatch(text):
-        raise label_error(label, advice)
-    return text
+    value = unquote(labels.get(label, ""))
+    pattern, hint = _PATTERNS[label]
+    if value and not pattern.fullmatch(value):
+        raise label_error(label, hint)
+    return value
 
 
 def _load_roots(state: View | Transaction, name: str) -> str:

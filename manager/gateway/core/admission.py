@@ -1,4 +1,4 @@
-"""Reject a route that cannot work, or that would take a host name or port from another service."""
+"""Admission checks for HTTP routes: reject invalid labels, and host name or port conflicts."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from manager.gateway.core import split
 from manager.gateway.core.certificate_label import parse_certificate_label
 from manager.gateway.core.labels import HOST, PORT, http_settings, label_error, parse_http_labels
 
-_BY_ROLLING_UPDATE = "make this change with the label skep.rollout.strategy=rolling"
+_ROLLING_UPDATE_HINT = "make this change with the label skep.rollout.strategy=rolling"
 
 
 class HostTaken(Conflict):
-    """Another service has the host name and path."""
+    """Another service already uses the host name and path."""
 
     def __init__(self, host: str, service: str) -> None:
         super().__init__(
@@ -32,18 +32,18 @@ class HostTaken(Conflict):
 
 
 class GatewayPortTaken(Conflict):
-    """Host names and a published port would both need port 80 or 443."""
+    """A published port conflicts with port 80 or 443, on which the gateway serves host names."""
 
-    def __init__(self, port: int, publisher: str, with_hosts: str) -> None:
+    def __init__(self, port: int, publisher: str, host_service: str) -> None:
         super().__init__(
-            f"service '{publisher}' cannot publish port {port} while service '{with_hosts}' has "
+            f"service '{publisher}' cannot publish port {port} while service '{host_service}' has "
             f"the label {HOST}: host names are served on ports {HTTP_PORT} and {HTTPS_PORT} of "
             "every node"
         )
 
 
 def check_http_labels(spec: ServiceSpec) -> None:
-    """Reject invalid labels of the gateway. Errors: InvalidSpec."""
+    """Validate the `skep.http.*` labels. Errors: InvalidSpec."""
     settings = parse_http_labels(spec.Labels)
     if settings is None:
         return
@@ -52,16 +52,16 @@ def check_http_labels(spec: ServiceSpec) -> None:
         raise label_error(PORT, "the gateway reaches tasks on overlay networks only")
 
 
-def check_audience_labels(spec: ServiceSpec) -> None:
-    """Reject invalid labels that choose requests for a rollout. Errors: InvalidSpec."""
-    split.parse_audience(spec.Labels)
+def check_split_labels(spec: ServiceSpec) -> None:
+    """Validate a rollout's header, cookie and sticky session labels. Errors: InvalidSpec."""
+    split.parse_split_rules(spec.Labels)
     for label in split.LABELS:
         if label in spec.Labels and PORT not in spec.Labels:
             raise label_error(label, f"it needs {PORT}, so that the gateway sees the requests")
 
 
 def admit_route_change(tx: Transaction, before: ServiceSpec, after: Service) -> list[str]:
-    """Reject an update whose route would miss a rollout's old tasks; return warnings.
+    """Reject a route change that makes a rollout's stable tasks unreachable; return warnings.
 
     Errors:  InvalidSpec.
     """
@@ -77,7 +77,7 @@ def admit_route_change(tx: Transaction, before: ServiceSpec, after: Service) -> 
         raise label_error(
             PORT,
             f"a canary or blue-green rollout cannot change it from {old.port} to {new.port}, "
-            f"because the old tasks still need it: {_BY_ROLLING_UPDATE}",
+            f"because the old tasks still need it: {_ROLLING_UPDATE_HINT}",
         )
     return [
         f"label {PORT}: requests go to port {new.port} at once; "
@@ -86,17 +86,17 @@ def admit_route_change(tx: Transaction, before: ServiceSpec, after: Service) -> 
 
 
 def _check_host_network(before: ServiceSpec, stable: ServiceSpec, canary: ServiceSpec) -> None:
-    """Reject host names of a rollout whose sides have no network in common."""
+    """Reject host names if a rollout's stable and canary tasks have no network in common."""
     if not attachments_of(stable) and (attachments_of(canary) or not is_on_ingress(before)):
         raise label_error(
             HOST,
             "the old tasks of a canary or blue-green rollout would not be on the network over "
-            f"which gateways reach the service: {_BY_ROLLING_UPDATE}",
+            f"which gateways reach the service: {_ROLLING_UPDATE_HINT}",
         )
 
 
 def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
-    """Reject host names, and ports 80 and 443, that are in use. Errors: Conflict."""
+    """Reject a spec that conflicts over a host name, or over port 80 or 443. Errors: Conflict."""
     hosts, ports = _hosts(spec), _gateway_ports(spec)
     if hosts and ports:
         raise GatewayPortTaken(ports[0], spec.Name, spec.Name)
@@ -113,7 +113,7 @@ def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
 
 
 def _iter_other_specs(tx: Transaction, service_id: str) -> Iterator[tuple[Service, ServiceSpec]]:
-    """Yield the specs of other services, also those that a failed update would bring back."""
+    """Yield the specs of all other services, including their rollback specs."""
     for other in tx.services:
         if other.id != service_id and not other.is_removed:
             for spec in specs_in_use(tx, other):

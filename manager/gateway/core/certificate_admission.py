@@ -16,12 +16,12 @@ from manager.gateway.core.certificate_secrets import (
     describe_invalidity,
     load_certificate,
 )
-from manager.gateway.core.certificates import https_services, may_name
+from manager.gateway.core.certificates import https_services, may_refer_to
 from manager.gateway.core.labels import PORT, label_error
 
 
 def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> list[str]:
-    """Reject a spec whose secrets have no certificate for its hosts; return warnings.
+    """Reject a spec whose secrets hold no valid certificate for its hosts; return warnings.
 
     Errors:  InvalidSpec.
     """
@@ -30,7 +30,7 @@ def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None
     if source is None or source.is_acme:
         return warnings
     certificate = load_certificate(tx, spec, source)
-    # An older release may have stored the label: such a service can still be updated.
+    # Older releases did not validate the label. An unchanged label must not block updates.
     is_new = stored is None or certificate_source(stored.spec.Labels) != source
     if certificate.bundle is None and is_new:
         raise label_error(CERTIFICATE, certificate.problem)
@@ -38,7 +38,7 @@ def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None
 
 
 def check_certificate_secret(tx: Transaction, secret: Secret) -> tuple[list[str], list[str]]:
-    """Check a secret that was just stored; return the services that it serves, and warnings.
+    """Validate a newly stored secret; return the services that use it for HTTPS, and warnings.
 
     Errors:  InvalidArgument if a service would lose its certificate.
     """
@@ -71,7 +71,7 @@ def _iter_uses(
     for service in services:
         for spec in specs_in_use(tx, service):
             source = certificate_source(spec.Labels)
-            if source is not None and may_name(source, secret):
+            if source is not None and may_refer_to(source, secret):
                 yield service, load_certificate(tx, spec, source)
 
 
@@ -85,7 +85,7 @@ def _describe_problems(certificate: SecretCertificate, now_ns: int) -> list[str]
 def _describe_shared_hosts(
     tx: Transaction, spec: ServiceSpec, stored: Service | None
 ) -> Iterator[str]:
-    """Yield a warning for each host name whose certificate an older service decides."""
+    """Yield a warning for each host name where an older service's certificate takes precedence."""
     source = certificate_source(spec.Labels)
     for host in () if source is None else source.hosts:
         for other in https_services(tx, host)[:1]:

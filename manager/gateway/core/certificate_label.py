@@ -1,4 +1,4 @@
-"""The label `skep.http.certificate`: `acme`, a secret, or two secrets with chain and key."""
+"""Parse the label `skep.http.certificate`: `acme`, one secret, or two secrets as `CERT,KEY`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CONTENT_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 
 
 class CertificateSource(Struct, frozen=True):
-    """A service's host names, and the secrets with their certificate; no secrets means ACME."""
+    """A service's host names, and the secrets that hold their certificate (empty for ACME)."""
 
     hosts: tuple[str, ...]
     secrets: tuple[str, ...] = ()
@@ -36,7 +36,7 @@ def host_names(labels: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def certificate_source(labels: Mapping[str, str]) -> CertificateSource | None:
-    """Return a stored service's source; None without the label, or with invalid labels."""
+    """Return a stored service's certificate source; None if the label is absent or invalid."""
     try:
         return parse_certificate_label(labels)
     except InvalidSpec:
@@ -44,19 +44,19 @@ def certificate_source(labels: Mapping[str, str]) -> CertificateSource | None:
 
 
 def parse_certificate_label(labels: Mapping[str, str]) -> CertificateSource | None:
-    """Return a service's source; None without the label. Errors: InvalidSpec."""
+    """Return a service's certificate source; None if the label is absent. Errors: InvalidSpec."""
     if CERTIFICATE not in labels:
         return None
-    hosts, text = host_names(labels), unquote(labels[CERTIFICATE])
+    hosts, value = host_names(labels), unquote(labels[CERTIFICATE])
     if not hosts:
         raise label_error(CERTIFICATE, f"it needs {HOST}, the names that the certificate is for")
-    if text.lower() == ACME:
+    if value.lower() == ACME:
         for host in hosts:
             _check_acme_host(host)
         return CertificateSource(hosts)
-    secrets = tuple(dict.fromkeys(name.strip() for name in text.split(",")))
+    secrets = tuple(dict.fromkeys(name.strip() for name in value.split(",")))
     if len(secrets) > 2 or not all(map(CONTENT_NAME.fullmatch, secrets)):
-        # The value is not quoted: it may be a pasted key.
+        # The message omits the value, which may be a private key pasted by mistake.
         raise label_error(
             CERTIFICATE, f"write {ACME}, the name of a secret, or two names as CERT,KEY"
         )

@@ -1,4 +1,4 @@
-"""Certificates from secrets. A label names its secrets, so it follows their rotations."""
+"""Load TLS certificates from secrets. Labels refer to secrets by name, so rotations apply."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ _MAX_LISTED_NAMES: Final = 5
 
 
 class SecretCertificate(Struct, frozen=True, kw_only=True):
-    """The certificate that a service's secrets provide, and the ids of the versions that have it.
+    """A certificate loaded from a service's secrets, with the ids of the secret versions used.
 
-    problem: why the newest versions cannot serve. There may be a `bundle` from earlier ones.
+    problem: why the newest versions are unusable. `bundle` may then come from earlier versions.
     """
 
     names: tuple[str, ...]
@@ -39,7 +39,7 @@ class SecretCertificate(Struct, frozen=True, kw_only=True):
         return f"secret {','.join(self.names)}"
 
     def describe_problem(self) -> str:
-        """Return the problem and its effect."""
+        """Describe the problem, and mention if the previous certificate is still served."""
         if self.bundle is None:
             return self.problem
         return f"{self.problem}; the previous certificate serves until both secrets are rotated"
@@ -51,7 +51,7 @@ def format_time(time_ns: int) -> str:
 
 
 def describe_invalidity(bundle: Bundle, now_ns: int) -> str:
-    """Return why clients reject a certificate now, such as "expired at …"; "" if they do not."""
+    """Describe an expired or not yet valid certificate ("expired at …"); "" if it is valid."""
     if now_ns >= bundle.not_after_ns:
         return f"expired at {format_time(bundle.not_after_ns)}"
     if now_ns < bundle.not_before_ns:
@@ -62,10 +62,10 @@ def describe_invalidity(bundle: Bundle, now_ns: int) -> str:
 def load_certificate(
     state: View | Transaction, spec: ServiceSpec, source: CertificateSource
 ) -> SecretCertificate:
-    """Return the certificate in the secrets of a source.
+    """Load the certificate from the secrets that `source` names.
 
-    Two secrets are rotated one after the other. While their newest versions do not match, the
-    previous version of one of them stays in use.
+    A certificate and a key in separate secrets cannot be rotated atomically. While their newest
+    versions do not match, the previous version of either secret stays in use.
     """
     newest = []
     for name in source.secrets:
@@ -80,9 +80,9 @@ def load_certificate(
     problem = f"secret {','.join(names)} {result}"
     if isinstance(result, KeyMismatch) and len(newest) > 1:
         for pair in product(*(_last_two_versions(state, secret) for secret in newest)):
-            if isinstance(earlier := _read_bundle(pair, source.hosts), Bundle):
+            if isinstance(previous_bundle := _read_bundle(pair, source.hosts), Bundle):
                 return SecretCertificate(
-                    names=names, bundle=earlier, secret_ids=_ids(pair), problem=problem
+                    names=names, bundle=previous_bundle, secret_ids=_ids(pair), problem=problem
                 )
     return SecretCertificate(names=names, problem=problem)
 
@@ -110,8 +110,8 @@ def _read_bundle(secrets: Sequence[Secret], hosts: Sequence[str]) -> Bundle | Un
 
 @lru_cache(maxsize=1024)
 def _parse(*texts: bytes) -> Bundle | UnusablePem:
-    """Parse each content once: routes are computed again for every node and change."""
+    """Parse PEM data. Cached, because routes are recomputed for every node on every change."""
     try:
         return read_bundle(*texts)
     except UnusablePem as error:
-        return type(error)(str(error))  # without the traceback and its frames
+        return type(error)(str(error))  # a copy, so that the cache holds no traceback

@@ -1,7 +1,7 @@
-"""Choose the certificate of each host name, and find the routes that a change of one affects.
+"""Select the TLS certificate of each host name, and find the routes that a change affects.
 
-A name has one certificate, however many services share it by paths. The oldest service with the
-label `skep.http.certificate` decides.
+A host name has a single certificate, even if several services share the name under different paths.
+The oldest service with the label `skep.http.certificate` takes precedence.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class ServedCertificate(Struct, frozen=True):
 
 
 def https_services(state: View | Transaction, host: str) -> list[Service]:
-    """Return the services that name a certificate for a host name, oldest first."""
+    """Return the services that configure a certificate for a host name, oldest first."""
     return sorted(state.services.by(https_host=host), key=lambda service: service.meta.created_ns)
 
 
@@ -79,7 +79,7 @@ def has_gateways(view: View, host: str) -> bool:
 
 
 def served_certificate(view: View, host: str) -> ServedCertificate | None:
-    """Return the certificate of a host name; None if it is served by plain HTTP."""
+    """Return the certificate of a host name; None if the host is served over plain HTTP."""
     for spec, source in _iter_sources(https_services(view, host)):
         if source.is_acme:
             stored = view.certificates.get(certificate_id(host))
@@ -100,18 +100,18 @@ def with_certificates(view: View, route: HttpRoute) -> HttpRoute:
         if (served := served_certificate(view, host)) is not None:
             names_by_pem.setdefault(served.content.pem, []).append(host)
     account = view.acme_accounts.get(ACCOUNT_ID)
-    is_challenged = any(uses_acme(view, host) for host in hosts)
+    needs_acme = any(uses_acme(view, host) for host in hosts)
     return replace(
         route,
         certificates=tuple(
             HostCertificate(names=tuple(names), pem=pem) for pem, names in names_by_pem.items()
         ),
-        acme_thumbprint=account.thumbprint if account and is_challenged else "",
+        acme_thumbprint=account.thumbprint if account and needs_acme else "",
     )
 
 
 def affected_services(view: View, event: StoreEvent) -> Iterable[Service]:
-    """Return the services whose certificates or thumbprint a change may have changed."""
+    """Return the services whose certificates or ACME thumbprint a store event may affect."""
     hosts = set(_affected_hosts(view, event))
     return {
         service.id: service for host in hosts for service in view.services.by(host=host)
@@ -128,7 +128,7 @@ def _affected_hosts(view: View, event: StoreEvent) -> Iterator[str]:
                 yield from host_names(service.spec.Labels)
         case Secret() as secret:
             for _, source in _iter_sources(view.services.by(label=CERTIFICATE)):
-                if may_name(source, secret):
+                if may_refer_to(source, secret):
                     yield from source.hosts
         case Service() as service:
             if old is None or old.spec != service.spec or old.is_removed != service.is_removed:
@@ -136,14 +136,14 @@ def _affected_hosts(view: View, event: StoreEvent) -> Iterator[str]:
                     yield from source.hosts
 
 
-def may_name(source: CertificateSource, secret: Secret) -> bool:
+def may_refer_to(source: CertificateSource, secret: Secret) -> bool:
     """Return whether a source may refer to a secret's version, with or without a stack prefix."""
-    endings = tuple(name.lower() for name in source.secrets)
-    return any(n.lower().endswith(endings) for n in (secret.spec.Name, name_in_references(secret)))
+    suffixes = tuple(name.lower() for name in source.secrets)
+    return any(n.lower().endswith(suffixes) for n in (secret.spec.Name, name_in_references(secret)))
 
 
 def _iter_sources(services: list[Service]) -> Iterator[tuple[ServiceSpec, CertificateSource]]:
-    """Yield the services' sources, then the previous ones, which serve during a first order."""
+    """Yield the current sources, then the previous specs' (used until ACME first issues)."""
     for spec in (
         *(service.spec for service in services),
         *(service.previous_spec for service in services),

@@ -1,8 +1,10 @@
-"""Compare the errors and the latency of a rollout's two sides, batch by batch.
+"""Canary analysis: compare the error rate and latency of the canary and the stable tasks.
 
-If the sides are equally good, a bad request is the canary's with the probability of its measured
-share in the batch. A minimum effect size enters as bad requests that the stable side is assumed to
-have. At 100 %, the canary is compared with the stable side's earlier requests, with a wider margin.
+Requests arrive in batches. Under the null hypothesis that both sides are equally good, the
+probability that a failed or slow request belongs to the canary equals the canary's fraction of the
+batch. A minimum effect size is modelled by adding assumed failures (a margin) to the stable side.
+At a canary weight of 100 %, the canary is compared with the stable side's earlier requests (the
+baseline), with a wider margin.
 """
 
 from __future__ import annotations
@@ -21,39 +23,39 @@ from manager.gateway.core.histogram import (
     quantile_ms,
 )
 
-_NONE: Final = RequestCount()
+_ZERO_COUNT: Final = RequestCount()
 _MIN_ERRORS: Final = 5
 _ERROR_MARGIN: Final = 0.001
-# One user's requests all go to the same side, and so do the errors that this user causes.
+# With sticky sessions, all errors that one user causes are counted against the same side.
 _STICKY_ERROR_MARGIN: Final = 0.05
 _STICKY_MAX_GAIN: Final = 1.0
 _BASELINE_ERROR_MARGIN: Final = 0.1
-_DEVIATIONS: Final = 3.0
+_Z_SCORE: Final = 3.0
 
 _QUANTILES: Final = (0.5, 0.95)
 _SLOW_FACTOR: Final = 2
 _SLOW_EXTRA_MS: Final = 100
 _SLOW_MARGIN: Final = 0.05
-# With batches of a second, only slowness that lasts for a quarter of a minute is conclusive.
+# With one batch per second, a slowdown must last about 15 s to be conclusive.
 _SLOW_MAX_GAIN: Final = 0.5
 _MIN_BASELINE_RESPONSES: Final = 20
 
 
 class ErrorComparison:
-    """Tests whether a larger part of the canary's requests fails.
+    """Tests whether the canary's error rate is higher than the stable side's.
 
-    Abandoned requests count as failed here, since a version that hangs gives no error at all.
+    Requests abandoned by the client count as errors, since a version that hangs returns no error.
     """
 
     def __init__(self, *, is_sticky: bool) -> None:
         self._margin = _STICKY_ERROR_MARGIN if is_sticky else _ERROR_MARGIN
         self._paired = Evidence(_STICKY_MAX_GAIN if is_sticky else inf)
         self._canary_only = Evidence()
-        self._canary = self._stable = self._baseline = _NONE
+        self._canary = self._stable = self._baseline = _ZERO_COUNT
 
     @property
     def is_failing(self) -> bool:
-        """Whether the canary is worse."""
+        """Whether the canary's error rate is significantly higher."""
         is_conclusive = self._paired.is_conclusive or self._canary_only.is_conclusive
         return is_conclusive and self._canary.errors >= _MIN_ERRORS
 
@@ -66,7 +68,7 @@ class ErrorComparison:
         )
         self._canary += RequestCount(canary.requests, canary.errors)
         self._stable += RequestCount(stable.requests, stable.errors)
-        self._baseline = _NONE
+        self._baseline = _ZERO_COUNT
 
     def add_canary_only(self, canary: RequestCount, baseline: RequestCount) -> None:
         """Add a batch without stable requests; `baseline` holds all of that side's earlier ones."""
@@ -86,7 +88,7 @@ class ErrorComparison:
             message += f", and {describe_errors(stable)} to the old tasks"
         return CheckResult(
             name=ERRORS,
-            state=state_of(is_failing=self.is_failing, has_data=bool(canary.requests)),
+            state=to_check_state(is_failing=self.is_failing, has_data=bool(canary.requests)),
             message=message if canary.requests else "no requests to compare yet",
             values={
                 "canary_requests": canary.requests,
@@ -103,11 +105,11 @@ def _with_abandoned(count: RequestCount) -> RequestCount:
 
 
 def _tolerated_error_ratio(baseline: RequestCount) -> float:
-    """Return a ratio well above the stable side's; one half if that side had no requests."""
+    """Return the error ratio tolerated for the canary: well above the baseline's, or else 0.5."""
     if not baseline.requests:
         return 0.5
-    ratio, spread = baseline.errors / baseline.requests, _DEVIATIONS**2 / baseline.requests
-    # The upper end of Wilson's interval.
+    ratio, spread = baseline.errors / baseline.requests, _Z_SCORE**2 / baseline.requests
+    # The upper bound of the Wilson score interval.
     upper = (ratio + spread / 2 + sqrt(spread * (ratio * (1 - ratio) + spread / 4))) / (1 + spread)
     return min(upper + _BASELINE_ERROR_MARGIN, (1 + ratio) / 2)
 
@@ -115,36 +117,36 @@ def _tolerated_error_ratio(baseline: RequestCount) -> float:
 class LatencyComparison:
     """Tests whether the canary is much slower, at the median and at the 95th percentile.
 
-    A stable response is slow beyond that side's percentile. A canary response is slow only if it
-    takes twice as long and 100 ms longer, which another or a busier node rarely explains.
+    A stable response counts as slow if it exceeds that side's percentile. A canary response counts
+    as slow only if it takes both twice as long and 100 ms longer, which tolerates slower nodes.
     """
 
     def __init__(self) -> None:
         self._paired = {quantile: Evidence(_SLOW_MAX_GAIN) for quantile in _QUANTILES}
         self._canary_only = Evidence(_SLOW_MAX_GAIN)
-        self._canary = self._stable = _NONE
+        self._canary = self._stable = _ZERO_COUNT
 
     @property
     def is_failing(self) -> bool:
-        """Whether the canary is worse."""
+        """Whether the canary is significantly slower."""
         return any(test.is_conclusive for test in (*self._paired.values(), self._canary_only))
 
     def add(self, canary: RequestCount, stable: RequestCount) -> None:
         """Add a batch in which both sides have responses."""
         responses, stable_responses = count_responses(canary), count_responses(stable)
-        # The limits come from earlier batches: the test is valid only if they are set beforehand.
+        # Thresholds come from earlier batches: the test is valid only if they are fixed in advance.
         for quantile, evidence in self._paired.items() if self._stable.requests else ():
             limit_ms = quantile_bound_ms(self._stable, quantile)
-            slow = count_slower(canary, _much_slower_ms(limit_ms))
+            slow = count_slower(canary, _slow_threshold_ms(limit_ms))
             stable_slow = count_slower(stable, limit_ms) + _SLOW_MARGIN * stable_responses
             evidence.add(slow, slow + stable_slow, responses / (responses + stable_responses))
         self._canary += canary
         self._stable += stable
 
     def add_canary_only(self, canary: RequestCount, baseline: RequestCount) -> None:
-        """Add a batch at 100 %, where most responses must be slow for the test to fail."""
+        """Add a batch without stable requests. The test fails only if most responses are slow."""
         if count_responses(baseline) >= _MIN_BASELINE_RESPONSES:
-            limit_ms = _much_slower_ms(quantile_bound_ms(baseline, _QUANTILES[-1]))
+            limit_ms = _slow_threshold_ms(quantile_bound_ms(baseline, _QUANTILES[-1]))
             self._canary_only.add(count_slower(canary, limit_ms), count_responses(canary), 0.5)
             self._canary += canary
             self._stable = baseline
@@ -152,7 +154,7 @@ class LatencyComparison:
     def result(self) -> CheckResult:
         """Return the state and the metrics of the comparison."""
         if not self._canary.requests:
-            message = "no answers to compare after the warm-up yet"
+            message = "no responses to compare after the warm-up yet"
             return CheckResult(name=LATENCY, state=CheckState.PENDING, message=message)
         values = {
             f"{side}_p{quantile * 100:g}_ms": quantile_ms(count, quantile) or 0.0
@@ -162,7 +164,7 @@ class LatencyComparison:
         evidence = max(test.value for test in (*self._paired.values(), self._canary_only))
         return CheckResult(
             name=LATENCY,
-            state=state_of(is_failing=self.is_failing, has_data=True),
+            state=to_check_state(is_failing=self.is_failing, has_data=True),
             message=(
                 "the new tasks answer in {canary_p50_ms:g} ms (p95: {canary_p95_ms:g} ms), "
                 "the old tasks in {stable_p50_ms:g} ms (p95: {stable_p95_ms:g} ms)"
@@ -171,17 +173,17 @@ class LatencyComparison:
         )
 
 
-def _much_slower_ms(latency_ms: int) -> int:
+def _slow_threshold_ms(latency_ms: int) -> int:
     return max(_SLOW_FACTOR * latency_ms, latency_ms + _SLOW_EXTRA_MS)
 
 
 def describe_errors(count: RequestCount) -> str:
-    """Return failed and all requests as text, such as `3 of 200 requests (1.5 %)`."""
+    """Format an error count, such as `3 of 200 requests (1.5 %)`."""
     percent = 100 * count.errors / max(count.requests, 1)
     return f"{count.errors} of {count.requests} requests ({percent:.3g} %)"
 
 
-def state_of(*, is_failing: bool, has_data: bool) -> CheckState:
+def to_check_state(*, is_failing: bool, has_data: bool) -> CheckState:
     """Return the state of a check."""
     if is_failing:
         return CheckState.FAILING

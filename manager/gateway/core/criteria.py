@@ -1,4 +1,4 @@
-"""The labels that set the success criteria for requests to a rollout's new version."""
+"""Parse the success criteria of canary analysis: `skep.rollout.max-errors`, `max-latency`, etc."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ _LATENCY = re.compile(r"(?:p([0-9]{1,2}(?:\.[0-9]{1,3})?)\s*+[:=<]\s*+)?(.+)")
 
 
 class LatencyLimit(Struct, frozen=True):
-    """A percentile of the response times, and the bucket bound that it may not exceed."""
+    """An upper limit for a latency percentile, rounded up to a histogram bucket's bound."""
 
     percentile: float
     limit_ms: int
 
 
 class Criteria(Struct, frozen=True, kw_only=True):
-    """The settings from the labels. warm_up_ns: how long a step's latencies do not count."""
+    """The parsed labels. warm_up_ns: how long latencies are ignored at the start of each step."""
 
     compared: frozenset[str] = frozenset({ERRORS, LATENCY})
     max_error_percent: float | None = None
@@ -52,7 +52,7 @@ class Criteria(Struct, frozen=True, kw_only=True):
 
 
 def check_criteria_labels(spec: ServiceSpec) -> None:
-    """Reject invalid labels of the judge. Errors: InvalidSpec, naming the label."""
+    """Validate the success criteria labels. Errors: InvalidSpec, naming the label."""
     for label, (_, parse) in _PARSERS.items():
         if label in spec.Labels:
             parse(unquote(spec.Labels[label]).lower())
@@ -62,12 +62,12 @@ def check_criteria_labels(spec: ServiceSpec) -> None:
                 )
 
 
-def criteria_of(labels: Mapping[str, str]) -> Criteria:
-    """Return a stored service's settings; an invalid label has its default."""
+def read_criteria(labels: Mapping[str, str]) -> Criteria:
+    """Return a stored service's criteria; invalid labels fall back to their defaults."""
     fields: dict[str, Any] = {}
     for label, (name, parse) in _PARSERS.items():
         if label in labels:
-            with suppress(InvalidSpec):  # an older release stored it without reading it
+            with suppress(InvalidSpec):  # older releases did not validate the label
                 fields[name] = parse(unquote(labels[label]).lower())
     return Criteria(**fields)
 

@@ -13,11 +13,11 @@ from manager.gateway.core.stop_delay import stop_delay_ns
 _NS = 1e9
 
 
-class Drain(Struct, frozen=True):
-    """Durations from the time when a task's node first requests permission to stop the task.
+class DrainPolicy(Struct, frozen=True):
+    """The drain policy of a task. Durations start when its node first requests to stop it.
 
-    delay_s: the task runs at least this long, since another proxy may still send to it.
-    limit_s: it runs at most this long for requests that gateways have in progress.
+    delay_s: the minimum duration, since an external proxy may still send requests to the task.
+    limit_s: the maximum time to wait for the gateways' in-flight requests.
     """
 
     delay_s: float = 0.0
@@ -28,21 +28,21 @@ class Drain(Struct, frozen=True):
         return elapsed_s >= self.delay_s and (not has_requests or elapsed_s >= self.limit_s)
 
 
-def drain_of(view: View, task_id: str) -> Drain:
-    """Return the drain of a task. An unhealthy task, which its node stops by itself, has none."""
+def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
+    """Return a task's drain policy. An unhealthy task, which its node stops, is not drained."""
     task = view.tasks.get(task_id)
     service = None if task is None else view.services.get(task.service_id)
     if task is None or service is None or task.desired_state <= TaskState.RUNNING:
-        return Drain()
+        return DrainPolicy()
     settings = http_settings(service.spec.Labels)
     delay_ns = 0 if service.is_removed else stop_delay_ns(service.spec)
-    return Drain(
+    return DrainPolicy(
         delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / _NS,
         limit_s=0 if settings is None else settings.drain_ns / _NS,
     )
 
 
 def _is_outage(view: View, service: Service) -> bool:
-    """Return whether no task serves, and a new one waits for a stop: a delay would prolong that."""
+    """Return whether no task is running and a replacement is waiting, so a delay adds downtime."""
     states = {task.desired_state for task in view.tasks.by(service=service.id)}
     return TaskState.READY in states and TaskState.RUNNING not in states

@@ -1,9 +1,10 @@
-"""A sequential test that stays valid however often it is read: a mixture e-process.
+"""An anytime-valid sequential test (a mixture e-process), used by canary analysis.
 
-Each trial is a hit with a probability of at most `probability`, unless something is wrong. For
-several ratios r, the test bets that the odds of a hit are r times as high. While nothing is wrong,
-no bet gains on average, so by Ville's inequality the sum ever reaches x with a probability of at
-most 1/x. See Lindon and Malek, "Anytime-Valid Inference for Multinomial Count Data".
+A hit is a failed or slow request. Under the null hypothesis, each trial is a hit with a probability
+of at most `probability`. For several odds ratios r, the test accumulates the likelihood ratio of
+the alternative that the odds of a hit are r times as high. Under the null hypothesis their mean is
+a supermartingale, so by Ville's inequality the probability that it ever reaches x is at most 1/x.
+See Lindon and Malek, "Anytime-Valid Inference for Multinomial Count Data".
 """
 
 from __future__ import annotations
@@ -12,48 +13,50 @@ from math import exp, inf, log, log1p
 from typing import Final
 
 THRESHOLD: Final = 500.0
-"""Five tests compare the sides of a rollout, so each may be wrong once in 500 rollouts."""
+"""A false positive rate of 1/500 per test, or 1 % for the five tests that compare a canary."""
 
-_RATIOS: Final = (1.5, 2.0, 3.0, 5.0, 10.0, 30.0)
+_ODDS_RATIOS: Final = (1.5, 2.0, 3.0, 5.0, 10.0, 30.0)
 _MAX_LOG: Final = 50.0
 
 
 class Evidence:
-    """The evidence that hits are more frequent than the null hypothesis allows.
+    """The e-value against the null hypothesis: it grows if hits are too frequent.
 
-    max_gain: the logarithm of the most that one batch can multiply it by. Requests of one moment
-    are not independent, and a limit keeps a single burst from deciding.
+    max_gain: caps the log likelihood ratio of one batch. Concurrent requests are not independent,
+    and the cap keeps a single burst from deciding the test.
     """
 
     def __init__(self, max_gain: float = inf) -> None:
         self._max_gain = max_gain
-        self._logs = [-inf] * len(_RATIOS)
-        self._stakes = [0] * len(_RATIOS)
+        self._log_values = [-inf] * len(_ODDS_RATIOS)
+        self._stake_counts = [0] * len(_ODDS_RATIOS)
         self.value = 0.0
 
     @property
     def is_conclusive(self) -> bool:
-        """Whether chance no longer explains the hits."""
+        """Whether the null hypothesis is rejected."""
         return self.value >= THRESHOLD
 
     def add(self, hits: float, trials: float, probability: float) -> None:
         """Add a batch of trials. A conclusive test stays conclusive."""
         if not trials or self.is_conclusive:
             return
-        for index, ratio in enumerate(_RATIOS):
+        for index, ratio in enumerate(_ODDS_RATIOS):
             gain = hits * log(ratio) - trials * log1p(probability * (ratio - 1))
-            self._logs[index] = min(self._restake(index) + min(gain, self._max_gain), _MAX_LOG)
-        self.value = sum(map(exp, self._logs)) / len(_RATIOS)
+            self._log_values[index] = min(
+                self._restake(index) + min(gain, self._max_gain), _MAX_LOG
+            )
+        self.value = sum(map(exp, self._log_values)) / len(_ODDS_RATIOS)
 
     def _restake(self, index: int) -> float:
-        """Return a bet's logarithm, after a new stake if it has lost the earlier ones.
+        """Return the log e-value of one odds ratio, after adding a new stake if it has decayed.
 
-        Otherwise a good hour would hide a version that fails afterwards. The stakes 1/2, 1/6,
-        1/12, ... add up to 1, so the bound holds.
+        This restarts the test: otherwise a long healthy period would mask a later regression. The
+        stakes 1/2, 1/6, 1/12, ... sum to 1, so the false positive bound still holds.
         """
-        number = self._stakes[index] + 1
-        stake, held = 1 / (number * (number + 1)), exp(self._logs[index])
-        if held >= stake:
-            return self._logs[index]
-        self._stakes[index] = number
-        return log(held + stake)
+        number = self._stake_counts[index] + 1
+        stake, current = 1 / (number * (number + 1)), exp(self._log_values[index])
+        if current >= stake:
+            return self._log_values[index]
+        self._stake_counts[index] = number
+        return log(current + stake)

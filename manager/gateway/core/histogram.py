@@ -9,7 +9,7 @@ from api.types.gateway import LATENCY_BOUNDS_MS, RequestCount
 
 
 def increase(count: RequestCount, before: RequestCount) -> RequestCount:
-    """Return the requests that a cumulative count has gained."""
+    """Return the difference between two readings of a cumulative count, clamped at zero."""
     requests = max(count.requests - before.requests, 0)
     buckets = zip_longest(count.latencies, before.latencies, fillvalue=0)
     return RequestCount(
@@ -21,12 +21,12 @@ def increase(count: RequestCount, before: RequestCount) -> RequestCount:
 
 
 def count_responses(count: RequestCount) -> int:
-    """Return the number of requests that have a latency."""
+    """Return the number of responses in the latency histogram."""
     return sum(count.latencies)
 
 
 def count_slower(count: RequestCount, limit_ms: float) -> int:
-    """Return the number of responses that certainly took longer than a limit."""
+    """Return the number of responses in the buckets that lie entirely above `limit_ms`."""
     return sum(count.latencies[bisect_left(LATENCY_BOUNDS_MS, limit_ms) + 1 :])
 
 

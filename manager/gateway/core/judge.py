@@ -1,4 +1,10 @@
-"""Canary analysis: judge one rollout by the requests that the nodes' gateways count."""
+"""Canary analysis: evaluate one rollout from the request counts that the gateways report.
+
+The judge compares the canary (new) tasks with the stable (old) tasks, and enforces absolute limits.
+Requests are counted by period: a new period starts whenever the canary weight (`share`) changes or
+the rollout is resumed. `chosen_*` requests were routed by a header, cookie or preview host instead
+of by weight.
+"""
 
 from __future__ import annotations
 
@@ -10,10 +16,10 @@ from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import Verdict
 from manager.core.rollout.results import CheckResult, CheckState
 from manager.gateway.core.comparison import ErrorComparison, LatencyComparison
-from manager.gateway.core.criteria import ERRORS, LATENCY, criteria_of
+from manager.gateway.core.criteria import ERRORS, LATENCY, read_criteria
 from manager.gateway.core.histogram import count_responses
 from manager.gateway.core.limits import RequestLimit, build_limits
-from manager.gateway.core.split import is_period_of, is_sticky, period_of
+from manager.gateway.core.split import current_period, is_period_of, is_sticky
 from manager.gateway.core.tally import RequestBatch, RequestTally
 
 _FULL_SHARE: Final = 100
@@ -21,38 +27,38 @@ _LATENCY_BATCH_NS: Final = 10**9
 
 
 class RequestJudge:
-    """The tests of one rollout. Call `sync` with its current state before any other method.
+    """Runs the checks of one rollout. Call `sync` before any other method.
 
-    Only requests of the current period are judged, so a failure that a user has resumed from does
-    not count again. A new leader starts with the counts of that period.
+    Only requests of the current period are evaluated, so an earlier failure does not count again
+    after a user resumes the rollout. A new leader starts from the counts of the current period.
     """
 
     def __init__(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
         self.tally = RequestTally()
         self.rollout = rollout
         self._labels = labels
-        self._criteria = criteria_of(labels)
+        self._criteria = read_criteria(labels)
         self._first_request_ns: int | None = None
         self._start_comparisons()
         self._start_period()
 
     def sync(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
-        """Adopt the rollout's current state, and its service's current labels."""
+        """Update the judge with the rollout's current state and its service's current labels."""
         before, self.rollout = self.rollout, rollout
         if labels != self._labels:
-            self._relabel(labels)
+            self._apply_labels(labels)
         is_resumed = rollout.attempt_started_ns != before.attempt_started_ns
         if self._failures():
             if not is_resumed:
-                return  # the metrics of the failure stay for inspection
+                return  # keep the failure's metrics for inspection
             self._start_comparisons()
-        if period_of(rollout) != period_of(before) or is_resumed:
+        if current_period(rollout) != current_period(before) or is_resumed:
             self._start_period()
 
     def add(self, node_id: str, instance: str, counts: Iterable[SideCount], now_ns: int) -> None:
         """Record a node's cumulative counts for the service."""
-        own = [entry for entry in counts if is_period_of(self.rollout, entry.period)]
-        batch = self.tally.add(node_id, instance, own).get(period_of(self.rollout))
+        rollout_counts = [entry for entry in counts if is_period_of(self.rollout, entry.period)]
+        batch = self.tally.add(node_id, instance, rollout_counts).get(current_period(self.rollout))
         if batch is None or self._failures():
             return
         canary = batch.canary + batch.chosen_canary
@@ -68,15 +74,15 @@ class RequestJudge:
             self._compare_latency(batch, now_ns)
 
     def failure(self) -> str:
-        """Return why the new version has failed; "" if it has not."""
+        """Return the reason why the canary has failed; "" if it has not."""
         results = (check.result() for check in self._failures())
         return next((f"{result.name}: {result.message}" for result in results), "")
 
     def end_step(self) -> Verdict:
-        """Return the verdict on a step whose time is over."""
+        """Return the verdict for a step whose duration has elapsed."""
         if not self.failure() and self._count_requests() < self._min_requests():
             return Verdict(inconclusive=f"{self._min_requests()} requests to the new tasks")
-        # With sticky users or a large share, a node may never see requests to the old tasks.
+        # With sticky sessions or a high canary weight, a node may never see stable requests.
         while self._error_batches:
             _, unmatched = self._error_batches.popitem()
             self._errors.add_canary_only(unmatched.canary, self.tally.total.stable)
@@ -110,12 +116,12 @@ class RequestJudge:
         self._latency_due_ns = 0
         self._first_request_ns = None
 
-    def _relabel(self, labels: Mapping[str, str]) -> None:
-        """Start a corrected limit or comparison again, and keep the others."""
-        compared = self._criteria.compared
-        is_changed = is_sticky(labels) != is_sticky(self._labels)
-        self._labels, self._criteria = labels, criteria_of(labels)
-        if is_changed or compared != self._criteria.compared:
+    def _apply_labels(self, labels: Mapping[str, str]) -> None:
+        """Apply changed labels. Only the checks whose settings have changed are reset."""
+        previously_compared = self._criteria.compared
+        is_sticky_changed = is_sticky(labels) != is_sticky(self._labels)
+        self._labels, self._criteria = labels, read_criteria(labels)
+        if is_sticky_changed or previously_compared != self._criteria.compared:
             self._start_comparisons()
         existing = {(old.name, old.percent, old.latency_ms): old for old in self._limits}
         self._limits = [
@@ -124,7 +130,7 @@ class RequestJudge:
         ]
 
     def _compare_errors(self, node_id: str, batch: RequestBatch) -> None:
-        """Compare within each node, so that a node's own faults count against both sides."""
+        """Compare errors per node, so that a faulty node affects both sides equally."""
         if self._is_canary_only(batch):
             self._errors.add_canary_only(batch.canary, self.tally.total.stable)
             return
@@ -135,7 +141,7 @@ class RequestJudge:
             del self._error_batches[node_id]
 
     def _compare_latency(self, batch: RequestBatch, now_ns: int) -> None:
-        """Compare all nodes together, so that the number of batches follows the time."""
+        """Compare latency across all nodes, in at most one batch per second."""
         pending = self._latency_batch
         pending.add(batch)
         if now_ns < self._latency_due_ns or not count_responses(pending.canary):
@@ -149,7 +155,7 @@ class RequestJudge:
         self._latency_batch, self._latency_due_ns = RequestBatch(), now_ns + _LATENCY_BATCH_NS
 
     def _is_canary_only(self, batch: RequestBatch) -> bool:
-        """Return whether the new tasks get all traffic, as on a global service's only node."""
+        """Return whether the canary gets all traffic: at 100 %, or in a single-node rollout."""
         is_replaced = self.rollout.is_single_node and not batch.stable.requests
         return is_replaced or self.rollout.share == _FULL_SHARE
 
@@ -167,7 +173,7 @@ class RequestJudge:
         return self._criteria.min_requests if self.rollout.share else 0
 
     def _count_requests(self) -> int:
-        """Return the step's requests to the new tasks that every check has seen."""
-        step = self.tally.periods[period_of(self.rollout)]
+        """Return the number of canary requests in this step that every check has evaluated."""
+        step = self.tally.periods[current_period(self.rollout)]
         chosen = step.chosen_canary.requests if self.rollout.share == _FULL_SHARE else 0
         return min([step.canary.requests + chosen, *(limit.requests for limit in self._limits)])

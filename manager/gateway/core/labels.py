@@ -1,4 +1,4 @@
-"""The labels `skep.http.…`: a service's HTTP port, its host names, and how long tasks drain."""
+"""Parse the `skep.http.*` labels: a service's HTTP port, host names and drain timeout."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _SCHEME = re.compile(r"https?://", re.IGNORECASE)
 
 
 class HttpSettings(Struct, frozen=True, kw_only=True):
-    """The settings from the labels. drain_ns: how long a stopping task may finish its requests."""
+    """The parsed labels. drain_ns: how long a stopping task may take to finish its requests."""
 
     port: int
     protocol: TaskProtocol = TaskProtocol.AUTO
@@ -44,7 +44,7 @@ class HttpSettings(Struct, frozen=True, kw_only=True):
 
 
 def http_settings(labels: Mapping[str, str]) -> HttpSettings | None:
-    """Return a stored service's settings; None without them, or with invalid ones."""
+    """Return a stored service's HTTP settings; None if its labels are absent or invalid."""
     if PORT not in labels:
         return None
     try:
@@ -54,7 +54,7 @@ def http_settings(labels: Mapping[str, str]) -> HttpSettings | None:
 
 
 def parse_http_labels(labels: Mapping[str, str]) -> HttpSettings | None:
-    """Return a service's settings; None without them. Errors: InvalidSpec, naming the label."""
+    """Parse a service's HTTP labels; None if it has none. Errors: InvalidSpec, naming the label."""
     values = {name: text for name, text in labels.items() if name.startswith(PREFIX)}
     if not values:
         return None
@@ -95,7 +95,7 @@ def _parse_protocol(text: str) -> TaskProtocol:
 
 
 def _split_entries(values: Mapping[str, str], label: str) -> list[str]:
-    """Split a list at its commas. Line breaks may surround an entry, as in a YAML block."""
+    """Split a comma-separated label. Strips whitespace, such as the line breaks of a YAML block."""
     if label not in values:
         return []
     entries = [entry for part in values[label].split(",") if (entry := part.strip())]
@@ -120,8 +120,8 @@ def _parse_host_rule(label: str, entry: str) -> HostRule:
     scheme = _SCHEME.match(entry)
     name, slash, rest = entry[scheme.end() if scheme else 0 :].partition("/")
     path = (slash + rest).removesuffix("/*").rstrip("/")
-    is_plain = _PATH.fullmatch(path) and not {".", ".."} & set(path.split("/"))
-    if not is_plain or len(path) > _MAX_PATH_LENGTH:
+    is_valid = _PATH.fullmatch(path) and not {".", ".."} & set(path.split("/"))
+    if not is_valid or len(path) > _MAX_PATH_LENGTH:
         raise label_error(
             label,
             f"{entry!r} has an invalid path: use up to {_MAX_PATH_LENGTH} letters, digits, "
@@ -146,7 +146,7 @@ def _parse_host_name(label: str, text: str) -> str:
 
 def _parse_subnet(text: str) -> str:
     try:
-        if "%" not in text:  # an IPv6 zone may be any text
+        if "%" not in text:  # reject IPv6 zone ids, which may contain arbitrary text
             return str(ip_network(text, strict=False))
     except ValueError:
         pass

@@ -1,7 +1,7 @@
-"""Absolute limits on the errors and the latency of a rollout's new version.
+"""Absolute limits on a canary's error rate and latency (`max-errors`, `max-latency`).
 
-A limit fails as soon as the sequential test shows that it is exceeded. At the end of a step, the
-plain ratio of that step decides too.
+A limit fails as soon as the sequential test shows that it is exceeded. It also fails at the end of
+a step if the observed ratio for that step exceeds it.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from typing import Final
 
 from api.types.gateway import RequestCount
 from manager.core.rollout.results import CheckResult
-from manager.gateway.core.comparison import state_of, to_evidence_values
+from manager.gateway.core.comparison import to_check_state, to_evidence_values
 from manager.gateway.core.criteria import Criteria
 from manager.gateway.core.evidence import Evidence
 from manager.gateway.core.histogram import count_responses, count_slower
@@ -20,47 +20,47 @@ _MIN_BAD_REQUESTS: Final = 3
 
 
 class RequestLimit:
-    """The percentage of a step's requests that may fail, or take longer than `latency_ms`."""
+    """A limit on the percentage of a step's requests that fail or take longer than `latency_ms`."""
 
     def __init__(self, name: str, percent: float, latency_ms: int = 0) -> None:
         self.name = name
         self.percent = percent
         self.latency_ms = latency_ms
         self.requests = 0
-        self._bad = 0
+        self._bad_requests = 0
         self._evidence = Evidence()
         self._is_exceeded_at_end = False
 
     @property
     def is_failing(self) -> bool:
         """Whether the limit is exceeded."""
-        is_clear = self._evidence.is_conclusive and self._bad >= _MIN_BAD_REQUESTS
-        return is_clear or self._is_exceeded_at_end
+        is_significant = self._evidence.is_conclusive and self._bad_requests >= _MIN_BAD_REQUESTS
+        return is_significant or self._is_exceeded_at_end
 
     def add(self, batch: RequestCount) -> None:
-        """Add a batch of requests to the new tasks."""
+        """Add a batch of canary requests."""
         bad, requests = batch.errors, batch.requests
         if self.latency_ms:
             bad, requests = count_slower(batch, self.latency_ms), count_responses(batch)
         self._evidence.add(bad, requests, self.percent / _PERCENT)
-        self._bad += bad
+        self._bad_requests += bad
         self.requests += requests
 
     def end_step(self) -> None:
-        """Judge the step's plain ratio, which needs no proof: the user has set the limit."""
-        is_exceeded = self._bad * _PERCENT > self.percent * self.requests
-        self._is_exceeded_at_end = is_exceeded and self._bad >= _MIN_BAD_REQUESTS
+        """Compare the step's observed ratio with the limit, without a significance test."""
+        is_exceeded = self._bad_requests * _PERCENT > self.percent * self.requests
+        self._is_exceeded_at_end = is_exceeded and self._bad_requests >= _MIN_BAD_REQUESTS
 
     def result(self) -> CheckResult:
         """Return the state and the metrics of the limit."""
-        percent = _PERCENT * self._bad / max(self.requests, 1)
+        percent = _PERCENT * self._bad_requests / max(self.requests, 1)
         fault = f"took over {self.latency_ms} ms" if self.latency_ms else "failed"
         return CheckResult(
             name=self.name,
-            state=state_of(is_failing=self.is_failing, has_data=bool(self.requests)),
+            state=to_check_state(is_failing=self.is_failing, has_data=bool(self.requests)),
             message=(
-                f"{self._bad} of {self.requests} requests ({percent:.3g} %) to the new tasks "
-                f"{fault}: at most {self.percent:g} % may"
+                f"{self._bad_requests} of {self.requests} requests ({percent:.3g} %) "
+                f"to the new tasks {fault}: at most {self.percent:g} % may"
             ),
             values={
                 "requests": self.requests,
@@ -72,7 +72,7 @@ class RequestLimit:
 
 
 def build_limits(criteria: Criteria) -> list[RequestLimit]:
-    """Return new limits, without any requests."""
+    """Create the limits that the criteria define, with their counters at zero."""
     limits = [
         RequestLimit(
             f"max-latency.p{limit.percentile:g}",

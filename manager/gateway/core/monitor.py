@@ -1,4 +1,4 @@
-"""Rollout metrics as users see them: each side's traffic, and each check's result."""
+"""Build the rollout metrics that the API returns: stable and canary traffic, and check results."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from manager.core.store.query import View
 from manager.gateway.core.histogram import quantile_ms
 from manager.gateway.core.judge import RequestJudge
 from manager.gateway.core.reports import GatewayReports
-from manager.gateway.core.split import period_of
+from manager.gateway.core.split import current_period
 
 _PERCENT: Final = 100
 
 
 class RolloutMetrics(NamedTuple):
-    """The sides and the checks of a rollout; both are empty if they are unknown."""
+    """A rollout's traffic per side (stable, canary) and its checks; both empty if unknown."""
 
     sides: list[RolloutSide]
     checks: list[RolloutCheck]
@@ -36,36 +36,36 @@ class RolloutMonitor:
 
     reports: GatewayReports
     connections: ConnectionReports
-    board: CheckResultCache
+    check_results: CheckResultCache
 
     def measure(self, view: View, rollout: Rollout) -> RolloutMetrics:
-        """Return the current metrics of a rollout, or the last ones if it has just ended."""
+        """Return a rollout's current metrics, or its final metrics if it has just ended."""
         if rollout.is_over:
             return self.measure_ended(rollout)
-        return self._build_metrics(rollout, self.reports.judge_of(view, rollout))
+        return self._build_metrics(rollout, self.reports.get_judge(view, rollout))
 
     def measure_ended(self, rollout: Rollout) -> RolloutMetrics:
-        """Return the last metrics of a rollout; none if it ended before this term."""
+        """Return a rollout's final metrics; empty if it ended before this leader's term."""
         key = rollout.id, rollout.canary
         judge = self.reports.judges.get(key)
         if (
             judge is None
             and key not in self.connections.tallies
-            and not self.board.results(rollout)
+            and not self.check_results.results(rollout)
         ):
             return RolloutMetrics([], [])
         return self._build_metrics(rollout, judge)
 
     def forget(self, rollout: Rollout) -> None:
-        """Release the counts of a rollout that has ended."""
+        """Free the counters of a rollout that has ended."""
         self.reports.judges.pop((rollout.id, rollout.canary), None)
         self.connections.tallies.pop((rollout.id, rollout.canary), None)
-        for result in self.board.results(rollout):
-            self.board.discard(rollout, result.name)
+        for result in self.check_results.results(rollout):
+            self.check_results.discard(rollout, result.name)
 
     def _build_metrics(self, rollout: Rollout, judge: RequestJudge | None) -> RolloutMetrics:
         results = {result.name: result for result in _placeholder_results(rollout)}
-        results |= {result.name: result for result in self.board.results(rollout)}
+        results |= {result.name: result for result in self.check_results.results(rollout)}
         tally = self.connections.tallies.get((rollout.id, rollout.canary))
         if judge is None:
             sides = [] if tally is None else _connection_sides(tally)
@@ -78,14 +78,16 @@ class RolloutMonitor:
             and limit
             and not limit.is_required
         ):
-            del results[CONNECTIONS]  # gateways keep their connections, so there are few to count
+            del results[CONNECTIONS]  # gateways reuse connections, so there are few to count
         return RolloutMetrics(
             _request_sides(judge), [*map(_to_api, [*judge.results(), *results.values()])]
         )
 
 
-def metrics_of(view: View, rollout: Rollout, monitor: RolloutMonitor | None) -> RolloutMetrics:
-    """Return a rollout's stored final metrics, or else the leader's; followers have no monitor."""
+def get_rollout_metrics(
+    view: View, rollout: Rollout, monitor: RolloutMonitor | None
+) -> RolloutMetrics:
+    """Return a rollout's stored final metrics, else its live metrics. Followers have no monitor."""
     result = result_of(rollout)
     if result is not None and (result.Sides or result.Checks):
         return RolloutMetrics(result.Sides, result.Checks)
@@ -93,7 +95,7 @@ def metrics_of(view: View, rollout: Rollout, monitor: RolloutMonitor | None) -> 
 
 
 def _placeholder_results(rollout: Rollout) -> Iterator[CheckResult]:
-    """Yield a result for each configured check, for the time until this leader has run it."""
+    """Yield a placeholder result for each configured check, shown until this leader runs it."""
     analysis = rollout.analysis
     if analysis is None:
         return
@@ -107,31 +109,31 @@ def _placeholder_results(rollout: Rollout) -> Iterator[CheckResult]:
 
 
 def _request_sides(judge: RequestJudge) -> list[RolloutSide]:
-    total, step = judge.tally.total, judge.tally.periods[period_of(judge.rollout)]
-    shares = _measure_shares(step.stable.requests, step.canary.requests)
+    total, step = judge.tally.total, judge.tally.periods[current_period(judge.rollout)]
+    stable_share, canary_share = _measure_shares(step.stable.requests, step.canary.requests)
     target_share = judge.rollout.share
     return [
         _request_side(
-            Side.STABLE, _PERCENT - target_share, shares[0], total.stable, total.chosen_stable
+            Side.STABLE, _PERCENT - target_share, stable_share, total.stable, total.chosen_stable
         ),
-        _request_side(Side.CANARY, target_share, shares[1], total.canary, total.chosen_canary),
+        _request_side(Side.CANARY, target_share, canary_share, total.canary, total.chosen_canary),
     ]
 
 
 def _request_side(
     side: Side,
     target_share: int,
-    measured: float | None,
-    shared: RequestCount,
-    chosen: RequestCount,
+    measured_share: float | None,
+    by_weight: RequestCount,
+    by_match: RequestCount,
 ) -> RolloutSide:
-    count = shared + chosen
+    count = by_weight + by_match
     return RolloutSide(
         Side=side.value,
         WantedShare=target_share,
-        MeasuredShare=measured,
+        MeasuredShare=measured_share,
         Requests=count.requests,
-        ChosenRequests=chosen.requests,
+        ChosenRequests=by_match.requests,
         Errors=count.errors,
         P50Ms=quantile_ms(count, 0.5),
         P99Ms=quantile_ms(count, 0.99),
@@ -139,7 +141,7 @@ def _request_side(
 
 
 def _connection_sides(tally: ConnectionTally) -> list[RolloutSide]:
-    shares = _measure_shares(tally.step_stable, tally.step_canary)
+    stable_share, canary_share = _measure_shares(tally.step_stable, tally.step_canary)
     return [
         RolloutSide(
             Side=side.value,
@@ -149,8 +151,8 @@ def _connection_sides(tally: ConnectionTally) -> list[RolloutSide]:
             Errors=count.failed,
         )
         for side, target_share, measured, count in (
-            (Side.STABLE, _PERCENT - tally.share, shares[0], tally.stable),
-            (Side.CANARY, tally.share, shares[1], tally.canary),
+            (Side.STABLE, _PERCENT - tally.share, stable_share, tally.stable),
+            (Side.CANARY, tally.share, canary_share, tally.canary),
         )
     ]
 

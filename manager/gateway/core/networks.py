@@ -1,8 +1,8 @@
-"""The networks that each node's gateway joins, so that it reaches the tasks of its routes.
+"""Compute the overlay networks that each node's HTTP gateway must join to reach its backends.
 
-Host names and published ports are served on every node, so every gateway joins their networks.
-A virtual address is served where its clients are: a gateway joins its network with the node's
-first container on it, and stays while the network has an HTTP service.
+Host names and published ports are served on every node, so every gateway joins their networks. A
+virtual IP (VIP) is served only on nodes with potential clients: a gateway joins the VIP's network
+when the node gets its first container on it, and stays as long as the network has an HTTP service.
 """
 
 from __future__ import annotations
@@ -34,32 +34,35 @@ def publishes_port(spec: ServiceSpec, target_port: int) -> bool:
 
 
 def host_network(view: View, service: Service, ingress_id: str) -> str:
-    """Return the network over which requests for a service's host names reach its tasks.
+    """Return the network on which gateways forward requests for a service's host names.
 
-    It is one of the service's own, if possible one that the tasks from before an update have too.
+    Prefers a network of the service that its previous spec also has, so that both old and new tasks
+    are reachable during an update. Falls back to the ingress network.
     """
-    own = networks_of(service.spec, "")
+    current = networks_of(service.spec, "")
     rollout = active_rollout(view, service.id)
-    old = service.previous_spec if rollout is None else stable_service(view, service, rollout).spec
-    earlier = own if old is None else networks_of(old, "")
+    previous_spec = (
+        service.previous_spec if rollout is None else stable_service(view, service, rollout).spec
+    )
+    previous = current if previous_spec is None else networks_of(previous_spec, "")
     return min(
-        own, key=lambda network_id: (network_id not in earlier, network_id), default=ingress_id
+        current, key=lambda network_id: (network_id not in previous, network_id), default=ingress_id
     )
 
 
 class _RequiredNetworks(Struct, frozen=True):
-    everywhere: frozenset[str] = frozenset()
-    near_clients: frozenset[str] = frozenset()
+    all_nodes: frozenset[str] = frozenset()
+    client_nodes: frozenset[str] = frozenset()
 
 
 class GatewayNetworks:
-    """The networks that the services need gateways on."""
+    """Tracks the networks on which services need gateways, with reference counts."""
 
     def __init__(self, view: View, ingress_id: str) -> None:
         self._ingress_id = ingress_id
         self._required: dict[str, _RequiredNetworks] = {}
-        self._everywhere: Counter[str] = Counter()
-        self._near_clients: Counter[str] = Counter()
+        self._all_nodes: Counter[str] = Counter()
+        self._client_nodes: Counter[str] = Counter()
         for service in view.services:
             self.record_service(view, service)
 
@@ -71,29 +74,29 @@ class GatewayNetworks:
             self._required[service.id] = after
         if after == before:
             return False
-        self._everywhere.update(after.everywhere)
-        self._everywhere -= Counter(before.everywhere)
-        self._near_clients.update(after.near_clients)
-        self._near_clients -= Counter(before.near_clients)
+        self._all_nodes.update(after.all_nodes)
+        self._all_nodes -= Counter(before.all_nodes)
+        self._client_nodes.update(after.client_nodes)
+        self._client_nodes -= Counter(before.client_nodes)
         return True
 
-    def of_service(self, service_id: str) -> frozenset[str]:
+    def service_networks(self, service_id: str) -> frozenset[str]:
         """Return the networks on which a service needs gateways."""
         required = self._required.get(service_id, _RequiredNetworks())
-        return required.everywhere | required.near_clients
+        return required.all_nodes | required.client_nodes
 
     def is_client(self, task: Task) -> bool:
-        """Return whether a task is on a network with the virtual address of an HTTP service."""
-        return any(network.network_id in self._near_clients for network in task.networks)
+        """Return whether a task is on a network that has the VIP of an HTTP service."""
+        return any(network.network_id in self._client_nodes for network in task.networks)
 
-    def of_node(self, node: Node, members: Iterable[Task]) -> list[str]:
-        """Return the networks of a node's gateway; `members` are the node's live tasks."""
-        network_ids = set(self._everywhere)
-        if self._near_clients:
-            present = {network.network_id for task in members for network in task.networks}
-            present.update(network.network_id for network in node.gateway_networks)
+    def node_networks(self, node: Node, tasks: Iterable[Task]) -> list[str]:
+        """Return the networks that a node's gateway must join, given the node's live tasks."""
+        network_ids = set(self._all_nodes)
+        if self._client_nodes:
+            local_networks = {network.network_id for task in tasks for network in task.networks}
+            local_networks.update(network.network_id for network in node.gateway_networks)
             network_ids.update(
-                network_id for network_id in present if network_id in self._near_clients
+                network_id for network_id in local_networks if network_id in self._client_nodes
             )
         return sorted(network_ids)
 
@@ -102,8 +105,8 @@ class GatewayNetworks:
         settings = http_settings(service.spec.Labels)
         if settings is None:
             return _RequiredNetworks()
-        everywhere = {host_network(view, service, self._ingress_id)} if settings.hosts else set()
+        all_nodes = {host_network(view, service, self._ingress_id)} if settings.hosts else set()
         if publishes_port(service.spec, settings.port):
-            everywhere.add(self._ingress_id)
+            all_nodes.add(self._ingress_id)
         vip_networks = {vip.NetworkID for vip in service.endpoint.VirtualIPs} - {self._ingress_id}
-        return _RequiredNetworks(frozenset(everywhere - {""}), frozenset(vip_networks))
+        return _RequiredNetworks(frozenset(all_nodes - {""}), frozenset(vip_networks))

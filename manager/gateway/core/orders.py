@@ -1,14 +1,14 @@
 """The lifecycle of a host name's ACME certificate (RFC 8555), as a state machine.
 
     no order ──PLACE──► order ──CONTINUE──► by the order's status at the CA:
-      ▲  ▲                ▲                   challenged: respond, once all nodes can
+      ▲  ▲                ▲                   challenged: respond once all nodes are ready
       │  │                └────────────────── waiting:    poll again
       │  │                                    ready:      finalize
       │  └── issued ◄──────────────────────── valid:      store the chain
       └───── failure, back-off ◄───────────── invalid, refused, or too slow
 
-An issued certificate serves until the next one replaces it. FETCH_RENEWAL_INFO moves its renewal
-time (RFC 9773), and DELETE removes a certificate that no service uses, after its expiry.
+An issued certificate is served until the next one replaces it. FETCH_RENEWAL_INFO adjusts its
+renewal time (ARI, RFC 9773), and DELETE removes an unused certificate once it has expired.
 All state is in the stored `Certificate`, so a new leader continues where the last one stopped.
 """
 
@@ -42,7 +42,7 @@ _REASON_LIMIT: Final = 500
 
 
 class OrderStep(Enum):
-    """The leader's next work on a certificate."""
+    """The next action that the leader takes for a certificate."""
 
     PLACE = auto()
     CONTINUE = auto()
@@ -105,33 +105,35 @@ def next_step(
 
 
 def retry_time_ns(failure: OrderFailure | None, settings: AcmeSettings, changed_ns: int) -> int:
-    """Return the end of a back-off. New settings end it, and a changed service shortens it."""
+    """Return when the backoff ends. New ACME settings cancel it; a service update resets it."""
     if failure is None or failure.settings != settings.digest:
         return 0
-    first_ns, longest_ns = (
+    min_backoff_ns, max_backoff_ns = (
         (_MIN_REFUSAL_BACKOFF_NS, _MAX_REFUSAL_BACKOFF_NS)
         if failure.is_refusal
         else (_MIN_OUTAGE_BACKOFF_NS, _MAX_OUTAGE_BACKOFF_NS)
     )
     doublings = 0 if changed_ns > failure.at_ns else min(failure.count - 1, 20)
-    return max(failure.at_ns + min(first_ns << doublings, longest_ns), failure.retry_after_ns)
+    return max(
+        failure.at_ns + min(min_backoff_ns << doublings, max_backoff_ns), failure.retry_after_ns
+    )
 
 
 def is_overdue(order: PendingOrder, now_ns: int) -> bool:
-    """Return whether an order that still waits for the CA should be given up."""
+    """Return whether a pending order has timed out."""
     return now_ns > order.placed_ns + _ORDER_TIMEOUT_NS
 
 
 def with_chain(certificate: Certificate, chain: bytes, now_ns: int) -> Certificate:
-    """Return the certificate after its order has delivered. Errors: AcmeError for a bad chain."""
+    """Return the certificate with its newly issued chain. Errors: AcmeError for a bad chain."""
     order = certificate.order
     assert order is not None
     try:
         bundle = read_bundle(chain, order.key)
     except UnusablePem as error:
-        raise AcmeError(f"the authority's answer {error}", is_refusal=True) from None
+        raise AcmeError(f"the CA's response {error}", is_refusal=True) from None
     if not bundle.covers(certificate.host):
-        raise AcmeError("the authority's certificate is for another name", is_refusal=True)
+        raise AcmeError("the CA issued a certificate for a different name", is_refusal=True)
     issued = IssuedCertificate(
         pem=bundle.pem,
         directory=order.directory,
@@ -152,27 +154,34 @@ def with_renewal_info(certificate: Certificate, info: RenewalInfo, now_ns: int) 
     assert issued is not None
     if info.renew_ns is not None:
         issued = _with_renewal_time(issued, info.renew_ns)
-    pause_ns = min(max(int(info.retry_after_s * _SECOND_NS), 60 * _SECOND_NS), 24 * _HOUR_NS)
-    return replace(certificate, issued=replace(issued, advice_ns=now_ns + pause_ns))
+    poll_interval_ns = min(
+        max(int(info.retry_after_s * _SECOND_NS), 60 * _SECOND_NS), 24 * _HOUR_NS
+    )
+    return replace(certificate, issued=replace(issued, advice_ns=now_ns + poll_interval_ns))
 
 
 def with_failure(
     certificate: Certificate, error: AcmeError, settings: AcmeSettings, now_ns: int
 ) -> Certificate:
-    """Return the certificate after a failed attempt. An outage keeps the order."""
-    last = certificate.failure
-    is_repeated = last and (last.settings, last.is_refusal) == (settings.digest, error.is_refusal)
+    """Record a failed attempt. A transient error keeps the order, and a refusal discards it."""
+    previous = certificate.failure
+    is_repeated = previous and (previous.settings, previous.is_refusal) == (
+        settings.digest,
+        error.is_refusal,
+    )
     failure = OrderFailure(
         reason=str(error),
         at_ns=now_ns,
-        count=last.count + 1 if last and is_repeated else 1,
+        count=previous.count + 1 if previous and is_repeated else 1,
         settings=settings.digest,
         is_refusal=error.is_refusal,
         retry_after_ns=now_ns + min(int(error.retry_after_s * _SECOND_NS), _MAX_RETRY_AFTER_NS),
     )
     order = certificate.order
-    is_over = error.is_refusal or (order is not None and now_ns > order.placed_ns + 24 * _HOUR_NS)
-    return replace(certificate, order=None if is_over else order, failure=failure)
+    discards_order = error.is_refusal or (
+        order is not None and now_ns > order.placed_ns + 24 * _HOUR_NS
+    )
+    return replace(certificate, order=None if discards_order else order, failure=failure)
 
 
 def _lifetime_ns(issued: IssuedCertificate) -> int:
@@ -180,14 +189,14 @@ def _lifetime_ns(issued: IssuedCertificate) -> int:
 
 
 def _with_renewal_time(issued: IssuedCertificate, renew_ns: int) -> IssuedCertificate:
-    """Clamp the renewal time, so that bad ARI data or a bad clock causes no expiry and no flood."""
+    """Clamp the renewal time, so bad ARI data or clock skew causes no expiry or renewal loop."""
     earliest_ns = issued.received_ns + min(_HOUR_NS, max(_lifetime_ns(issued) // 3, _SECOND_NS))
     latest_ns = issued.not_after_ns - _lifetime_ns(issued) // 10
     return replace(issued, renew_ns=max(earliest_ns, min(renew_ns, latest_ns)))
 
 
 def _deletion_time_ns(certificate: Certificate) -> int:
-    """Return the time after which the record is of no use to a recreated service."""
+    """Return when an unused record may be deleted. Until then, a recreated service can reuse it."""
     issued, order, failure = certificate.issued, certificate.order, certificate.failure
     return max(
         issued.not_after_ns if issued else 0,

@@ -1,6 +1,6 @@
 """Read certificates and private keys from PEM text, and check that a TLS server can use them.
 
-Errors never quote the text.
+Error messages never quote the input, which contains private keys.
 """
 
 from __future__ import annotations
@@ -37,15 +37,15 @@ _PARSE_ERRORS: Final = (
 
 
 class UnusablePem(ValueError):
-    """The PEM text is unusable. The message continues a sentence that names the text's origin."""
+    """The PEM data is unusable. The message has no subject: callers prefix the data's origin."""
 
 
 class KeyMismatch(UnusablePem):
-    """The private key belongs to none of the certificates."""
+    """The private key matches none of the certificates."""
 
 
 class Bundle(Struct, frozen=True, kw_only=True):
-    """A chain, leaf first, and its key in one PEM text; the names and validity of the leaf."""
+    """A PEM bundle of a chain (leaf first) and its key, with the leaf's names and validity."""
 
     pem: bytes
     names: tuple[str, ...]
@@ -61,15 +61,15 @@ class Bundle(Struct, frozen=True, kw_only=True):
 
 
 def read_bundle(*texts: bytes) -> Bundle:
-    """Return the chain and key that the texts have in any order. Errors: UnusablePem."""
+    """Parse a certificate chain and its private key, given in any order. Errors: UnusablePem."""
     certificates = read_certificates(*texts)
     keys = _read_keys(texts)
     try:
-        pairs = [(c, key) for c in certificates for key in keys if _is_key_of(c, key)]
+        pairs = [(c, key) for c in certificates for key in keys if _matches_key(c, key)]
         if pairs:
             leaf, key = max(pairs, key=lambda pair: pair[0].not_valid_after_utc)
             others = [
-                certificate for certificate in certificates if not _is_key_of(certificate, key)
+                certificate for certificate in certificates if not _matches_key(certificate, key)
             ]
             return _build_bundle(_build_chain(leaf, others), key)
     except UnusablePem:
@@ -80,7 +80,7 @@ def read_bundle(*texts: bytes) -> Bundle:
 
 
 def read_certificates(*texts: bytes) -> list[x509.Certificate]:
-    """Return the distinct certificates in the texts, at least one. Errors: UnusablePem."""
+    """Parse and deduplicate certificates. Errors: UnusablePem, also if there are none."""
     blocks = dict.fromkeys(block for kind, block in _iter_blocks(texts) if kind == "CERTIFICATE")
     if not blocks:
         raise UnusablePem("has no certificate in PEM form (BEGIN CERTIFICATE)")
@@ -91,7 +91,7 @@ def read_certificates(*texts: bytes) -> list[x509.Certificate]:
 
 
 def _iter_blocks(texts: Sequence[bytes]) -> Iterator[tuple[str, bytes]]:
-    """Yield the kind of each block, and the block without indentation and carriage returns."""
+    """Yield the type and content of each PEM block, without indentation and carriage returns."""
     for data in texts:
         if len(data) > MAX_BYTES:
             raise UnusablePem(f"has {len(data)} bytes; the limit is {MAX_BYTES}")
@@ -128,7 +128,7 @@ def _is_consistent(key: rsa.RSAPrivateNumbers) -> bool:
     return key.d * public.e % lcm(key.p - 1, key.q - 1) == 1
 
 
-def _is_key_of(certificate: x509.Certificate, key: PrivateKeyTypes) -> bool:
+def _matches_key(certificate: x509.Certificate, key: PrivateKeyTypes) -> bool:
     return certificate.public_key() == key.public_key()
 
 
@@ -152,14 +152,14 @@ def _build_bundle(chain: Sequence[x509.Certificate], key: PrivateKeyTypes) -> Bu
     return Bundle(
         pem=b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
         + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
-        names=tuple(name.lower() for name in _names(leaf)),
+        names=tuple(name.lower() for name in _subject_names(leaf)),
         not_before_ns=int(leaf.not_valid_before_utc.timestamp()) * 10**9,
         not_after_ns=int(leaf.not_valid_after_utc.timestamp()) * 10**9,
     )
 
 
 def _check_strength(certificate: x509.Certificate) -> None:
-    """Reject a certificate that OpenSSL would not load with the distributions' settings."""
+    """Reject a certificate that OpenSSL refuses at the default security level of distributions."""
     key = certificate.public_key()
     if not (
         (isinstance(key, rsa.RSAPublicKey) and key.key_size >= _MIN_RSA_BITS)
@@ -175,7 +175,7 @@ def _check_strength(certificate: x509.Certificate) -> None:
         raise UnusablePem(f"has a certificate that is signed with {digest.name}, which is too weak")
 
 
-def _names(leaf: x509.Certificate) -> list[str]:
+def _subject_names(leaf: x509.Certificate) -> list[str]:
     try:
         names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:

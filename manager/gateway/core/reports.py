@@ -1,4 +1,7 @@
-"""The reports of the nodes' gateways, and the judges that read them, in the leader's memory."""
+"""The leader's in-memory state for canary analysis: the gateways' reports and the judges.
+
+A judge (`RequestJudge`) evaluates the request counts of one rollout.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from manager.gateway.core.labels import PORT, http_settings
 
 
 class GatewayReports:
-    """Reports by node, and judges by service and new revision, for one term of leadership.
+    """Holds reports by node, and judges by service and canary revision, for one leader term.
 
     on_report: called after each report that has counts.
     """
@@ -33,7 +36,7 @@ class GatewayReports:
             self.on_report()
 
     def take_unread(self) -> dict[str, list[tuple[str, str, list[SideCount]]]]:
-        """Return the counts since the last call, by service, with their node and instance."""
+        """Return the new reports as (node id, instance, counts) by service, and mark them read."""
         unread, self._unread = self._unread, {}
         services = defaultdict(list)
         for node_id, report in unread.items():
@@ -44,8 +47,8 @@ class GatewayReports:
                 services[service_id].append((node_id, report.instance, entries))
         return services
 
-    def judge_of(self, view: View, rollout: Rollout) -> RequestJudge | None:
-        """Return the judge of a rollout in progress; None if its service has no HTTP port."""
+    def get_judge(self, view: View, rollout: Rollout) -> RequestJudge | None:
+        """Get or create the judge of an active rollout; None if its service has no HTTP port."""
         service = view.services.get(rollout.id)
         if service is None or rollout.is_over or PORT not in service.spec.Labels:
             return None
@@ -58,8 +61,8 @@ class GatewayReports:
         return self.judges[key]
 
     def judge_step(self, view: View, rollout: Rollout, now_ns: int) -> Verdict:
-        """Return whether the requests let a rollout's step end."""
-        judge = self.judge_of(view, rollout)
+        """Return the verdict of the request checks on whether a rollout's step may end."""
+        judge = self.get_judge(view, rollout)
         if judge is None:
             return Verdict()
         return judge.end_step() if has_step_elapsed(rollout, now_ns) else Verdict(is_pending=True)

@@ -1,4 +1,4 @@
-"""A service's HTTP route on each of its networks."""
+"""Build a service's HTTP route, the gateway's configuration for it, on each of its networks."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from manager.core.store.query import View
 from manager.gateway.core.certificates import with_certificates
 from manager.gateway.core.labels import http_settings
 from manager.gateway.core.networks import host_network, publishes_port
-from manager.gateway.core.split import split_of
+from manager.gateway.core.split import build_split
 
 
-def route_of(
+def build_route(
     view: View, service: Service, network: Network, targets: Collection[str]
 ) -> HttpRoute | None:
-    """Return a service's route on a network, given its targets there; None if it has none."""
+    """Return a service's route on a network, or None. `targets` are its backend task ids there."""
     settings = http_settings(service.spec.Labels)
     if settings is None:
         return None
@@ -45,7 +45,7 @@ def _build_split(view: View, service: Service, targets: Collection[str]) -> Spli
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return None
-    new, _ = split_sides(view, service)
-    canaries = [task.id for task in new if task.id in targets]
+    canary_tasks, _ = split_sides(view, service)
+    canaries = [task.id for task in canary_tasks if task.id in targets]
     share = share_in_effect(rollout, len(targets) - len(canaries))
-    return replace(split_of(rollout, service.spec.Labels, canaries), share=share)
+    return replace(build_split(rollout, service.spec.Labels, canaries), share=share)

@@ -1,4 +1,4 @@
-"""The tasks that a proxy may send requests to, if it chooses among the tasks itself."""
+"""List the tasks that an external proxy may use as backends if it bypasses the service's VIP."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from manager.core.store.query import View
 
 
 def serving_tasks(view: View, service: Service) -> list[Task]:
-    """Return the tasks that get traffic: running, healthy, and not on a side whose share is 0."""
+    """Return the running, healthy tasks, except canary or stable tasks whose weight is 0."""
     targets = [
         task
         for task in view.tasks.by(service=service.id)

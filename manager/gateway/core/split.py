@@ -1,4 +1,4 @@
-"""Traffic split of a rollout: by share, by header or cookie, and with sticky sessions."""
+"""Split a rollout's traffic: by canary weight (`share`), header or cookie, with sticky sessions."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ COOKIE: Final = "skep.rollout.cookie"
 STICKY: Final = "skep.rollout.sticky"
 LABELS: Final = (HEADER, COOKIE, STICKY)
 
-_OWN_COOKIE: Final = RequestField(name="skep-rollout", is_cookie=True)
+_DEFAULT_STICKY_COOKIE: Final = RequestField(name="skep-rollout", is_cookie=True)
 _NAME: Final = r"[A-Za-z0-9_.-]{1,100}"
 _MATCH = re.compile(rf"({_NAME})(?: *+[:=] *+([ -~]{{1,200}}))?")
 _STICKY = re.compile(rf"(cookie|header) *+[:=] *+({_NAME})", re.IGNORECASE)
@@ -28,16 +28,16 @@ _ON: Final = frozenset({"true", "on", "yes", "1", "cookie"})
 _OFF: Final = frozenset({"false", "off", "no", "0"})
 
 
-class Audience(Struct, frozen=True, kw_only=True):
-    """The settings from the labels; fields as in `Split`."""
+class SplitRules(Struct, frozen=True, kw_only=True):
+    """The parsed header, cookie and sticky labels. `Split` documents the fields."""
 
     matches: tuple[RequestField, ...] = ()
     sticky: RequestField | None = None
 
 
-def parse_audience(labels: Mapping[str, str]) -> Audience:
-    """Return the settings in a service's labels. Errors: InvalidSpec, naming the label."""
-    return Audience(
+def parse_split_rules(labels: Mapping[str, str]) -> SplitRules:
+    """Parse the header, cookie and sticky labels. Errors: InvalidSpec, naming the label."""
+    return SplitRules(
         matches=tuple(
             _parse_match(name, labels[name]) for name in (HEADER, COOKIE) if name in labels
         ),
@@ -45,36 +45,36 @@ def parse_audience(labels: Mapping[str, str]) -> Audience:
     )
 
 
-def period_of(rollout: Rollout) -> str:
-    """Return the name under which nodes count requests: a new one for each share and attempt."""
+def current_period(rollout: Rollout) -> str:
+    """Return the key under which nodes count requests. It changes with each weight or resume."""
     return f"{rollout.canary}-{rollout.share}-{rollout.attempt_started_ns:x}"
 
 
 def is_period_of(rollout: Rollout, period: str) -> bool:
-    """Return whether a period belongs to this rollout, and not to another one of its service."""
+    """Return whether a period belongs to this rollout rather than another of the same service."""
     return period.startswith(f"{rollout.canary}-")
 
 
 def is_sticky(labels: Mapping[str, str]) -> bool:
-    """Return whether a service's labels keep each user on one side."""
+    """Return whether sticky sessions are on, which pin each user to the canary or stable side."""
     return unquote(labels.get(STICKY, "off")).lower() not in _OFF
 
 
-def split_of(rollout: Rollout, labels: Mapping[str, str], canaries: Collection[str]) -> Split:
-    """Return the split of a rollout in progress; `canaries` are its new targets."""
+def build_split(rollout: Rollout, labels: Mapping[str, str], canaries: Collection[str]) -> Split:
+    """Return the traffic split of an active rollout; `canaries` are the canary task ids."""
     try:
-        audience = parse_audience(labels)
-    except InvalidSpec:  # an older release stored the labels without reading them
-        audience = Audience()
+        rules = parse_split_rules(labels)
+    except InvalidSpec:  # older releases did not validate the labels
+        rules = SplitRules()
     # No request is routed to a version that has failed, or has not passed its smoke test.
-    is_closed = is_kept_for_inspection(rollout) or needs_smoke_test(rollout)
+    is_matching_disabled = is_kept_for_inspection(rollout) or needs_smoke_test(rollout)
     return Split(
-        period=period_of(rollout),
+        period=current_period(rollout),
         share=rollout.share,
         canaries=tuple(sorted(canaries)),
-        matches=() if is_closed else audience.matches,
-        sticky=audience.sticky,
-        sets_sticky_cookie=audience.sticky == _OWN_COOKIE,
+        matches=() if is_matching_disabled else rules.matches,
+        sticky=rules.sticky,
+        sets_sticky_cookie=rules.sticky == _DEFAULT_STICKY_COOKIE,
         salt=f"{rollout.id[:8]}{rollout.canary}",
     )
 
@@ -97,7 +97,7 @@ def _parse_sticky(text: str) -> RequestField | None:
     if text.lower() in _OFF:
         return None
     if text.lower() in _ON:
-        return _OWN_COOKIE
+        return _DEFAULT_STICKY_COOKIE
     match = _STICKY.fullmatch(text)
     if match is None:
         raise label_error(STICKY, f"expected true, cookie:NAME or header:NAME, not {text[:300]!r}")

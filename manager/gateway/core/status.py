@@ -1,4 +1,4 @@
-"""The cluster's HTTP routes with their certificates, and the problems that need an operator."""
+"""Build the gateway status: the cluster's HTTP routes, their certificates, and any problems."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _EXPIRY_WARNING_NS: Final = 14 * 24 * 3600 * 10**9
 def gateway_status(
     view: View, reports: Mapping[str, GatewayReport] | None, now_ns: int
 ) -> GatewayStatus:
-    """Return the status, given the latest report of each node; None except on the leader."""
+    """Return the status. `reports` has each node's latest report, and is None on a follower."""
     services = [service for service in view.services.by(label=PORT) if not service.is_removed]
     served = served_certificates(view)
     routes = [route for service in services for route in _route_statuses(view, service, served)]
@@ -76,17 +76,14 @@ def _route_statuses(
         yield RouteStatus(Service=service.spec.Name, Port=settings.port)
     for rule in settings.hosts:
         certificate = served.get(rule.name)
+        pending_origin = ACME if uses_acme(view, rule.name) else ""
         yield RouteStatus(
             Service=service.spec.Name,
             Port=settings.port,
             Host=rule.name,
             Path=rule.path,
             IsPreview=rule.is_preview,
-            Certificate=certificate.origin
-            if certificate
-            else ACME
-            if uses_acme(view, rule.name)
-            else "",
+            Certificate=certificate.origin if certificate else pending_origin,
             ExpiresAt=format_time(certificate.content.not_after_ns) if certificate else "",
         )
 
@@ -94,7 +91,7 @@ def _route_statuses(
 def _secret_problems(view: View, service: Service, now_ns: int) -> Iterator[str]:
     try:
         source = parse_certificate_label(service.spec.Labels)
-    except InvalidSpec as error:  # an older release stored the label
+    except InvalidSpec as error:  # older releases did not validate the label
         yield f"service {service.spec.Name}: {error.reason}"
         return
     if source is None or source.is_acme:
@@ -105,12 +102,14 @@ def _secret_problems(view: View, service: Service, now_ns: int) -> Iterator[str]
     if (bundle := certificate.bundle) is None:
         return
     lifetime_ns = bundle.not_after_ns - bundle.not_before_ns
-    state = describe_invalidity(bundle, now_ns)
-    if not state and bundle.not_after_ns - now_ns < min(_EXPIRY_WARNING_NS, lifetime_ns // 4):
-        state = f"expires at {format_time(bundle.not_after_ns)}"
-    if state:
+    expiry_problem = describe_invalidity(bundle, now_ns)
+    if not expiry_problem and bundle.not_after_ns - now_ns < min(
+        _EXPIRY_WARNING_NS, lifetime_ns // 4
+    ):
+        expiry_problem = f"expires at {format_time(bundle.not_after_ns)}"
+    if expiry_problem:
         origin = certificate.origin
-        yield f"the certificate in {origin} {state}: replace it with `skep secret rotate`"
+        yield f"the certificate in {origin} {expiry_problem}: replace it with `skep secret rotate`"
 
 
 def _acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
@@ -130,7 +129,7 @@ def _acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
         when = f"at {format_time(retry_ns)}" if retry_ns > now_ns else "in progress"
         reason = f"{failure.reason}; the next attempt is {when}"
     if issued is None:
-        yield f"{host} has no certificate from the authority yet: {reason}"
+        yield f"{host} has no certificate from the CA yet: {reason}"
     elif issued.not_after_ns <= now_ns:
         yield f"the certificate of {host} expired at {format_time(issued.not_after_ns)}: {reason}"
     elif failure is not None and failure.settings == settings.digest:
@@ -141,6 +140,6 @@ def _acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
 def _node_problems(view: View, reports: Mapping[str, GatewayReport]) -> Iterator[str]:
     for node in view.nodes:
         report = reports.get(node.id)
-        # A node that needs no gateway any more stops reporting.
+        # A node that no longer needs a gateway stops reporting, so ignore its last report.
         if report is not None and report.problem and is_live(node) and node.gateway_networks:
             yield f"node {node.description.Hostname or node.id}: {report.problem}"

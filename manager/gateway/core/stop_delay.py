@@ -1,4 +1,4 @@
-"""The stop delay: how long a stopping task keeps running, for proxies that poll for tasks."""
+"""The label `skep.stop-delay`: keep a stopping task running until polling proxies drop it."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ _MAX_LENGTH: Final = 100
 
 
 def stop_delay_ns(spec: ServiceSpec) -> int:
-    """Return the delay of a stored service: its label, or the default without a valid one."""
+    """Return a stored service's stop delay, or the default if the label is absent or invalid."""
     try:
         delay_ns = parse_stop_delay(spec)
-    except InvalidSpec:  # an older release stored the label without reading it
+    except InvalidSpec:  # older releases did not validate the label
         delay_ns = None
     if delay_ns is not None:
         return delay_ns
@@ -31,7 +31,7 @@ def stop_delay_ns(spec: ServiceSpec) -> int:
 
 
 def parse_stop_delay(spec: ServiceSpec) -> int | None:
-    """Return the value of the label; None without it. Errors: InvalidSpec."""
+    """Parse the label into nanoseconds; None if it is absent. Errors: InvalidSpec."""
     text = spec.Labels.get(LABEL)
     if text is None:
         return None

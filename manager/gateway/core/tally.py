@@ -1,4 +1,9 @@
-"""Add up the cumulative counts that nodes report for one rollout."""
+"""Aggregate the cumulative request counts that the nodes' gateways report for one rollout.
+
+Counts are grouped by side (canary or stable) and by period; a new period starts whenever the canary
+weight changes or the rollout is resumed. An instance identifies one run of a node's proxy, whose
+counters start at zero.
+"""
 
 from __future__ import annotations
 
@@ -11,20 +16,20 @@ from msgspec import Struct
 from api.types.gateway import RequestCount, Side, SideCount
 from manager.gateway.core.histogram import increase
 
-_NONE: Final = RequestCount()
-# A delayed report of a proxy that has since restarted must not be counted again.
-_INSTANCES_KEPT: Final = 3
+_ZERO_COUNT: Final = RequestCount()
+# Previous instances are remembered, so that a late report from before a restart is not recounted.
+_MAX_INSTANCES_PER_NODE: Final = 3
 
 _Counts = dict[tuple[str, Side, bool], RequestCount]
 
 
 class RequestBatch(Struct):
-    """Requests routed to each side by the share, and `chosen_*` ones routed by a match rule."""
+    """Requests per side, routed by weight or (`chosen_*`) by a header, cookie or preview host."""
 
-    canary: RequestCount = _NONE
-    stable: RequestCount = _NONE
-    chosen_canary: RequestCount = _NONE
-    chosen_stable: RequestCount = _NONE
+    canary: RequestCount = _ZERO_COUNT
+    stable: RequestCount = _ZERO_COUNT
+    chosen_canary: RequestCount = _ZERO_COUNT
+    chosen_stable: RequestCount = _ZERO_COUNT
 
     def add(self, other: RequestBatch) -> None:
         """Add another batch to this one."""
@@ -35,7 +40,7 @@ class RequestBatch(Struct):
 
 
 class RequestTally:
-    """A rollout's requests, in total and by period. They survive restarts of proxies and nodes."""
+    """A rollout's request counts, in total and by period, across proxy and node restarts."""
 
     def __init__(self) -> None:
         self.total = RequestBatch()
@@ -45,18 +50,18 @@ class RequestTally:
     def add(
         self, node_id: str, instance: str, counts: Iterable[SideCount]
     ) -> dict[str, RequestBatch]:
-        """Record a node's counts; return the requests that are new, by period."""
+        """Record a node's counts; return the increase since its last report, by period."""
         instances = self._reported[node_id]
         reported = instances.setdefault(instance, {})
-        if len(instances) > _INSTANCES_KEPT:
+        if len(instances) > _MAX_INSTANCES_PER_NODE:
             del instances[next(iter(instances))]
         batches: defaultdict[str, RequestBatch] = defaultdict(RequestBatch)
         for entry in counts:
             key = entry.period, entry.side, entry.is_chosen
-            before = reported.get(key, _NONE)
+            before = reported.get(key, _ZERO_COUNT)
             if entry.count.requests > before.requests or entry.count.abandoned > before.abandoned:
                 delta = increase(entry.count, before)
-                # Proxies read their counters one after another, so a number may fall for a moment.
+                # Proxies do not read their counters atomically, so a value may briefly decrease.
                 reported[key] = before + delta
                 name = f"chosen_{entry.side}" if entry.is_chosen else entry.side
                 setattr(batches[entry.period], name, delta)

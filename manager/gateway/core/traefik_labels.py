@@ -1,4 +1,4 @@
-"""Traefik's labels on a service, read as its swarm provider reads them: keys in any case."""
+"""Parse a service's Traefik labels as Traefik's Swarm provider does, with case-insensitive keys."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 Options: TypeAlias = Mapping[str, str]
-"""The labels of one router or service, by the rest of their keys: `rule`, `tls.options`."""
+"""The labels of one router or service, keyed by their suffix, such as `rule` or `tls.options`."""
 
 PORT_OPTION: Final = "loadbalancer.server.port"
 HTTP_PROVIDER: Final = "@http"
@@ -27,14 +27,14 @@ class TraefikLabels(Struct, frozen=True):
 
     @property
     def has_lbswarm(self) -> bool:
-        """Whether the swarm provider sends requests to the virtual address."""
+        """Whether `lbswarm` is set, so that Traefik sends requests to the service's VIP."""
         return is_true(self._setting("lbswarm"))
 
     @property
     def lbswarm_label(self) -> str:
-        """The spelling that fits the other labels: Traefik skips a service that mixes the two."""
-        is_old = any(key.startswith("docker.") for key in self.values)
-        return f"{_PREFIX}{'docker' if is_old else 'swarm'}.lbswarm"
+        """The `lbswarm` label's name. Traefik skips a service that mixes `docker.` and `swarm.`."""
+        uses_docker_prefix = any(key.startswith("docker.") for key in self.values)
+        return f"{_PREFIX}{'docker' if uses_docker_prefix else 'swarm'}.lbswarm"
 
     @property
     def network(self) -> str:
@@ -58,7 +58,7 @@ class TraefikLabels(Struct, frozen=True):
 
     @property
     def routes_to_tasks(self) -> bool:
-        """Whether Traefik polls for the tasks, and sends requests straight to them."""
+        """Whether Traefik polls for the tasks and sends requests directly to them."""
         return self.uses_http_provider or not self.has_lbswarm
 
     def _setting(self, name: str) -> str:
@@ -74,7 +74,7 @@ class TraefikLabels(Struct, frozen=True):
 
 
 def traefik_labels(labels: Mapping[str, str]) -> TraefikLabels | None:
-    """Return Traefik's labels; None if a service has none that send requests to it."""
+    """Return a service's Traefik labels; None if Traefik routes no requests to the service."""
     values = {
         key[len(_PREFIX) :].lower(): value
         for key, value in labels.items()
@@ -83,24 +83,24 @@ def traefik_labels(labels: Mapping[str, str]) -> TraefikLabels | None:
     if not values or values.get("enable", "").lower() in _FALSE:
         return None
     traefik = TraefikLabels(values)
-    # Traefik's own service has routers for its dashboard, and a port at which nothing listens.
+    # The service that runs Traefik itself has only dashboard routers and a dummy port.
     routers = traefik.routers.values()
     is_dashboard = routers and all(_has_provider(router, "@internal") for router in routers)
     return None if is_dashboard else traefik
 
 
-def port_of(service: Options) -> int:
-    """Return the port in the labels of one of Traefik's services; 0 without a valid one."""
+def server_port(service: Options) -> int:
+    """Return the server port of a Traefik service; 0 if it is absent or invalid."""
     text = service.get(PORT_OPTION, "")
     return int(text) if re.fullmatch("[0-9]{1,5}", text) and int(text) <= _MAX_PORT else 0
 
 
-def polled_port(labels: Mapping[str, str]) -> int:
-    """Return the first port to which Traefik sends requests straight to tasks; 0 for none."""
+def direct_task_port(labels: Mapping[str, str]) -> int:
+    """Return the first port on which Traefik connects directly to tasks; 0 if there is none."""
     traefik = traefik_labels(labels)
     if traefik is None or not traefik.routes_to_tasks:
         return 0
-    return next(filter(None, map(port_of, traefik.services.values())), 0)
+    return next(filter(None, map(server_port, traefik.services.values())), 0)
 
 
 def is_true(text: str) -> bool:

@@ -1,7 +1,7 @@
 """Translate options from Traefik's labels into the format of its HTTP provider.
 
-Traefik rejects the whole document for one value that it cannot read. So only known options are
-translated, and only with valid values.
+Traefik rejects the whole document if a single value is invalid, so only known options with valid
+values are translated.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ SCHEME_OPTION: Final = "loadbalancer.server.scheme"
 
 
 def _parse_text(value: str) -> str | None:
-    is_plain = len(value) <= _MAX_LENGTH and re.sub("[\t\n]", "", value).isprintable()
-    return value if value and is_plain else None
+    is_valid = len(value) <= _MAX_LENGTH and re.sub("[\t\n]", "", value).isprintable()
+    return value if value and is_valid else None
 
 
 def _parse_names(value: str) -> list[str] | None:
@@ -31,7 +31,7 @@ def _parse_names(value: str) -> list[str] | None:
 
 
 def _parse_references(value: str) -> list[str] | None:
-    """Qualify names with the swarm provider, which is where the labels define them."""
+    """Parse a list of names, and add `@swarm` to those that specify no provider."""
     names = _parse_names(value)
     return names and [name if "@" in name else f"{name}@swarm" for name in names]
 
@@ -51,8 +51,8 @@ def _parse_section(value: str) -> Document | bool:
 
 
 _COOKIE: Final = "loadbalancer.sticky.cookie"
-# By option: its path in the document, and the parser of its value. A parser returns None for an
-# invalid value; an empty path is for an option that the caller reads.
+# Maps each option to its path in the document and its parser. A parser returns None for an invalid
+# value. An empty path marks an option that the caller handles itself.
 SERVICE_OPTIONS: Final[_Table] = {
     PORT_OPTION: ("", _parse_integer),
     SCHEME_OPTION: ("", {"http": "http", "https": "https", "h2c": "h2c"}.get),
@@ -72,7 +72,7 @@ ROUTER_OPTIONS: Final[_Table] = {
     "entrypoints": ("entryPoints", _parse_names),
     "middlewares": ("middlewares", _parse_references),
     "tls": ("tls", _parse_section),
-    # The user's own router obtains the certificate, which then serves every router.
+    # The original router obtains the certificate, and Traefik shares it among all routers.
     "tls.certresolver": ("tls", lambda _: {}),
     "tls.domains": ("tls", lambda _: {}),
     "tls.options": (
@@ -83,10 +83,10 @@ ROUTER_OPTIONS: Final[_Table] = {
 
 
 def translate(options: Options, table: _Table) -> tuple[Document, list[str]]:
-    """Return the options as a document, and the names of those that are unknown or invalid."""
+    """Return the translated document, and the names of the unknown or invalid options."""
     document: Document = {}
     skipped = []
-    for option in sorted(options):  # a section comes before its parts
+    for option in sorted(options):  # a section sorts before its nested options
         path, parse = table.get(option.partition("[")[0], ("", lambda _: None))
         value = parse(options[option])
         if value is None:

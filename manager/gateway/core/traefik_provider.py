@@ -1,10 +1,12 @@
-"""The configuration for Traefik's HTTP provider: services by task addresses, weighted by side.
+"""Build the dynamic configuration for Traefik's HTTP provider, with canary weights.
 
-    web          the tasks; while both sides of a rollout have traffic, weights of the next two
-    web.stable   the old tasks
-    web.canary   the new tasks; also the target of the routers that match a header or cookie
+A swarm service `web` becomes these Traefik services:
 
-A service whose labels define several of Traefik's services has `web.NAME` for each of them.
+    web          all tasks; during a rollout, a weighted service over the next two
+    web.stable   the stable (old) tasks
+    web.canary   the canary (new) tasks; also the target of routers that match a header or cookie
+
+If the labels define several Traefik services, each is named `web.NAME`.
 """
 
 from __future__ import annotations
@@ -22,12 +24,12 @@ from manager.core.objects.task import Task
 from manager.core.rollout.changes import active_rollout, split_sides
 from manager.core.store.query import View
 from manager.gateway.core.labels import HttpSettings, http_settings
-from manager.gateway.core.split import split_of
+from manager.gateway.core.split import build_split
 from manager.gateway.core.traefik_labels import (
     HTTP_PROVIDER,
     Options,
     TraefikLabels,
-    port_of,
+    server_port,
     traefik_labels,
 )
 from manager.gateway.core.traefik_options import (
@@ -44,7 +46,7 @@ _NO_LABELS: Final = TraefikLabels({})
 
 
 def traefik_configuration(view: View, default_network: str = "") -> Document:
-    """Return the configuration. default_network: its name, for services without a network label."""
+    """Return the configuration. `default_network` applies to services without a network label."""
     http: Document = {"routers": {}, "services": {}}
     for service in view.services:
         if not service.is_removed:
@@ -68,16 +70,20 @@ def _add_service(http: Document, view: View, service: Service, default_network: 
         if is_target_of(view, task, service.id, network_id)
     }
     split = _build_split(view, service, targets.keys())
-    canary = [targets.pop(task_id) for task_id in (split.canaries if split else ())]
-    for name, options, url in _iter_backends(service.spec.Name, traefik, settings):
-        old = _build_load_balancer(name, options, url, targets.values(), network_id)
-        new = _build_load_balancer(name, options, url, canary, network_id)
-        if split is None or not canary:
-            http["services"][name] = old
+    canary_tasks = [targets.pop(task_id) for task_id in (split.canaries if split else ())]
+    for name, options, url_template in _iter_backends(service.spec.Name, traefik, settings):
+        stable_balancer = _build_load_balancer(
+            name, options, url_template, targets.values(), network_id
+        )
+        canary_balancer = _build_load_balancer(
+            name, options, url_template, canary_tasks, network_id
+        )
+        if split is None or not canary_tasks:
+            http["services"][name] = stable_balancer
             continue
-        http["services"] |= {f"{name}.stable": old, f"{name}.canary": new}
+        http["services"] |= {f"{name}.stable": stable_balancer, f"{name}.canary": canary_balancer}
         share = _FULL_SHARE if split.share and not targets else split.share
-        is_sticky = split.sticky is not None or "sticky" in old["loadBalancer"]
+        is_sticky = split.sticky is not None or "sticky" in stable_balancer["loadBalancer"]
         http["services"][name] = _build_weighted_service(
             name, share, split.salt if is_sticky else ""
         )
@@ -85,7 +91,7 @@ def _add_service(http: Document, view: View, service: Service, default_network: 
 
 
 def _choose_network(view: View, service: Service, name: str) -> str:
-    """Return the id of the service's network with this name; like Traefik, else of its first."""
+    """Return the id of the service's network `name`. Like Traefik, fall back to the first."""
     networks = [view.networks.get(network_id) for network_id in networks_of(service.spec, "")]
     names = {network.spec.Name: network.id for network in networks if network is not None}
     return names.get(name) or next(iter(names.values()), "")
@@ -95,18 +101,19 @@ def _build_split(view: View, service: Service, targets: Iterable[str]) -> Split 
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return None
-    new = {task.id for task in split_sides(view, service)[0]}
-    return split_of(rollout, service.spec.Labels, new.intersection(targets))
+    canary_tasks, _ = split_sides(view, service)
+    canary_ids = {task.id for task in canary_tasks}
+    return build_split(rollout, service.spec.Labels, canary_ids.intersection(targets))
 
 
 def _iter_backends(
     service_name: str, traefik: TraefikLabels, settings: HttpSettings | None
 ) -> Iterator[tuple[str, Options, str]]:
-    """Yield the name and options of each of Traefik's services, and the form of its addresses."""
+    """Yield the name, options and server URL template of each Traefik service."""
     defined = {name: options for name, options in traefik.services.items() if _NAME.fullmatch(name)}
     is_h2c = settings is not None and settings.protocol == "h2c"
     for name, options in (defined or {"": {}}).items():
-        port = port_of(options) or (0 if settings is None else settings.port)
+        port = server_port(options) or (0 if settings is None else settings.port)
         scheme = options.get(SCHEME_OPTION)
         if scheme not in ("http", "https", "h2c"):
             scheme = "h2c" if is_h2c else "http"
@@ -116,7 +123,7 @@ def _iter_backends(
 
 
 def _build_load_balancer(
-    name: str, options: Options, url: str, tasks: Iterable[Task], network_id: str
+    name: str, options: Options, url_template: str, tasks: Iterable[Task], network_id: str
 ) -> Document:
     addresses = sorted(
         network.addresses[0].partition("/")[0]
@@ -126,20 +133,20 @@ def _build_load_balancer(
     )
     balancer = {"passHostHeader": True, **translate(options, SERVICE_OPTIONS)[0]}
     if "sticky" in balancer:
-        # Traefik would name the cookie for its service, which changes when a rollout begins.
+        # Traefik derives the default name from the service name, which changes during a rollout.
         balancer["sticky"]["cookie"].setdefault("name", f"skep-task-{name}")
     if addresses:
         hosts = (f"[{address}]" if ":" in address else address for address in addresses)
-        balancer["servers"] = [{"url": url.format(host)} for host in hosts]
+        balancer["servers"] = [{"url": url_template.format(host)} for host in hosts]
     return {"loadBalancer": balancer}
 
 
 def _build_weighted_service(name: str, share: int, salt: str) -> Document:
-    """Return a service that divides requests; with a salt, a cookie keeps a user on one side."""
+    """Return a weighted round robin service. A salt enables a sticky cookie for the side."""
     weights = {"stable": _FULL_SHARE - share, "canary": share}
-    # A side without traffic is left out, so that its cookie leads to the other side.
+    # Omit a side with weight 0, so that users with its sticky cookie move to the other side.
     children = [
-        {"name": f"{name}.{side}", "weight": part} for side, part in weights.items() if part
+        {"name": f"{name}.{side}", "weight": weight} for side, weight in weights.items() if weight
     ]
     weighted: Document = {"services": children}
     if salt:
@@ -150,7 +157,7 @@ def _build_weighted_service(name: str, share: int, salt: str) -> Document:
 def _build_canary_routers(
     name: str, traefik: TraefikLabels, matches: Iterable[RequestField]
 ) -> Document:
-    """Return a copy of each router to this service, which takes the matching requests."""
+    """Copy each of the service's routers, to send header and cookie matches to the canary."""
     condition = " || ".join(map(_build_matcher, matches))
     routers: Document = {}
     for router_name, options in traefik.routers.items() if condition else ():
@@ -169,7 +176,7 @@ def _build_canary_routers(
 
 
 def _build_matcher(field: RequestField) -> str:
-    """Return Traefik's condition for a field. JSON quotes ASCII text as Traefik's rules do."""
+    """Return the Traefik rule for a header or cookie. JSON quoting of ASCII is valid in rules."""
     if field.is_cookie:
         value = re.escape(field.value) + r"\s*(;|$)" if field.value else ""
         header, pattern = "Cookie", rf"(^|;)\s*{re.escape(field.name)}={value}"

@@ -1,4 +1,4 @@
-"""Warn of setups that defeat a rollout's traffic share, and of updates that will fail requests."""
+"""Warn about setups that bypass a rollout's canary weight (`share`), or that cause downtime."""
 
 from __future__ import annotations
 
@@ -35,21 +35,23 @@ def share_warnings(
 ) -> Iterator[str]:
     """Yield the reasons why a new rollout's traffic will not follow its steps, each with a fix."""
     spec = service.spec
-    if not rollout.is_global:  # there, the share is also that of the nodes
+    if not rollout.is_global:  # a global rollout applies the share to nodes as well
         yield from _host_port_warnings(tx, spec, stable)
     traefik = traefik_labels(spec.Labels)
     if traefik is not None and traefik.uses_http_provider:
         yield from _provider_warnings(spec, traefik)
-    if http_settings(spec.Labels) is not None and (names := _format_names(_old_nodes(tx.nodes))):
+    if http_settings(spec.Labels) is not None and (
+        names := _format_names(_nodes_without_gateway(tx.nodes))
+    ):
         yield (
             f"the release of Skep on {names} has no gateway, so the share counts connections "
             "there, and their requests are not judged: upgrade these nodes"
         )
-    # Every kind of client follows 0 % and 100 %.
-    is_divided = any(0 < step.share < _FULL_SHARE for step in rollout.steps)
-    if is_divided:
+    # Weights of 0 % and 100 % work for every kind of client.
+    has_partial_share = any(0 < step.share < _FULL_SHARE for step in rollout.steps)
+    if has_partial_share:
         yield from _client_warnings(spec, traefik)
-    if is_divided and (names := _format_names(_users_of_task_names(tx, service))):
+    if has_partial_share and (names := _format_names(_find_dnsrr_clients(tx, service))):
         yield (
             f"tasks.{spec.Name} is used by {names}, whose requests will follow the number of "
             f"tasks, not the share: use the name {spec.Name} there, except for monitoring"
@@ -90,7 +92,7 @@ def gateway_warnings(
 def _client_warnings(spec: ServiceSpec, traefik: TraefikLabels | None) -> Iterator[str]:
     endpoint = spec.EndpointSpec or EndpointSpec()
     has_gateway = http_settings(spec.Labels) is not None
-    add_port = f"the label {PORT}=PORT"
+    port_hint = f"the label {PORT}=PORT"
     if traefik is not None and traefik.uses_http_provider:
         return
     if endpoint.Mode == ResolutionMode.DNSRR:
@@ -102,12 +104,14 @@ def _client_warnings(spec: ServiceSpec, traefik: TraefikLabels | None) -> Iterat
         yield (
             "Traefik's requests will follow the number of tasks, not the share, and only from its "
             f"next poll on: add the label {traefik.lbswarm_label}=true"
-            + ("" if has_gateway else f" and {add_port}")
+            + ("" if has_gateway else f" and {port_hint}")
         )
     elif traefik is not None and not has_gateway:
-        yield f"Traefik keeps its connections, and may never meet the new tasks: add {add_port}"
+        yield f"Traefik keeps its connections, and may never reach the new tasks: add {port_hint}"
     elif not has_gateway and (networks_of(spec, "") or is_on_ingress(spec)):
-        yield f"the share counts connections; for HTTP and gRPC, {add_port} makes it count requests"
+        yield (
+            f"the share counts connections; for HTTP and gRPC, {port_hint} makes it count requests"
+        )
 
 
 def _host_port_warnings(tx: Transaction, spec: ServiceSpec, stable: ServiceSpec) -> Iterator[str]:
@@ -115,7 +119,7 @@ def _host_port_warnings(tx: Transaction, spec: ServiceSpec, stable: ServiceSpec)
     if not ports:
         return
     yield (
-        "ports published with mode=host ignore the share, since each leads to the task on its "
+        "ports published with mode=host ignore the share, since each forwards to the task on its "
         "node, even at 0 %: publish them with mode=ingress"
     )
     is_exclusive = any(port and (port, kind) in _host_ports(stable) for port, kind in ports)
@@ -139,7 +143,7 @@ def _host_ports(spec: ServiceSpec) -> list[tuple[int, str]]:
 
 
 def _provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterator[str]:
-    """Name the labels that the HTTP provider cannot pass on."""
+    """Yield warnings about labels that cannot be translated for Traefik's HTTP provider."""
     skipped = [
         f"traefik.http.services.{name}.{option}"
         for name, options in traefik.services.items()
@@ -162,7 +166,7 @@ def _provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterator[st
                 return
 
 
-def _old_nodes(nodes: Iterable[Node]) -> list[str]:
+def _nodes_without_gateway(nodes: Iterable[Node]) -> list[str]:
     return [
         _node_name(node)
         for node in nodes
@@ -175,8 +179,8 @@ def _node_name(node: Node) -> str:
     return node.description.Hostname or node.id
 
 
-def _users_of_task_names(tx: Transaction, service: Service) -> list[str]:
-    """Return the other services on a service's networks that mention `tasks.NAME` of it."""
+def _find_dnsrr_clients(tx: Transaction, service: Service) -> list[str]:
+    """Return the services on a shared network whose spec or configs mention `tasks.<service>`."""
     networks = set(networks_of(service.spec, ""))
     aliases = (alias for network in attachments_of(service.spec) for alias in network.Aliases)
     names = "|".join(map(re.escape, {service.spec.Name, *aliases}))

@@ -1,6 +1,7 @@
-"""The labels that configure the receiver of notifications: the service's, or else the swarm's.
+"""The `skep.rollout.notify` labels, which configure the webhook for rollout notifications.
 
-An empty label counts as absent: `skep cluster label` cannot remove one.
+A service's labels take precedence over the swarm's. An empty label counts as absent, because `skep
+cluster label` cannot remove labels.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 
 ADDRESS: Final = "skep.rollout.notify"
-SECRET: Final = "skep.rollout.notify.secret"  # noqa: S105 - no password
+SECRET: Final = "skep.rollout.notify.secret"  # noqa: S105 - not a password
 FORMAT: Final = "skep.rollout.notify.format"
 LABELS: Final = (ADDRESS, SECRET, FORMAT)
 
@@ -26,7 +27,7 @@ _MAX_LENGTH: Final = 4096
 
 
 class Format(StrEnum):
-    """The form of a notification's body."""
+    """The format of a notification's body."""
 
     JSON = "json"
     SLACK = "slack"
@@ -38,9 +39,10 @@ def label_value(labels: Mapping[str, str], name: str) -> str:
 
 
 def receiver_labels(view: View | Transaction, service: Service) -> Mapping[str, str] | None:
-    """Return the labels that name a service's receiver; None if it has none.
+    """Return the labels that configure a service's webhook; None if notifications are off.
 
-    The two sets are never mixed: the swarm's credentials must not go to a service's address.
+    Service and swarm labels are never merged: the swarm's credentials must not be sent to a URL
+    that a service sets.
     """
     for labels in (service.spec.Labels, *(cluster.spec.Labels for cluster in view.clusters)):
         if label_value(labels, ADDRESS) or label_value(labels, SECRET):
@@ -63,7 +65,7 @@ def check_notify_labels(labels: Mapping[str, str]) -> None:
 
 
 def parse_receiver_secret(data: bytes, labels: Mapping[str, str]) -> HttpCredentials:
-    """Return the credentials in a secret, which has the address unless a label has it.
+    """Parse the webhook's secret. Exactly one of the secret and the label must set the URL.
 
     Errors:  ValueError.
     """

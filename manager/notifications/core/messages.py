@@ -1,4 +1,4 @@
-"""The body of a notification: Skep's JSON form, or a message for Slack."""
+"""Render the body of a rollout notification, as generic JSON or as a Slack message."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ _FULL_SHARE: Final = 100
 
 
 def choose_format(label: str, address: str) -> Format:
-    """Return the format that a label names, or else the one that suits the address."""
+    """Return the format that the label specifies, or else detect it from the webhook's URL."""
     if label:
         return Format(label.lower())
     try:
         host = urlsplit(address).hostname
-    except ValueError:  # the request reports the invalid address
+    except ValueError:  # sending the request will report the invalid URL
         host = None
     return Format.SLACK if host in _SLACK_HOSTS else Format.JSON
 
@@ -33,7 +33,7 @@ def choose_format(label: str, address: str) -> Format:
 def render(
     body_format: Format, service: Service, notification: Notification, result: RolloutResult | None
 ) -> dict[str, object]:
-    """Return the JSON body of a notification; `result` has the metrics at a rollout's end."""
+    """Return a notification's JSON body; `result` holds the metrics of a finished rollout."""
     sides, checks = ([], []) if result is None else (result.Sides, result.Checks)
     text = _describe(service.spec.Name, notification)
     if body_format is Format.SLACK:
@@ -67,6 +67,7 @@ def render(
 
 
 def _describe_side(side: RolloutSide) -> str:
+    """Summarize the traffic of the stable or the canary side in one line."""
     count = f"{side.Requests} requests" if side.Requests else f"{side.Connections} connections"
     latency = "" if side.P99Ms is None else f", p99 {round(side.P99Ms, 1):g} ms"
     return f"{side.Side}: {count}, {side.Errors} failed{latency}"

@@ -19,7 +19,7 @@ MAX_QUEUED: Final = 20
 
 
 def with_notification(tx: Transaction, service: Service, rollout: Rollout) -> Rollout:
-    """Return a rollout that is about to be stored, with a notification if it has progressed."""
+    """Return the rollout to store, with a notification enqueued if it has progressed."""
     stored = tx.rollouts.get(rollout.id)
     if stored is not None:
         error = stored.notify_error if stored.canary == rollout.canary else ""
@@ -31,24 +31,26 @@ def with_notification(tx: Transaction, service: Service, rollout: Rollout) -> Ro
     queue = [*rollout.notifications, _build_notification(tx, rollout)]
     if len(queue) <= MAX_QUEUED:
         return replace(rollout, notifications=queue)
-    # The first one is being sent, and the end of a rollout matters most.
+    # Never drop the head, which is being sent. Prefer to keep notifications of a final state.
     dropped = min(queue[1:], key=lambda queued: queued.state.is_final)
     queue.remove(dropped)
-    error = f"{_name(dropped)} was dropped: more than {MAX_QUEUED} notifications were waiting"
+    error = f"{_describe(dropped)} was dropped: more than {MAX_QUEUED} notifications were waiting"
     return replace(rollout, notifications=queue, notify_error=error)
 
 
 def finish_notification(tx: Transaction, service_id: str, sent: Notification, error: str) -> None:
-    """Remove a notification that was delivered, or given up with an error."""
+    """Dequeue a notification that was delivered, or that failed permanently with `error`."""
     rollout = tx.rollouts.get(service_id)
     if rollout is None or sent not in rollout.notifications:
         return
     queue = [queued for queued in rollout.notifications if queued != sent]
-    error = to_line(f"{_name(sent)} was not delivered: {error}") if error else rollout.notify_error
+    error = (
+        to_line(f"{_describe(sent)} was not delivered: {error}") if error else rollout.notify_error
+    )
     tx.rollouts.update(replace(rollout, notifications=queue, notify_error=error))
 
 
-def _name(notification: Notification) -> str:
+def _describe(notification: Notification) -> str:
     return f"rollout_{notification.state} of revision {notification.canary}"
 
 

@@ -89,7 +89,9 @@ async def test_pebble_issues_for_a_new_leader_and_names_the_reason_of_a_failure(
     assert pebble.orders() == 1
 
     await cluster.services.create(https_spec("closed.test,under_score.test", "acme", "other"))
-    await cluster.until(lambda: sum("authority says" in p for p in cluster.problems()) == 2)
+    await cluster.until(
+        lambda: sum("the CA returned an error" in p for p in cluster.problems()) == 2
+    )
     closed, invalid = cluster.problems()
     assert "connection refused" in closed
     assert "(malformed)" in invalid
@@ -140,7 +142,7 @@ def client_of(answer: CannedResponse) -> Iterator[AcmeClient]:
 def test_renewal_information_is_read():
     window = {"start": "2030-01-01T00:00:00Z", "end": "2030-01-02T00:00:00Z"}
     with client_of((200, {"Retry-After": "99"}, json.dumps({"suggestedWindow": window}))) as client:
-        advice = client.advise(make_certificate(HOST).pem)
+        advice = client.fetch_renewal_info(make_certificate(HOST).pem)
 
     assert advice == RenewalInfo(advice.renew_ns, 99)
     assert datetime.fromtimestamp(advice.renew_ns / 1e9, UTC).date().isoformat() == "2030-01-01"
@@ -154,13 +156,13 @@ def test_rate_limit_gives_its_reason_and_retry_after(is_date):
     with client_of(answer) as client, pytest.raises(AcmeError) as failure:
         client.place_order(HOST)
 
-    assert str(failure.value) == "the authority says: too many (rateLimited)"
+    assert str(failure.value) == "the CA returned an error: too many (rateLimited)"
     assert round(failure.value.retry_after_s / DAY_S) == 2
 
 
 @pytest.mark.parametrize("answer", [(503, {}, "<html>"), (200, {}, "[]"), (200, {}, "")])
 def test_other_responses_count_as_an_outage(answer):
-    with client_of(answer) as client, pytest.raises(AcmeError, match="no ACME answer") as failure:
+    with client_of(answer) as client, pytest.raises(AcmeError, match="no ACME response") as failure:
         client.place_order(HOST)
 
     assert not failure.value.is_refusal

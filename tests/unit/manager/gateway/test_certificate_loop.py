@@ -44,7 +44,7 @@ async def test_challenge_waits_for_the_nodes_and_a_new_leader_continues_the_orde
     assert cluster.route().acme_thumbprint != ""
     assert cluster.acme.orders[0].status == OrderStatus.CHALLENGED
     assert cluster.problems() == [
-        f"{HOST} has no certificate from the authority yet: its order is in progress"
+        f"{HOST} has no certificate from the CA yet: its order is in progress"
     ]
 
     await cluster.elect()

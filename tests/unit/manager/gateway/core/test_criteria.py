@@ -7,7 +7,7 @@ import pytest
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from manager.core.validate.labels import check_service_labels
-from manager.gateway.core.criteria import Criteria, LatencyLimit, criteria_of
+from manager.gateway.core.criteria import Criteria, LatencyLimit, read_criteria
 
 
 @pytest.mark.parametrize(
@@ -30,7 +30,7 @@ from manager.gateway.core.criteria import Criteria, LatencyLimit, criteria_of
     ],
 )
 def test_labels_are_parsed(key: str, text: str, expected: Criteria) -> None:
-    assert criteria_of({f"skep.rollout.{key}": text}) == expected
+    assert read_criteria({f"skep.rollout.{key}": text}) == expected
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from api.types.gateway import RequestCount, Side, SideCount
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.machine import Verdict
 from manager.gateway.core.judge import RequestJudge
-from manager.gateway.core.split import period_of
+from manager.gateway.core.split import current_period
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
 
 SLOW = Version(median_ms=400)
@@ -260,7 +260,7 @@ def test_an_error_count_that_rises_and_falls_is_not_added_up() -> None:
     for number in range(1, 20):
         count = RequestCount(10 * number, number % 2)
         entry = SideCount(
-            service_id="web", period=period_of(canary.rollout), side=Side.CANARY, count=count
+            service_id="web", period=current_period(canary.rollout), side=Side.CANARY, count=count
         )
         canary.judge.add("0", "first", [entry], 0)
 
@@ -289,7 +289,7 @@ def test_version_that_hangs_fails_unless_clients_abandon_both_sides(
     share: int, stable_abandons: bool, fails: bool
 ) -> None:
     canary = Canary(share, max_errors="1%")
-    period = period_of(canary.rollout)
+    period = current_period(canary.rollout)
 
     for report in range(1, 11):
         rest = (100 - share) * report

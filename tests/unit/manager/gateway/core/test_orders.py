@@ -86,7 +86,7 @@ def test_renewal_time_follows_ari_within_bounds(advised, expected):
 def test_chain_for_another_key_or_name_is_a_refusal():
     with pytest.raises(AcmeError, match="does not match"):
         with_chain(ORDERED, make_certificate("a.test").chain, NOW)
-    with pytest.raises(AcmeError, match="another name"):
+    with pytest.raises(AcmeError, match="a different name"):
         with_chain(replace(ORDERED, host="b.test"), KEY_PAIR.chain, NOW)
 
 

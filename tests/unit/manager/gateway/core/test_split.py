@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.types.gateway import RequestField
 from manager.core.objects.rollout import Analysis, Rollout, RolloutState, Step
-from manager.gateway.core.split import COOKIE, HEADER, STICKY, parse_audience, split_of
+from manager.gateway.core.split import COOKIE, HEADER, STICKY, build_split, parse_split_rules
 
 ROLLOUT = Rollout(id="web", canary=2, steps=[Step(0), Step(100)], state=RolloutState.HOLDING)
 BY_HEADER = {HEADER: "X-Canary"}
@@ -22,7 +22,7 @@ BY_HEADER = {HEADER: "X-Canary"}
     ],
 )
 def test_match_is_a_name_with_an_optional_value(label, text, expected):
-    assert parse_audience({label: text}).matches == (expected,)
+    assert parse_split_rules({label: text}).matches == (expected,)
 
 
 @pytest.mark.parametrize(
@@ -35,7 +35,7 @@ def test_match_is_a_name_with_an_optional_value(label, text, expected):
     ],
 )
 def test_sticky_sessions_use_a_cookie_or_header(text, expected, sets_cookie):
-    split = split_of(ROLLOUT, {STICKY: text}, [])
+    split = build_split(ROLLOUT, {STICKY: text}, [])
 
     assert (split.sticky, split.sets_sticky_cookie) == (expected, sets_cookie)
 
@@ -46,11 +46,11 @@ def test_sticky_sessions_use_a_cookie_or_header(text, expected, sets_cookie):
 )
 def test_invalid_label_is_refused_by_name(label, text):
     with pytest.raises(InvalidSpec, match=f"label {label}: "):
-        parse_audience({label: text})
+        parse_split_rules({label: text})
 
 
 def test_header_routes_to_the_new_side_at_share_zero():
-    assert split_of(ROLLOUT, BY_HEADER, ["task"]).matches == (RequestField(name="X-Canary"),)
+    assert build_split(ROLLOUT, BY_HEADER, ["task"]).matches == (RequestField(name="X-Canary"),)
 
 
 @pytest.mark.parametrize(
@@ -61,12 +61,12 @@ def test_header_routes_to_the_new_side_at_share_zero():
     ],
 )
 def test_header_does_not_route_to_a_failed_or_untested_version(changes):
-    assert split_of(replace(ROLLOUT, **changes), BY_HEADER, ["task"]).matches == ()
+    assert build_split(replace(ROLLOUT, **changes), BY_HEADER, ["task"]).matches == ()
 
 
 def test_users_keep_their_side_within_a_rollout_but_not_in_the_next():
     first, later, other = (
-        split_of(replace(ROLLOUT, **changes), {}, []).salt
+        build_split(replace(ROLLOUT, **changes), {}, []).salt
         for changes in ({}, {"share": 50}, {"canary": 3})
     )
 
