@@ -113,7 +113,9 @@ async def test_insecure_registry_without_a_port_keeps_its_meaning(tmp_path, rele
         return ["10.0.0.5"]
 
     for config in starts:
-        endpoints = await RegistryHosts(LiveSettings(config.settings), lookup).of("10.0.0.5:5000")
+        endpoints = await RegistryHosts(LiveSettings(config.settings), lookup).get_endpoints(
+            "10.0.0.5:5000"
+        )
         assert ("http://10.0.0.5:5000" in [endpoint.url for endpoint in endpoints]) == is_any_port
 
 

@@ -84,7 +84,7 @@ async def test_holds_are_reference_counted() -> None:
     assert (inside, store.is_held(DIGEST)) == (True, False)
 
 
-async def test_derived_cache_is_cleared_by_every_change() -> None:
+async def test_view_cache_is_cleared_by_every_change() -> None:
     store = await _store(FakeRecords())
 
     changes: list[Callable[[], Awaitable[object]]] = [
@@ -94,6 +94,6 @@ async def test_derived_cache_is_cleared_by_every_change() -> None:
         store.load,
     ]
     for change in changes:
-        store.derived["listing"] = b"old"
+        store.view_cache["listing"] = b"old"
         await change()
-        assert store.derived == {}
+        assert store.view_cache == {}

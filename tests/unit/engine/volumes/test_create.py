@@ -19,7 +19,7 @@ async def test_directory_with_foreign_files_is_refused() -> None:
     harness = VolumesHarness()
     harness.disk.foreign.add("db")
 
-    with pytest.raises(Conflict, match="create db: /data/volumes/db holds files"):
+    with pytest.raises(Conflict, match="create db: /data/volumes/db contains files"):
         await create(harness.env, "db")
 
     assert set() == harness.disk.present
