@@ -88,9 +88,9 @@ class OverlayLoop:
                 self._enqueue(dirty_sets_for_service(affected, self._ingress_id))
         match event.object:
             case Task() as task:
-                is_gone = event.action is Action.REMOVE
+                is_deleted = event.action is Action.REMOVE
                 self._enqueue(
-                    dirty_sets_for_task(event.old, task, is_deleted=is_gone), task.node_id
+                    dirty_sets_for_task(event.old, task, is_deleted=is_deleted), task.node_id
                 )
             case Service() as service:
                 self._enqueue(dirty_sets_for_service(service, self._ingress_id))
@@ -102,10 +102,10 @@ class OverlayLoop:
                 else:
                     self._enqueue({network.id: DirtySet()})
             case Node() as node:
-                is_gone = event.action is Action.REMOVE
-                before, after = (node, None) if is_gone else (event.old, node)
+                is_deleted = event.action is Action.REMOVE
+                before, after = (node, None) if is_deleted else (event.old, node)
                 self._enqueue(dirty_sets_for_gateway(before, after), node.id)
-                self._on_node_event(None if is_gone else event.old, node)
+                self._on_node_event(None if is_deleted else event.old, node)
             case Cluster() as cluster if keys_of(cluster) != keys_of(event.old):
                 networks = self._store.view().networks
                 self._enqueue(

@@ -55,13 +55,13 @@ class ScheduleLoop:
 
     def on_event(self, event: StoreEvent) -> None:
         """Update the scheduler's cache of nodes and tasks."""
-        is_gone = event.action is Action.REMOVE
+        is_deleted = event.action is Action.REMOVE
         match event.object:
-            case Node() as node if is_gone:
+            case Node() as node if is_deleted:
                 self._scheduler.remove_node(node.id)
             case Node() as node:
                 self._scheduler.set_node(node)
-            case Task() as task if is_gone:
+            case Task() as task if is_deleted:
                 self._scheduler.remove_task(task.id)
             case Task() as task if not holds_same_resources(event.old, task):
                 self._scheduler.set_task(task, self._now_ns())
