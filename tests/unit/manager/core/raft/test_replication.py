@@ -77,7 +77,7 @@ def test_forwarding_can_be_turned_off() -> None:
     cluster = RaftGroup(forwards_proposals=False)
     cluster.elect(1)
 
-    with pytest.raises(ProposalDropped, match="does not lead"):
+    with pytest.raises(ProposalDropped, match="proposal forwarding is disabled"):
         cluster[2].propose(b"a")
 
 
