@@ -34,7 +34,7 @@ _SMALL_BODY_BYTES = 256 << 10
 # Headers that the daemon itself adds to every response.
 _OWN_HEADERS = frozenset({b"api-version", b"docker-experimental", b"ostype", b"server", b"date"})
 _STATUSES_WITHOUT_BODY = frozenset({204, 304})
-_SAFE_PATH_CHARACTERS = "/:@!$&'()*+,;=~"
+_SAFE_PATH_CHARACTERS = "/:@!$&'*+(),;=~"
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,12 +16,12 @@ _COMMENT_CLOSE = re.compile(_CLOSE)
 # Possessive quantifiers keep no backtracking state, so long tokens need no extra memory.
 _TOKEN = re.compile(
     rb"(?P<close>" + _CLOSE + rb")|[ \t\r\n]*+(?:"
-    rb"(?P<number>(?:[+-]\.?|\.)?[0-9](?:[eEpP][+-]|[\w.]|[+-](?=[0-9.])){0,200}+)"
-    rb"|(?P<field>(?:\.[\w\x80-\xff]++)++)"
+    rb"(?P<number>(?:[+-]\.?|\.)?[0-9](?:[eEpP][+-]|[\w.]|[+-](?=[0-9.])|(?!)){0,200}+)"
+    rb"|(?P<field>(?:\.[\w\x80-\xff]++|(?!))++)"
     rb"|(?P<name>[\w\x80-\xff]++)"
-    rb'|(?P<string>"(?:[^"\\\n]++|\\.)*+"|`[^`]*+`)'
+    rb'|(?P<string>"(?:[^"\\\n]++|\\.|(?!))*+"|`[^`]*+`)'
     rb"|(?P<variable>\$[\w\x80-\xff]*+)"
-    rb"|(?P<character>'(?:[^'\\\n]++|\\.)*+')"
+    rb"|(?P<character>'(?:[^'\\\n]++|\\.|(?!))*+')"
     rb"|(?P<operator>:=|[=|(),.]))"
 )
 _UNTERMINATED = {

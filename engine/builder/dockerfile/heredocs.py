@@ -12,7 +12,7 @@ from engine.builder.dockerfile.instructions import Heredoc, Run
 from engine.builder.dockerfile.words import BACKSLASH, parse_json_array, split, split_flags, unquote
 
 _HEREDOC_INSTRUCTION = re.compile(r"(?:ONBUILD\s+)?(?:RUN|COPY|ADD)\s+", re.IGNORECASE)
-_MARKER = re.compile(r"""[0-9]*<<(-?)((?:"[^"]*"|'[^']*'|\\.|[^\s;&|<>()"'\\])++)(?!<)""")
+_MARKER = re.compile(r"""[0-9]*<<(-?)((?:"[^"]*"|'[^']*'|\\.|[^\s;&|<>()"'\\]|(?!))++)(?!<)""")
 
 
 @dataclass(frozen=True, slots=True)

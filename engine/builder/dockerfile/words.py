@@ -125,7 +125,7 @@ def _word_pattern(escape: str) -> re.Pattern[str]:
         rf"""(?: [^\s"'{escape_re}]++
           | {escape_re}(?:.|\Z)
           | ' [^']*+ (?:'|\Z)
-          | " (?:[^"{escape_re}]++ | {escape_re}.)*+ (?:"|{escape_re}?\Z)
-          )++""",
+          | " (?:[^"{escape_re}]++ | {escape_re}.|(?!))*+ (?:"|{escape_re}?\Z)
+          |(?!))++""",
         re.DOTALL | re.VERBOSE,
     )

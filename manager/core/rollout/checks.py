@@ -33,7 +33,7 @@ _COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
 }
 
 # An unterminated string matches to the end of the text, which avoids quadratic rescanning.
-_STRING = r""""(?:[^"\\]|\\.)*+"?|'(?:[^'\\]|\\.)*+'?|`[^`]*+`?"""
+_STRING = r""""(?:[^"\\]|\\.|(?!))*+"?|'(?:[^'\\]|\\.|(?!))*+'?|`[^`]*+`?"""
 _STRING_OR_COMMENT = re.compile(rf"{_STRING}|#[^\n]*", re.DOTALL)
 _BRACKET_OR_COMPARISON = re.compile(r"[()\[\]{}]|[<>=!]=|[<>]")
 _SELECTOR = re.compile(r"\{[^{}]*\}")
@@ -42,12 +42,14 @@ _OPERATOR = re.compile(
 )
 _MODIFIERS = re.compile(
     r"(?:\s*+(?:bool|on|ignoring|group_left|group_right)(?![\w:])"
-    r"(?:(?<!bool)\s*+\([^()]*+\))?)*+",
+    r"(?:(?<!bool)\s*+\([^()]*+\))?|(?!))*+",
     re.IGNORECASE,
 )
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 _ESCAPED: Final = frozenset("abfnrtv\\xuU01234567")
-_REGEX_LITERAL = re.compile(r"\\Q.*?(?:\\E|\Z)|\\.|\[\^?\]?(?:\[:\w+:\]|\\.|[^\]])*+\]?", re.DOTALL)
+_REGEX_LITERAL = re.compile(
+    r"\\Q.*?(?:\\E|\Z)|\\.|\[\^?\]?(?:\[:\w+:\]|\\.|[^\]]|(?!))*+\]?", re.DOTALL
+)
 
 _CANARY, _STABLE = "$canary", "$stable"
 _NO_TASK: Final = "[.]"

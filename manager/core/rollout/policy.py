@@ -36,10 +36,10 @@ _CONNECTIONS: Final = "max-failed-connections"
 _MAX_FAILED_CHECKS: Final = 1000
 _DEFAULT_LIMIT: Final = ConnectionLimit(5.0, 20)
 _LIMIT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)\s*+%?\s*+(?::\s*+([0-9]{1,9}))?")
-_OLD_DURATION: Final = r"(?:[0-9.]++(?:h|ms|us|ns|m|s))++"
+_OLD_DURATION: Final = r"(?:[0-9.]++(?:h|ms|us|ns|m|s)|(?!))++"
 _OLD_SYNTAX: Final = {
     "strategy": "rolling|canary|blue-green",
-    "steps": rf"(?:\s*+[0-9]++%?(?::(?:pause|{_OLD_DURATION}))?\s*+(?:,(?!$)|$))++",
+    "steps": rf"(?:\s*+[0-9]++%?(?::(?:pause|{_OLD_DURATION}))?\s*+(?:,(?!$)|$)|(?!))++",
     "replicas": "match|full|[0-9]+",
     "on-fail": "abort|pause",
     _CONNECTIONS: "off|[0-9.]++%?(?::[0-9]+)?",

@@ -21,7 +21,7 @@ NODE_LABELS = "node.labels."
 ENGINE_LABELS = "engine.labels."
 
 _KEY = re.compile(r"[a-zA-Z_][a-zA-Z0-9\-_.]+")
-_VALUE = re.compile(r"[a-zA-Z0-9:\-_\s.*()?+\[\]\\^$|/]+")
+_VALUE = re.compile(r"[a-zA-Z0-9:\-_\s.*?+()\[\]\\^$|/]+")
 
 
 class Operator(Enum):

@@ -29,7 +29,7 @@ _DEFAULT_DRAIN_NS: Final = 30 * 10**9
 _MAX_DRAIN_NS: Final = 3600 * 10**9
 _MAX_PORT: Final = 65535
 _NAME_PART = re.compile(r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?")
-_PATH = re.compile(r"(?:/(?:[A-Za-z0-9._~@+=-]|%[0-9A-Fa-f]{2})++)*+")
+_PATH = re.compile(r"(?:/(?:[A-Za-z0-9._~@+=-]|%[0-9A-Fa-f]{2}|(?!))++|(?!))*+")
 _SCHEME = re.compile(r"https?://", re.IGNORECASE)
 
 

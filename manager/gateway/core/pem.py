@@ -26,7 +26,8 @@ from msgspec import Struct
 MAX_BYTES: Final = 64 * 1024
 _MIN_RSA_BITS: Final = 2048
 _CURVES: Final = ("secp256r1", "secp384r1", "secp521r1")
-_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----((?:[^-]|-(?!----))*+)-----END \1-----")
+# `|(?!)` never matches. Possessive groups need it on Python before 3.11.5.
+_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----((?:[^-]|-(?!----)|(?!))*+)-----END \1-----")
 _PARSE_ERRORS: Final = (
     ValueError,
     UnsupportedAlgorithm,
