@@ -2,14 +2,16 @@
 # A swarm of three managers on this machine, for trying Skep.
 #   cluster.sh up      create it, or start the nodes that do not run
 #   cluster.sh down    remove it, with all its data
-#   SKEP_CLUSTER_NET   the first three numbers of its /24 network, 10.199.0 by default
+#   SKEP_CLUSTER_NET      the first three numbers of its /24 network, 10.199.0 by default
+#   SKEP_CLUSTER_CGROUP   the parent cgroup of its containers, skep-cluster by default
 #
 # The nodes share a bridge in a network namespace of its own, and reach the internet through
 # slirp4netns. So this machine's firewall and forwarding stay as they are.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-name=skep-cluster # of the Docker context, the host's interface, the bridge's namespace, the cgroup
+name=skep-cluster # of the Docker context, the host's interface and the bridge's namespace
+cgroup=${SKEP_CLUSTER_CGROUP:-$name}
 net=${SKEP_CLUSTER_NET:-10.199.0}
 data=/var/lib/$name
 run=/run/$name
@@ -80,7 +82,7 @@ start_node() {
             wait $!' - "$node" "$run" \
         .venv/bin/skep daemon --host "unix://$run/$node.sock" --config-file "$data/$node.json" \
         --data-root "$data/$node" --exec-root "$run/$node" --pidfile "$run/$node/skep.pid" \
-        --cgroup-parent "/$name" >>"$data/$node.log" 2>&1 </dev/null &
+        --cgroup-parent "/$cgroup" >>"$data/$node.log" 2>&1 </dev/null &
     echo $! >"$run/$node.pid"
     disown
 }
@@ -172,11 +174,11 @@ stop_process() { # PIDFILE
 
 remove_cgroups() { # the kernel frees a cgroup a moment after its last process
     for _ in $(seq 100); do
-        find /sys/fs/cgroup/{,*/}"$name" -depth -type d -delete 2>/dev/null || true
-        compgen -G "/sys/fs/cgroup/*/$name" >/dev/null || [ -e "/sys/fs/cgroup/$name" ] || return 0
+        find /sys/fs/cgroup/{,*/}"$cgroup" -depth -type d -delete 2>/dev/null || true
+        compgen -G "/sys/fs/cgroup/*/$cgroup" >/dev/null || [ -e "/sys/fs/cgroup/$cgroup" ] || return 0
         sleep 0.1
     done
-    echo "The cgroup $name is still in use, and was not removed." >&2
+    echo "The cgroup $cgroup is still in use, and was not removed." >&2
 }
 
 down() {

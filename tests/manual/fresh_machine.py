@@ -26,6 +26,7 @@ def environment(home: Path) -> dict[str, str]:
         **os.environ,
         "PATH": os.pathsep.join([str(home / "bin"), str(home), *path]),
         "SKEP_BIN": str(home / "bin"),
+        "SKEP_CLUSTER_CGROUP": f"skep-test-{os.getpid()}",  # cgroups are not hidden
         "SKEP_STATE": str(home),
         "DOCKER_CONFIG": str(home / "cli"),
     }
