@@ -74,7 +74,7 @@ class NetworkKeyLoop:
         key_clock = await self._store.update(
             lambda tx: _rotate_if_due(tx, secrets, is_overused=is_overused)
         )
-        log.info("network_keys.changed", clock=key_clock, is_overused=is_overused)
+        log.info("network_keys.changed", clock=key_clock, is_worn=is_overused)
 
 
 def _rotate_if_due(tx: Transaction, secrets: Sequence[bytes], *, is_overused: bool) -> int:
