@@ -43,8 +43,8 @@ class HostNamePorts:
     def _owner(self, port: int) -> str:
         for record in self._env.store.all_sandboxes():
             if any(
-                (publication.protocol, publication.host_port) == ("tcp", port)
-                for publication in record.publications
+                (mapping.protocol, mapping.host_port) == ("tcp", port)
+                for mapping in record.port_mappings
             ):
                 return f"the container {record.container_name}"
         return f"another program (see `ss -ltnp sport = :{port}`)"

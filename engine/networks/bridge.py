@@ -120,9 +120,7 @@ class BridgeDriver(NetworkDriver):
             await self._env.firewall.end_isolation()
         await self.sync_sandbox(sandbox)
         addresses = [address for endpoint in endpoints for address in endpoint.addresses]
-        if not addresses or all(
-            publication.protocol != "udp" for publication in sandbox.publications
-        ):
+        if not addresses or all(mapping.protocol != "udp" for mapping in sandbox.port_mappings):
             return
         failed = await self._flows.delete([HOST], addresses, FlowKind.DATAGRAMS)
         for error in failed.values():

@@ -44,7 +44,7 @@ def _find_overlapping_clients(
         if (network := env.store.find(endpoint.network_id)) is not None
     ]
     is_gateway = sandbox.container_id == GATEWAY_SANDBOX
-    is_published = sandbox.publications or any(network.is_ingress for network, _ in pairs)
+    is_published = sandbox.port_mappings or any(network.is_ingress for network, _ in pairs)
     if not is_published and not is_gateway:
         return
     target = publish_target(choose_gateways(pairs)).settings

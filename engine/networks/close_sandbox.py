@@ -38,7 +38,7 @@ async def close_sandbox(env: NetworksEnv, container_id: str) -> None:
         return
     leave_networks(env, container_id)
     # The firewall queues the removal before any other container can reserve the same port.
-    release_ports(env, record.publications)
+    release_ports(env, record.port_mappings)
     env.name_servers.close(container_id)
     env.drivers.leave(record)
     env.store.unregister(container_id)
@@ -59,4 +59,4 @@ async def _tear_down(env: NetworksEnv, record: SandboxRecord) -> None:
         steps.push_async_callback(env.store.delete_record, container_id)
         steps.push_async_callback(env.drivers.after_leave, record, record.endpoints)
         steps.push_async_callback(env.links.close_namespace, container_id, links)
-        steps.push_async_callback(env.firewall.unpublish, record.publications)
+        steps.push_async_callback(env.firewall.unpublish, record.port_mappings)

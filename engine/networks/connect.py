@@ -73,10 +73,8 @@ async def connect(
         )
         undo.callback(release_endpoint, env, endpoint)
         after = with_endpoints(env, before, [*before.endpoints, endpoint])
-        new_publications = [
-            publication for publication in after.publications if not before.publications
-        ]
-        undo.callback(release_ports, env, new_publications)
+        new_mappings = [mapping for mapping in after.port_mappings if not before.port_mappings]
+        undo.callback(release_ports, env, new_mappings)
         # Runs after the endpoint was removed from the store.
         undo.push_async_callback(env.drivers.after_leave, after, [endpoint])
         # Store this in memory first, so that the network counts as used before the first await.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 
 from api.errors import Internal
-from engine.core.networks.firewall import Publication
+from engine.core.networks.firewall import PortMapping
 from engine.networks.connect import require_sandbox
 from engine.networks.endpoint import release_endpoint
 from engine.networks.env import NetworksEnv
@@ -48,7 +48,7 @@ async def disconnect(env: NetworksEnv, container_id: str, ref: str) -> Sandbox:
             # These steps run in reverse order, each even if others fail.
             steps.push_async_callback(env.drivers.after_leave, before, [endpoint])
             steps.callback(release_endpoint, env, endpoint)
-            steps.callback(release_ports, env, _dropped_publications(before, after))
+            steps.callback(release_ports, env, _dropped_port_mappings(before, after))
             # Save this before another container can get the address.
             steps.push_async_callback(env.store.save, after)
             steps.push_async_callback(apply_routes_and_ports, env, before, after)
@@ -59,13 +59,12 @@ async def disconnect(env: NetworksEnv, container_id: str, ref: str) -> Sandbox:
     return to_sandbox(env, after)
 
 
-def _dropped_publications(before: SandboxRecord, after: SandboxRecord) -> list[Publication]:
+def _dropped_port_mappings(before: SandboxRecord, after: SandboxRecord) -> list[PortMapping]:
     remaining_ports = {
-        (publication.protocol, publication.host_ip, publication.host_port)
-        for publication in after.publications
+        (mapping.protocol, mapping.host_ip, mapping.host_port) for mapping in after.port_mappings
     }
     return [
-        publication
-        for publication in before.publications
-        if (publication.protocol, publication.host_ip, publication.host_port) not in remaining_ports
+        mapping
+        for mapping in before.port_mappings
+        if (mapping.protocol, mapping.host_ip, mapping.host_port) not in remaining_ports
     ]

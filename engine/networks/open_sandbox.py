@@ -13,7 +13,7 @@ import msgspec
 
 from api.errors import SkepError
 from engine.core.networks.bindings import PortRequest, parse_port_requests
-from engine.core.networks.firewall import Publication
+from engine.core.networks.firewall import PortMapping
 from engine.core.networks.network_options import interface_names
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.default_gateway import DefaultGateways, choose_gateways, publish_target
@@ -62,17 +62,17 @@ async def _open(
         check_no_overlap(networks)
         endpoints = await _create_endpoints(env, request, networks, undo)
         default_gateways = choose_gateways(list(zip(networks, endpoints, strict=True)))
-        publications = reserve_publications(
+        mappings = reserve_port_mappings(
             env, request.container_name, port_requests, default_gateways
         )
-        undo.callback(release_ports, env, publications)
+        undo.callback(release_ports, env, mappings)
         record = SandboxRecord(
             container_id=request.container_id,
             container_name=request.container_name,
             hostname=request.hostname,
             endpoints=endpoints,
-            publications=publications,
-            ports=port_map(request.exposed, publications) if endpoints else {},
+            port_mappings=mappings,
+            ports=port_map(request.exposed, mappings) if endpoints else {},
             port_requests=port_requests,
             exposed=sorted(request.exposed),
             nameservers=list(request.nameservers),
@@ -84,7 +84,7 @@ async def _open(
         for network in networks:
             await env.drivers.for_network(network).join(network)
         await _set_up(env, networks, record, request.owner, undo)
-        forward_ports(env, publications)
+        forward_ports(env, mappings)
         undo.callback(env.drivers.leave, record)
         await env.drivers.sync_sandbox(record)
         await open_resolver(env, record)
@@ -108,12 +108,12 @@ def to_sandbox(env: NetworksEnv, record: SandboxRecord) -> Sandbox:
     )
 
 
-def reserve_publications(
+def reserve_port_mappings(
     env: NetworksEnv,
     container_name: str,
     port_requests: list[PortRequest],
     default_gateways: DefaultGateways,
-) -> list[Publication]:
+) -> list[PortMapping]:
     """Reserve a container's host ports; return [] if no network can publish ports.
 
     Errors:  PublishingFailed.
@@ -184,11 +184,11 @@ async def _set_up(
     names = [endpoint.link for endpoint in record.endpoints if endpoint.link]
     undo.push_async_callback(env.store.delete_record, container_id)
     undo.push_async_callback(env.links.close_namespace, container_id, names)
-    undo.push_async_callback(env.firewall.unpublish, record.publications)
+    undo.push_async_callback(env.firewall.unpublish, record.port_mappings)
     await _run_concurrently(
         env.store.save(record),
         env.links.open_namespace(container_id, links, owner),
-        env.firewall.publish(record.publications),
+        env.firewall.publish(record.port_mappings),
     )
 
 

@@ -18,7 +18,7 @@ from engine.core.networks.bindings import (
     candidate_ports,
     host_addresses,
 )
-from engine.core.networks.firewall import WILDCARDS, Publication, is_proxied, target_address
+from engine.core.networks.firewall import WILDCARDS, PortMapping, is_proxied, target_address
 from engine.networks.default_gateway import PublishTarget
 from engine.networks.env import NetworksEnv
 
@@ -35,7 +35,7 @@ class PublishingFailed(SkepError):
 
 def reserve_ports(
     env: NetworksEnv, requests: list[PortRequest], target: PublishTarget, default_ip: str
-) -> list[Publication]:
+) -> list[PortMapping]:
     """Reserve a host port for each request and return the port mappings; roll back on error.
 
     A dual-stack request gets the same host port for IPv4 and IPv6. In a family with the gateway
@@ -44,9 +44,7 @@ def reserve_ports(
     """
     with ExitStack() as undo:
         reserved = [
-            publication
-            for request in requests
-            for publication in _routed_publications(request, target)
+            mapping for request in requests for mapping in _routed_port_mappings(request, target)
         ]
         endpoint = _without_routed(target)
         for request in requests:
@@ -58,10 +56,10 @@ def reserve_ports(
         return reserved
 
 
-def _routed_publications(request: PortRequest, target: PublishTarget) -> list[Publication]:
+def _routed_port_mappings(request: PortRequest, target: PublishTarget) -> list[PortMapping]:
     addresses = {4: target.settings.IPAddress, 6: target.settings.GlobalIPv6Address}
     return [
-        Publication(request.protocol, "", 0, addresses[family], request.port)
+        PortMapping(request.protocol, "", 0, addresses[family], request.port)
         for family in target.routed
         if addresses[family]
     ]
@@ -93,35 +91,35 @@ def may_publish(env: NetworksEnv, refs: Iterable[str]) -> bool:
     )
 
 
-def forward_ports(env: NetworksEnv, publications: Iterable[Publication]) -> None:
+def forward_ports(env: NetworksEnv, mappings: Iterable[PortMapping]) -> None:
     """Start the userland proxy for ports that NAT does not fully cover. Errors: PortInUse."""
-    for publication in publications:
-        if needs_userland_proxy(env, publication):
-            env.reservations.forward(publication)
+    for mapping in mappings:
+        if needs_userland_proxy(env, mapping):
+            env.reservations.forward(mapping)
 
 
-def needs_userland_proxy(env: NetworksEnv, publication: Publication) -> bool:
+def needs_userland_proxy(env: NetworksEnv, mapping: PortMapping) -> bool:
     """Return whether a port needs the userland proxy, and the settings allow it."""
     settings = env.settings.current
-    return settings.userland_proxy and is_proxied(publication, settings.firewall_families)
+    return settings.userland_proxy and is_proxied(mapping, settings.firewall_families)
 
 
-def release_ports(env: NetworksEnv, publications: list[Publication]) -> None:
+def release_ports(env: NetworksEnv, mappings: list[PortMapping]) -> None:
     """Release host ports, if they are reserved."""
-    for publication in publications:
-        env.reservations.release(publication.protocol, publication.host_ip, publication.host_port)
+    for mapping in mappings:
+        env.reservations.release(mapping.protocol, mapping.host_ip, mapping.host_port)
 
 
 def port_map(
-    exposed: Mapping[str, object] | frozenset[str], publications: list[Publication]
+    exposed: Mapping[str, object] | frozenset[str], mappings: list[PortMapping]
 ) -> dict[str, list[PortBinding] | None]:
     """Return `NetworkSettings.Ports` for inspect; ports that are only exposed map to None."""
     ports: dict[str, list[PortBinding] | None] = dict.fromkeys(sorted(exposed))
-    for publication in publications:
-        key = f"{publication.container_port}/{publication.protocol}"
+    for mapping in mappings:
+        key = f"{mapping.container_port}/{mapping.protocol}"
         ports[key] = [
             *(ports.get(key) or []),
-            PortBinding(publication.host_ip, str(publication.host_port or "")),
+            PortBinding(mapping.host_ip, str(mapping.host_port or "")),
         ]
     return ports
 
@@ -139,8 +137,8 @@ def _reserve(
     request: PortRequest,
     endpoint: EndpointSettings,
     addresses: list[str],
-    reserved: list[Publication],
-) -> list[Publication]:
+    reserved: list[PortMapping],
+) -> list[PortMapping]:
     if not addresses:
         return []
     ephemeral = env.reservations.ephemeral_range()
@@ -160,31 +158,29 @@ def _reserve_on_addresses(
     port: int,
     addresses: list[str],
     endpoint: EndpointSettings,
-    reserved: list[Publication],
-) -> list[Publication]:
+    reserved: list[PortMapping],
+) -> list[PortMapping]:
     with ExitStack() as undo:
-        publications: list[Publication] = []
+        mappings: list[PortMapping] = []
         for host_ip in addresses:
             container_ip = target_address(host_ip, endpoint.IPAddress, endpoint.GlobalIPv6Address)
-            publication = Publication(request.protocol, host_ip, port, container_ip, request.port)
-            _check_port_free(env, publication, reserved)
+            mapping = PortMapping(request.protocol, host_ip, port, container_ip, request.port)
+            _check_port_free(env, mapping, reserved)
             try:
                 env.reservations.reserve(request.protocol, host_ip, port)
             except HostAddressMissing:
                 # Without an explicit host IP, skip IPv6 if the host does not support it.
-                if host_ip == "::" and not request.host_ip and publications:
+                if host_ip == "::" and not request.host_ip and mappings:
                     continue
                 raise
-            undo.callback(release_ports, env, [publication])
-            publications.append(publication)
+            undo.callback(release_ports, env, [mapping])
+            mappings.append(mapping)
         undo.pop_all()
-        return publications
+        return mappings
 
 
-def _check_port_free(env: NetworksEnv, candidate: Publication, reserved: list[Publication]) -> None:
-    others = [
-        publication for sandbox in env.store.all_sandboxes() for publication in sandbox.publications
-    ]
+def _check_port_free(env: NetworksEnv, candidate: PortMapping, reserved: list[PortMapping]) -> None:
+    others = [mapping for sandbox in env.store.all_sandboxes() for mapping in sandbox.port_mappings]
     for other in (*others, *reserved):
         is_same_port = (other.protocol, other.host_port) == (
             candidate.protocol,

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from api.types.networks import EndpointSettings
-from engine.core.networks.firewall import Publication, retarget
+from engine.core.networks.firewall import PortMapping, retarget
 from engine.networks.default_gateway import NetworkEndpoint, choose_gateways, publish_target
 from engine.networks.env import NetworksEnv
-from engine.networks.open_sandbox import reserve_publications
+from engine.networks.open_sandbox import reserve_port_mappings
 from engine.networks.publish import forward_ports, port_map
 from engine.networks.record import EndpointRecord, SandboxRecord
 from engine.ports.network import DefaultRoute
@@ -26,17 +26,17 @@ def with_endpoints(
     Errors:  PublishingFailed.
     """
     default_gateways = choose_gateways(with_networks(env, endpoints))
-    if before.publications:
-        publications = _retarget_all(before.publications, publish_target(default_gateways).settings)
+    if before.port_mappings:
+        mappings = _retarget_all(before.port_mappings, publish_target(default_gateways).settings)
     else:
-        publications = reserve_publications(
+        mappings = reserve_port_mappings(
             env, before.container_name, before.port_requests, default_gateways
         )
     return replace(
         before,
         endpoints=endpoints,
-        publications=publications,
-        ports=port_map(frozenset(before.exposed), publications) if endpoints else {},
+        port_mappings=mappings,
+        ports=port_map(frozenset(before.exposed), mappings) if endpoints else {},
     )
 
 
@@ -64,15 +64,13 @@ async def apply_routes_and_ports(
     routes = default_routes(env, after)
     if routes != default_routes(env, before):
         await env.links.set_default_routes(after.container_id, routes)
-    if after.publications != before.publications:
-        await env.firewall.unpublish(before.publications)
-        await env.firewall.publish(after.publications)
-        forward_ports(env, after.publications)
+    if after.port_mappings != before.port_mappings:
+        await env.firewall.unpublish(before.port_mappings)
+        await env.firewall.publish(after.port_mappings)
+        forward_ports(env, after.port_mappings)
 
 
-def _retarget_all(
-    publications: Sequence[Publication], settings: EndpointSettings
-) -> list[Publication]:
+def _retarget_all(mappings: Sequence[PortMapping], settings: EndpointSettings) -> list[PortMapping]:
     addresses = settings.IPAddress, settings.GlobalIPv6Address
-    moved = [retarget(publication, *addresses) for publication in publications]
-    return [publication for publication in moved if publication is not None]
+    moved = [retarget(mapping, *addresses) for mapping in mappings]
+    return [mapping for mapping in moved if mapping is not None]

@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 from api.types.networks import IPAM, EndpointSettings, PortBinding
 from engine.core.networks.bindings import PortRequest
-from engine.core.networks.firewall import Publication
+from engine.core.networks.firewall import PortMapping
 from engine.core.overlay.overlay import VxlanTunnel
 
 LOCAL, SWARM = "local", "swarm"
@@ -126,7 +126,7 @@ class SandboxRecord(Struct, frozen=True, kw_only=True):
     container_id: str
     container_name: str
     endpoints: list[EndpointRecord] = field(default_factory=list)
-    publications: list[Publication] = field(default_factory=list)
+    port_mappings: list[PortMapping] = field(default_factory=list, name="publications")
     ports: dict[str, list[PortBinding] | None] = field(default_factory=dict)
     port_requests: list[PortRequest] = field(default_factory=list, name="wanted")
     exposed: list[str] = field(default_factory=list)

@@ -10,7 +10,7 @@ import structlog
 
 from api.errors import Internal, SkepError
 from engine.core.networks.bindings import PortInUse
-from engine.core.networks.firewall import Publication
+from engine.core.networks.firewall import PortMapping
 from engine.networks.endpoint import claim_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import ensure_predefined
@@ -56,7 +56,7 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
             await _delete_record(env, record.container_id)
     await env.firewall.rebuild(
         [rules for part in driver_rules for rules in part.networks],
-        [publication for record in live for publication in record.publications],
+        [mapping for record in live for mapping in record.port_mappings],
         {port for part in driver_rules for port in part.tunnel_ports},
     )
 
@@ -95,34 +95,32 @@ async def _restore_sandbox(env: NetworksEnv, record: SandboxRecord) -> None:
         log.warning(
             "network.resolver_not_restored", container_id=record.container_id, error=error.message
         )
-    for publication in record.publications:
-        if not publication.host_port:
+    for mapping in record.port_mappings:
+        if not mapping.host_port:
             continue
         try:
-            await _reserve_again(env, publication)
+            await _reserve_again(env, mapping)
         except SkepError as error:
             log.warning(
                 "network.port_not_reserved",
-                container_id=record.container_id, port=publication.host_port, error=error.message,
+                container_id=record.container_id, port=mapping.host_port, error=error.message,
             )  # fmt: skip
 
 
-async def _reserve_again(env: NetworksEnv, publication: Publication) -> None:
+async def _reserve_again(env: NetworksEnv, mapping: PortMapping) -> None:
     """Reserve a port of a running container again. Errors: PortInUse, HostAddressMissing.
 
     Retries briefly, because the userland proxy of a killed daemon may still hold the port.
     """
     for attempt in range(_BIND_ATTEMPTS):
         try:
-            env.reservations.reserve(
-                publication.protocol, publication.host_ip, publication.host_port
-            )
+            env.reservations.reserve(mapping.protocol, mapping.host_ip, mapping.host_port)
             break
         except PortInUse:
-            if attempt == _BIND_ATTEMPTS - 1 or not needs_userland_proxy(env, publication):
+            if attempt == _BIND_ATTEMPTS - 1 or not needs_userland_proxy(env, mapping):
                 raise
             await asyncio.sleep(_BIND_RETRY_S)
-    forward_ports(env, [publication])
+    forward_ports(env, [mapping])
 
 
 async def _close_orphans(env: NetworksEnv, sandboxes: Collection[SandboxRecord]) -> None:

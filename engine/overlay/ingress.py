@@ -20,7 +20,7 @@ from api.types.cluster_networks import PortConfig
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from api.types.overlay import Member, OverlayService
 from engine.core.networks.bindings import HostAddressMissing
-from engine.core.networks.firewall import PROXIED_PROTOCOLS, Publication
+from engine.core.networks.firewall import PROXIED_PROTOCOLS, PortMapping
 from engine.core.overlay.mesh import MeshTable, Port, Published
 from engine.core.overlay.mesh_switch import interim_targets
 from engine.networks.close_sandbox import close_sandbox
@@ -321,7 +321,7 @@ def reserve_port(env: OverlayEnv, port: Port) -> None:
             # No rule can translate connections from ::1, so the userland proxy forwards them. It
             # listens on loopback only: for other clients, such as load balancers, the port must be
             # closed while no task serves it.
-            loopback = Publication(protocol, "::", number, "127.0.0.1", number)
+            loopback = PortMapping(protocol, "::", number, "127.0.0.1", number)
             env.reservations.forward(loopback, link="lo")
         undo.pop_all()
 

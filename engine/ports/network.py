@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Protocol
 
-from engine.core.networks.firewall import MasqueradedClients, NetworkRules, Publication
+from engine.core.networks.firewall import MasqueradedClients, NetworkRules, PortMapping
 from engine.core.runtime.id_maps import IdMaps
 
 
@@ -186,7 +186,7 @@ class Firewall(Protocol):
     async def rebuild(
         self,
         networks: Sequence[NetworkRules],
-        publications: Sequence[Publication],
+        mappings: Sequence[PortMapping],
         tunnel_ports: Collection[int],
     ) -> None:
         """Replace the whole table by one with exactly this content. Errors: Internal."""
@@ -217,7 +217,7 @@ class Firewall(Protocol):
     async def block_tunnel_ports(self, ports: Collection[int]) -> None:
         """Set the VXLAN ports that containers must not send to. Errors: Internal."""
 
-    async def publish(self, publications: Sequence[Publication]) -> None:
+    async def publish(self, mappings: Sequence[PortMapping]) -> None:
         """Publish the ports atomically. Errors: Internal."""
 
     async def block_routing(self, version: int, interfaces: Collection[str]) -> None:
@@ -232,8 +232,8 @@ class Firewall(Protocol):
     async def remove_table(self) -> None:
         """Remove the whole table, if it exists. Errors: Internal."""
 
-    async def unpublish(self, publications: Sequence[Publication]) -> None:
-        """Remove publications, if they exist. Errors: Internal."""
+    async def unpublish(self, mappings: Sequence[PortMapping]) -> None:
+        """Remove mappings, if they exist. Errors: Internal."""
 
 
 class PortReservations(Protocol):
@@ -242,7 +242,7 @@ class PortReservations(Protocol):
     def reserve(self, protocol: str, host_ip: str, port: int) -> None:
         """Reserve a port. Errors: PortInUse, HostAddressMissing."""
 
-    def forward(self, publication: Publication, *, link: str = "") -> None:
+    def forward(self, mapping: PortMapping, *, link: str = "") -> None:
         """Proxy the traffic of a reserved port that the firewall does not translate.
 
         With `link`, only traffic over that host interface is accepted; the rest is refused.

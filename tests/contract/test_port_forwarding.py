@@ -16,7 +16,7 @@ import pytest_asyncio
 
 from engine.adapters.network.host_ports import BoundPorts
 from engine.core.networks.bindings import PortInUse
-from engine.core.networks.firewall import Publication
+from engine.core.networks.firewall import PortMapping
 from tests.integration.node.node import wait_until
 
 _TIMEOUT_S = 20.0
@@ -39,16 +39,16 @@ def server() -> Iterator[socket.socket]:
         yield listener
 
 
-def publish(ports: BoundPorts, target: socket.socket, protocol: str = "tcp") -> Publication:
+def publish(ports: BoundPorts, target: socket.socket, protocol: str = "tcp") -> PortMapping:
     """Publish a socket's port number on ::1, forwarded to that socket."""
     address, port = target.getsockname()
-    published = Publication(protocol, "::1", port, address, port)
+    published = PortMapping(protocol, "::1", port, address, port)
     ports.reserve(protocol, "::1", port)
     ports.forward(published)
     return published
 
 
-def connect(published: Publication) -> socket.socket:
+def connect(published: PortMapping) -> socket.socket:
     """Connect to a published port."""
     return socket.create_connection((published.host_ip, published.host_port), _TIMEOUT_S)
 
@@ -123,7 +123,7 @@ async def test_a_container_that_does_not_listen_resets(ports: BoundPorts) -> Non
     with socket.create_server(("127.0.0.1", 0)) as closed_listener:
         address, port = closed_listener.getsockname()
     ports.reserve("tcp", "::1", port)
-    published = Publication("tcp", "::1", port, address, port)
+    published = PortMapping("tcp", "::1", port, address, port)
     ports.forward(published)
 
     def exchange() -> None:
@@ -139,7 +139,7 @@ async def test_ipv4_port_forwards_to_ipv6(ports: BoundPorts) -> None:
     with socket.create_server(("::1", 0), family=socket.AF_INET6) as container:
         port = container.getsockname()[1]
         ports.reserve("tcp", "127.0.0.1", port)
-        published = Publication("tcp", "127.0.0.1", port, "::1", port)
+        published = PortMapping("tcp", "127.0.0.1", port, "::1", port)
         ports.forward(published)
 
         def greet() -> bytes:

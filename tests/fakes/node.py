@@ -416,7 +416,7 @@ class _Firewall:
     async def remove_network(self, rules: object) -> None:
         return
 
-    async def rebuild(self, networks: object, publications: object, ports: object) -> None:
+    async def rebuild(self, networks: object, mappings: object, ports: object) -> None:
         return
 
     isolates_ports = False
@@ -436,10 +436,10 @@ class _Firewall:
     async def allow_routing(self) -> None:
         return
 
-    async def publish(self, publications: object) -> None:
+    async def publish(self, mappings: object) -> None:
         return
 
-    async def unpublish(self, publications: object) -> None:
+    async def unpublish(self, mappings: object) -> None:
         return
 
 
@@ -450,7 +450,7 @@ class _Reservations:
     def reserve(self, protocol: str, host_ip: str, port: int) -> None:
         self.held.add((protocol, host_ip, port))
 
-    def forward(self, publication: object, *, link: str = "") -> None:
+    def forward(self, mapping: object, *, link: str = "") -> None:
         return
 
     def release(self, protocol: str, host_ip: str, port: int) -> None:

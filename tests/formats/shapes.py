@@ -59,6 +59,7 @@ RENAMED: Mapping[str, str] = {
     "HistoryProvenance": "PastProvenance",
     "LastAllocated": "LastGiven",
     "MemberAddress": "Seat",
+    "PortMapping": "Publication",
     "PortRequest": "Wanted",
     "VxlanTunnel": "Tunnel",
     "Vertex": "StepNews",

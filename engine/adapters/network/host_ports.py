@@ -9,7 +9,7 @@ from contextlib import suppress
 from engine.adapters.network.port_forwarder import PortForwarder
 from engine.adapters.network.sysctl import read_sysctl
 from engine.core.networks.bindings import HostAddressMissing, PortInUse
-from engine.core.networks.firewall import Publication
+from engine.core.networks.firewall import PortMapping
 
 _Key = tuple[str, str, int]
 
@@ -40,13 +40,13 @@ class BoundPorts:
         may_share = protocol != "udp" or (protocol, port) in self._closing.values()
         self._sockets[key] = _bind_socket(protocol, host_ip, port, may_share=may_share)
 
-    def forward(self, publication: Publication, *, link: str = "") -> None:
+    def forward(self, mapping: PortMapping, *, link: str = "") -> None:
         """Proxy a reserved port to a container; with `link`, only traffic over that interface.
 
         Errors:  PortInUse.
         """
-        key = publication.protocol, publication.host_ip, publication.host_port
-        target = publication.container_ip, publication.container_port
+        key = mapping.protocol, mapping.host_ip, mapping.host_port
+        target = mapping.container_ip, mapping.container_port
         sock = self._sockets.get(key)
         if sock is None or self._proxied.get(key, (None,))[0] == target:
             return
@@ -55,7 +55,7 @@ class BoundPorts:
         try:
             if link:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, link.encode())
-            self._proxied[key] = target, self._forwarder.add(sock, publication.protocol, target)
+            self._proxied[key] = target, self._forwarder.add(sock, mapping.protocol, target)
         except OSError as error:
             raise PortInUse(*key) from error
 

@@ -19,7 +19,7 @@ from engine.core.networks.firewall import (
     FAMILIES,
     MasqueradedClients,
     NetworkRules,
-    Publication,
+    PortMapping,
     add_network_script,
     clients_script,
     is_translated,
@@ -82,7 +82,7 @@ class Nftables:
     async def rebuild(
         self,
         networks: Sequence[NetworkRules],
-        publications: Sequence[Publication],
+        mappings: Sequence[PortMapping],
         tunnel_ports: Collection[int],
     ) -> None:
         """Replace the whole table by one with exactly this content.
@@ -91,8 +91,8 @@ class Nftables:
         """
         await self._run(self._check_not_foreign)
         await self._change(
-            self._content.rebuild_script(networks, publications, tunnel_ports),
-            lambda: self._content.replace(networks, publications, tunnel_ports),
+            self._content.rebuild_script(networks, mappings, tunnel_ports),
+            lambda: self._content.replace(networks, mappings, tunnel_ports),
         )
         if self._watch is None:
             try:
@@ -152,16 +152,16 @@ class Nftables:
         script = tunnel_ports_script(self._table, ports)
         await self._change(script, lambda: self._content.block_tunnel_ports(ports))
 
-    async def publish(self, publications: Sequence[Publication]) -> None:
+    async def publish(self, mappings: Sequence[PortMapping]) -> None:
         """Publish the ports atomically. Errors: Internal."""
-        script = publish_script(self._table, publications)
+        script = publish_script(self._table, mappings)
         if script:
-            translated = filter(is_translated, publications)
+            translated = filter(is_translated, mappings)
             await self._change(script, lambda: self._content.publish(translated))
 
-    async def unpublish(self, publications: Sequence[Publication]) -> None:
-        """Remove publications, if they exist. Errors: Internal."""
-        translated = [publication for publication in publications if is_translated(publication)]
+    async def unpublish(self, mappings: Sequence[PortMapping]) -> None:
+        """Remove mappings, if they exist. Errors: Internal."""
+        translated = [mapping for mapping in mappings if is_translated(mapping)]
         if translated:
             await self._run(self._unpublish, translated)
 
@@ -235,15 +235,15 @@ class Nftables:
     def _apply(self, script: str) -> None:
         self._get_context().run(script)
 
-    def _unpublish(self, publications: Sequence[Publication]) -> None:
-        self._content.unpublish(publications)
+    def _unpublish(self, mappings: Sequence[PortMapping]) -> None:
+        self._content.unpublish(mappings)
         try:
-            self._apply(unpublish_script(self._table, publications))
+            self._apply(unpublish_script(self._table, mappings))
         except FirewallFailed as error:
             if ENOENT_TEXT not in error.message:
                 raise
-            for publication in publications:
-                self._apply_removal(unpublish_script(self._table, [publication]))
+            for mapping in mappings:
+                self._apply_removal(unpublish_script(self._table, [mapping]))
 
     def _apply_removal(self, script: str) -> None:
         """Apply a removal; ignore missing elements, and a missing table."""

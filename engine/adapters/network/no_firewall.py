@@ -8,7 +8,7 @@ from contextlib import suppress
 import structlog
 
 from engine.adapters.network.nftables import FirewallFailed, ForeignTable, Nftables
-from engine.core.networks.firewall import MasqueradedClients, NetworkRules, Publication
+from engine.core.networks.firewall import MasqueradedClients, NetworkRules, PortMapping
 
 log = structlog.get_logger(__name__)
 
@@ -22,7 +22,7 @@ class NoFirewall:
     async def rebuild(
         self,
         networks: Sequence[NetworkRules],
-        publications: Sequence[Publication],
+        mappings: Sequence[PortMapping],
         tunnel_ports: Collection[int],
     ) -> None:
         """Remove the table, and the accept rules for these networks in other programs' chains."""
@@ -59,10 +59,10 @@ class NoFirewall:
     async def block_tunnel_ports(self, ports: Collection[int]) -> None:
         """Do nothing."""
 
-    async def publish(self, publications: Sequence[Publication]) -> None:
+    async def publish(self, mappings: Sequence[PortMapping]) -> None:
         """Do nothing."""
 
-    async def unpublish(self, publications: Sequence[Publication]) -> None:
+    async def unpublish(self, mappings: Sequence[PortMapping]) -> None:
         """Do nothing."""
 
     async def remove_table(self) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 from engine.core.networks.firewall import (
     MasqueradedClients,
     NetworkRules,
-    Publication,
+    PortMapping,
     clients_script,
     table_script,
 )
@@ -32,7 +32,7 @@ class TableContent:
         self._families = families
         self._table = table
         self._networks: dict[str, NetworkRules] = {}
-        self._publications: dict[Publication, None] = {}
+        self._port_mappings: dict[PortMapping, None] = {}
         self._tunnel_ports: tuple[int, ...] = ()
         self._blocked_routing: dict[int, Collection[str]] = {}
 
@@ -44,23 +44,23 @@ class TableContent:
     def rebuild_script(
         self,
         networks: Iterable[NetworkRules],
-        publications: Sequence[Publication],
+        mappings: Sequence[PortMapping],
         tunnel_ports: Iterable[int],
     ) -> str:
         """Return the script that replaces the table by one with exactly this content."""
-        table = table_script(self._table, networks, publications, tunnel_ports, self._families)
+        table = table_script(self._table, networks, mappings, tunnel_ports, self._families)
         return f"{table}\n{clients_script(self._table, frozenset(), self.clients)}"
 
     def replace(
         self,
         networks: Iterable[NetworkRules],
-        publications: Iterable[Publication],
+        mappings: Iterable[PortMapping],
         tunnel_ports: Iterable[int],
     ) -> None:
         """Replace the recorded content of the firewall table."""
         self.should_exist = True
         self._networks = {network.bridge: network for network in networks}
-        self._publications = dict.fromkeys(publications)
+        self._port_mappings = dict.fromkeys(mappings)
         self._tunnel_ports = tuple(tunnel_ports)
 
     def add_network(self, rules: NetworkRules) -> None:
@@ -75,14 +75,14 @@ class TableContent:
         """Record the VXLAN ports that are blocked for containers."""
         self._tunnel_ports = tuple(ports)
 
-    def publish(self, publications: Iterable[Publication]) -> None:
-        """Record publications."""
-        self._publications.update(dict.fromkeys(publications))
+    def publish(self, mappings: Iterable[PortMapping]) -> None:
+        """Record mappings."""
+        self._port_mappings.update(dict.fromkeys(mappings))
 
-    def unpublish(self, publications: Iterable[Publication]) -> None:
-        """Forget publications, if known."""
-        for publication in publications:
-            self._publications.pop(publication, None)
+    def unpublish(self, mappings: Iterable[PortMapping]) -> None:
+        """Forget mappings, if known."""
+        for mapping in mappings:
+            self._port_mappings.pop(mapping, None)
 
     def allow_routing(self) -> None:
         """Record that routed traffic is allowed again."""
@@ -100,7 +100,7 @@ class TableContent:
         present = {(table["family"], table["name"]) for table in tables}
         if self.should_exist and ("inet", self._table) not in present:
             yield self.rebuild_script(
-                self._networks.values(), [*self._publications], self._tunnel_ports
+                self._networks.values(), [*self._port_mappings], self._tunnel_ports
             )
         if self.isolates_ports and ("bridge", isolation_table(self._table)) not in present:
             yield isolation_script(self._table)

@@ -107,7 +107,7 @@ chain postrouting {
 """  # noqa: E501  (a rule is a line)
 
 
-class Publication(Struct, frozen=True):
+class PortMapping(Struct, frozen=True):
     """A port mapping from a host port to a container port. Addresses are in canonical form.
 
     `host_ip` "0.0.0.0" or "::" means every address of the host. `host_port` 0 means no host port:
@@ -122,21 +122,21 @@ class Publication(Struct, frozen=True):
     container_port: int
 
 
-def is_translated(publication: Publication) -> bool:
+def is_translated(mapping: PortMapping) -> bool:
     """Return whether nftables handles a published port, rather than only the userland proxy."""
-    is_mixed = (":" in publication.host_ip) != (":" in publication.container_ip)
-    return not publication.host_port or not is_mixed
+    is_mixed = (":" in mapping.host_ip) != (":" in mapping.container_ip)
+    return not mapping.host_port or not is_mixed
 
 
-def is_proxied(publication: Publication, families: Collection[int] = FAMILIES) -> bool:
+def is_proxied(mapping: PortMapping, families: Collection[int] = FAMILIES) -> bool:
     """Return whether some clients need the userland proxy, because NAT cannot serve them.
 
     These are clients of the other IP family, and clients from ::1, which is not routed. If the
     firewall has rules only for some `families`, all clients of the other families count too.
     """
-    is_possible = publication.host_port and publication.protocol in PROXIED_PROTOCOLS
-    is_ipv6 = ":" in publication.host_ip
-    return bool(is_possible) and (is_ipv6 or 4 not in families or not is_translated(publication))
+    is_possible = mapping.host_port and mapping.protocol in PROXIED_PROTOCOLS
+    is_ipv6 = ":" in mapping.host_ip
+    return bool(is_possible) and (is_ipv6 or 4 not in families or not is_translated(mapping))
 
 
 def target_address(host_ip: str, ipv4: str, ipv6: str) -> str:
@@ -144,13 +144,13 @@ def target_address(host_ip: str, ipv4: str, ipv6: str) -> str:
     return (ipv6 or ipv4) if ":" in host_ip else (ipv4 or ipv6)
 
 
-def retarget(publication: Publication, ipv4: str, ipv6: str) -> Publication | None:
-    """Point a publication at new container addresses ("" if absent); None if none is usable."""
-    if publication.host_port:
-        address = target_address(publication.host_ip, ipv4, ipv6)
+def retarget(mapping: PortMapping, ipv4: str, ipv6: str) -> PortMapping | None:
+    """Point a mapping at new container addresses ("" if absent); None if none is usable."""
+    if mapping.host_port:
+        address = target_address(mapping.host_ip, ipv4, ipv6)
     else:
-        address = ipv6 if ":" in publication.container_ip else ipv4
-    updated = replace(publication, container_ip=address)
+        address = ipv6 if ":" in mapping.container_ip else ipv4
+    updated = replace(mapping, container_ip=address)
     return updated if address and (is_translated(updated) or is_proxied(updated)) else None
 
 
@@ -196,7 +196,7 @@ def clients_script(
 def table_script(
     table: str,
     networks: Iterable[NetworkRules],
-    publications: Sequence[Publication],
+    mappings: Sequence[PortMapping],
     tunnel_ports: Iterable[int] = (),
     families: Collection[int] = FAMILIES,
 ) -> str:
@@ -210,9 +210,7 @@ def table_script(
         f"    meta nfproto ipv{version} accept\n" for version in FAMILIES - {*families}
     )
     content = re.sub(r"(?m)^    type .*\n", rf"\g<0>{bypass_rules}", _TABLE)
-    return replace_table_script(
-        table, content, *elements, ports, publish_script(table, publications)
-    )
+    return replace_table_script(table, content, *elements, ports, publish_script(table, mappings))
 
 
 def tunnel_ports_script(table: str, ports: Iterable[int]) -> str:
@@ -239,22 +237,21 @@ def remove_network_script(table: str, rules: NetworkRules) -> str:
     return f"{added}\n{_network_elements('delete', table, rules)}"
 
 
-def publish_script(table: str, publications: Iterable[Publication]) -> str:
+def publish_script(table: str, mappings: Iterable[PortMapping]) -> str:
     """Return the script that publishes ports, or "". It fails if a port is already mapped."""
     return "\n".join(
-        f"create element inet {table} {_map_name(publication)} "
-        f"{{ {_key(publication)}{_target(publication)} }}"
-        for publication in publications
-        if is_translated(publication)
+        f"create element inet {table} {_map_name(mapping)} {{ {_key(mapping)}{_target(mapping)} }}"
+        for mapping in mappings
+        if is_translated(mapping)
     )
 
 
-def unpublish_script(table: str, publications: Iterable[Publication]) -> str:
-    """Return the script that removes publications from the table, "" for none."""
+def unpublish_script(table: str, mappings: Iterable[PortMapping]) -> str:
+    """Return the script that removes mappings from the table, "" for none."""
     return "\n".join(
-        f"delete element inet {table} {_map_name(publication)} {{ {_key(publication)} }}"
-        for publication in publications
-        if is_translated(publication)
+        f"delete element inet {table} {_map_name(mapping)} {{ {_key(mapping)} }}"
+        for mapping in mappings
+        if is_translated(mapping)
     )
 
 
@@ -278,21 +275,21 @@ def _network_elements(command: str, table: str, rules: NetworkRules) -> str:
     )
 
 
-def _map_name(publication: Publication) -> str:
-    family = ip_address(publication.container_ip).version
-    if not publication.host_port:
+def _map_name(mapping: PortMapping) -> str:
+    family = ip_address(mapping.container_ip).version
+    if not mapping.host_port:
         return f"open{family}"
-    return f"publish{family}{'_any' if publication.host_ip in WILDCARDS else ''}"
+    return f"publish{family}{'_any' if mapping.host_ip in WILDCARDS else ''}"
 
 
-def _key(publication: Publication) -> str:
-    if not publication.host_port:
-        return f"{publication.protocol} . {publication.container_ip} . {publication.container_port}"
-    host_part = "" if publication.host_ip in WILDCARDS else f"{publication.host_ip} . "
-    return f"{publication.protocol} . {host_part}{publication.host_port}"
+def _key(mapping: PortMapping) -> str:
+    if not mapping.host_port:
+        return f"{mapping.protocol} . {mapping.container_ip} . {mapping.container_port}"
+    host_part = "" if mapping.host_ip in WILDCARDS else f"{mapping.host_ip} . "
+    return f"{mapping.protocol} . {host_part}{mapping.host_port}"
 
 
-def _target(publication: Publication) -> str:
-    if not publication.host_port:
+def _target(mapping: PortMapping) -> str:
+    if not mapping.host_port:
         return ""
-    return f" : {publication.container_ip} . {publication.container_port}"
+    return f" : {mapping.container_ip} . {mapping.container_port}"

@@ -66,7 +66,7 @@ class NetworkHarness:
         }
 
     def published(self) -> list[object]:
-        """Return the elements of the publication maps."""
+        """Return the elements of the mapping maps."""
         listing = run("nft", "-j", "list", "table", "inet", self.settings.firewall_table)
         assert listing.returncode == 0, listing.stderr
         items = json.loads(listing.stdout)["nftables"]

@@ -14,7 +14,7 @@ import pytest
 
 from api.errors import SkepError
 from api.types.networks import NetworkCreateRequest, PortBinding
-from engine.core.networks.firewall import Publication
+from engine.core.networks.firewall import PortMapping
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.create import create
 from engine.networks.open_sandbox import open_sandbox
@@ -256,7 +256,7 @@ async def test_failure_in_any_step_of_open_is_rolled_back(
         run("ip", "link", "del", harness.settings.bridge)
     else:
         await harness.env.firewall.publish(
-            [Publication("tcp", "0.0.0.0", int(_PORT), "10.9.9.9", 1)]
+            [PortMapping("tcp", "0.0.0.0", int(_PORT), "10.9.9.9", 1)]
         )
 
     with pytest.raises(SkepError):
