@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Callable
 
 from manager.consensus.barriers import ReadBarriers
+from manager.consensus.member_table import Roster
 from manager.consensus.proposals import PendingProposals
-from manager.consensus.roster import Roster
 from manager.core.raft.messages import (
     ConfChange,
     ConfState,

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 import structlog
 
 from api.errors import Conflict
-from manager.consensus.roster import (
+from manager.consensus.member_table import (
     MemberAddress,
     Roster,
     decode_roster,

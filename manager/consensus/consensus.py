@@ -13,9 +13,9 @@ from manager.consensus.driver import RaftDriver
 from manager.consensus.inbound import Inbound
 from manager.consensus.leadership import LeaderState, LeaderTracker
 from manager.consensus.log_cache import LogCache
+from manager.consensus.member_table import MemberAddress, Roster, decode_roster
 from manager.consensus.membership import MembershipManager
 from manager.consensus.proposals import PendingProposals
-from manager.consensus.roster import MemberAddress, Roster, decode_roster
 from manager.consensus.settings import ConsensusSettings
 from manager.consensus.snapshots import Snapshots
 from manager.consensus.status import ConsensusStatus

@@ -8,7 +8,7 @@ import structlog
 
 from api.errors import Conflict, Forbidden, InvalidArgument
 from manager.consensus.applier import Applier
-from manager.consensus.roster import Roster
+from manager.consensus.member_table import Roster
 from manager.core.raft.messages import Message, MessageKind, SnapshotMeta
 from manager.core.raft.raft import Raft
 from manager.ports.raft_storage import RaftStorage, StoredSnapshot

@@ -11,8 +11,8 @@ from api.cluster_errors import QuorumLoss
 from api.errors import Conflict, NotFound, Unavailable
 from manager.consensus.inbound import Inbound
 from manager.consensus.leadership import LeaderTracker
+from manager.consensus.member_table import MemberAddress, Roster, encode_members
 from manager.consensus.proposals import PendingProposals
-from manager.consensus.roster import MemberAddress, Roster, encode_members
 from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.messages import ConfChange, ConfChangeKind, ConfChangeSingle

@@ -11,7 +11,7 @@ from dataclasses import replace
 import structlog
 
 from manager.consensus.log_cache import LogCache
-from manager.consensus.roster import Roster, encode_roster
+from manager.consensus.member_table import Roster, encode_roster
 from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.messages import EntryId, SnapshotMeta
 from manager.ports.raft_storage import RaftStorage, StoredSnapshot

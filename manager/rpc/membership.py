@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Any
 
 from api.errors import Conflict, InvalidArgument
+from manager.consensus.member_table import MemberAddress
 from manager.consensus.membership import MembershipManager
-from manager.consensus.roster import MemberAddress
 from manager.core.member import RaftMember
 from manager.core.store.state import FIRST_SCHEMA
 from manager.rpc.raft import caller_node_id

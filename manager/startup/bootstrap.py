@@ -23,7 +23,7 @@ from manager.cluster.swarm.init import (
     new_node,
     remove_former_managers,
 )
-from manager.consensus.roster import MemberAddress
+from manager.consensus.member_table import MemberAddress
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.store.codec import FieldReader

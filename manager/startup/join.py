@@ -9,7 +9,7 @@ import structlog
 
 from api.errors import Expired, Unavailable
 from manager.adapters.membership_client import MembershipClient
-from manager.consensus.roster import MemberAddress
+from manager.consensus.member_table import MemberAddress
 from manager.ports.members import RaftMember
 from pki.channels import Credentials, open_channel
 from pki.tokens import parse_unlock_key

@@ -19,7 +19,7 @@ from manager.consensus.bootstrap import (
     bootstrap_from_snapshot,
     force_new_cluster,
 )
-from manager.consensus.roster import MemberAddress
+from manager.consensus.member_table import MemberAddress
 from manager.ports.raft_storage import StoredLog
 from pki.certificate_files import CertificateFiles
 from pki.certificates import Identity, identity_of, load_certificate

@@ -29,7 +29,7 @@ from manager.adapters.raft_transport import GrpcRaftTransport
 from manager.adapters.tls import ServerTLS
 from manager.consensus.bootstrap import bootstrap_cluster, force_new_cluster
 from manager.consensus.consensus import Consensus
-from manager.consensus.roster import MemberAddress
+from manager.consensus.member_table import MemberAddress
 from manager.consensus.settings import ConsensusSettings
 from manager.ports.raft_storage import StoredLog
 from manager.rpc.auth import AuthInterceptor

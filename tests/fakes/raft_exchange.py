@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager, suppress
 
 from manager.consensus.bootstrap import bootstrap_cluster
 from manager.consensus.consensus import Consensus
-from manager.consensus.roster import MemberAddress
+from manager.consensus.member_table import MemberAddress
 from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.messages import Message
 from manager.ports.transport import MemberRemoved, SnapshotNotSent, TransportEvents

@@ -29,7 +29,7 @@ from engine.images.record import ImageRecord, LayerRecord
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.volumes.record import VolumeRecord
 from manager.adapters.raft_records import SnapshotRecord, StateRecord
-from manager.consensus.roster import Roster
+from manager.consensus.member_table import Roster
 from manager.core.store.tables import TABLES
 from pki.keyring import KeyFile
 

@@ -10,7 +10,7 @@ from manager.consensus.bootstrap import (
     bootstrap_from_snapshot,
     force_new_cluster,
 )
-from manager.consensus.roster import decode_members
+from manager.consensus.member_table import decode_members
 from manager.core.raft.messages import EntryKind, HardState, decode_conf_change
 from tests.fakes.raft_exchange import member_address, raft_network
 from tests.fakes.raft_log import FakeLog

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from manager.consensus.log_cache import LogCache
-from manager.consensus.roster import Roster
+from manager.consensus.member_table import Roster
 from manager.consensus.settings import ConsensusSettings
 from manager.consensus.snapshots import Snapshots
 from manager.core.raft.errors import SnapshotUnavailable

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Sequence
 
 from api.errors import Unavailable
-from manager.consensus.roster import MemberAddress
+from manager.consensus.member_table import MemberAddress
 from manager.core.member import RaftMember
 from manager.startup.join import join_cluster
 from tests.fakes.clock import FakeClock

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from manager.consensus.roster import (
+from manager.consensus.member_table import (
     MemberAddress,
     Roster,
     decode_members,
