@@ -15,8 +15,8 @@ from manager.core.rollout.machine import Verdict, needs_smoke_test
 from manager.core.rollout.outcomes import result_names, smoke_result
 from manager.core.rollout.results import CheckResult, CheckResultCache, CheckState
 from manager.core.store.query import View
+from manager.gateway.core.analyzer import RequestJudge
 from manager.gateway.core.histogram import quantile_ms
-from manager.gateway.core.judge import RequestJudge
 from manager.gateway.core.reports import GatewayReports
 from manager.gateway.core.split import current_period
 

@@ -12,7 +12,7 @@ from api.types.gateway import GatewayReport, SideCount
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import Verdict, has_step_elapsed
 from manager.core.store.query import View
-from manager.gateway.core.judge import RequestJudge
+from manager.gateway.core.analyzer import RequestJudge
 from manager.gateway.core.labels import PORT, http_settings
 
 

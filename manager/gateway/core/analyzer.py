@@ -19,8 +19,8 @@ from manager.gateway.core.comparison import ErrorComparison, LatencyComparison
 from manager.gateway.core.criteria import ERRORS, LATENCY, read_criteria
 from manager.gateway.core.histogram import count_responses
 from manager.gateway.core.limits import RequestLimit, build_limits
+from manager.gateway.core.request_counts import RequestBatch, RequestTally
 from manager.gateway.core.split import current_period, is_period_of, is_sticky
-from manager.gateway.core.tally import RequestBatch, RequestTally
 
 _FULL_SHARE: Final = 100
 _LATENCY_BATCH_NS: Final = 10**9

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.types.gateway import RequestCount, Side, SideCount
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.machine import Verdict
-from manager.gateway.core.judge import RequestJudge
+from manager.gateway.core.analyzer import RequestJudge
 from manager.gateway.core.split import current_period
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
 
