@@ -45,19 +45,22 @@ _SWITCH_INTERVAL_S = 0.0005
 _ENGINE_GRACE_S = 30.0
 
 
-def run(initial: DaemonConfig, read_config: ReadConfig) -> None:
+def run(initial_config: DaemonConfig, read_config: ReadConfig) -> None:
     """Run until SIGTERM or SIGINT; SIGHUP reloads the configuration.
 
     Errors:  SkepError if the daemon cannot start; all resources are released first.
     """
-    _set_up_logs(initial)
-    os.environ.update(initial.proxies)  # read by requests to registries and by `docker info`
+    _set_up_logs(initial_config)
+    os.environ.update(initial_config.proxies)  # read by requests to registries and by `docker info`
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
     limit_malloc_arenas()
     leave_root_cgroup()
-    data_root, exec_root = initial.settings.data_root, initial.settings.exec_root
-    config = replace(initial, settings=apply_userns_remap(initial.settings))
-    with DataRoot(data_root, exec_root, _remapped_root(config.settings)), PidFile(config.pidfile):
+    data_root, exec_root = initial_config.settings.data_root, initial_config.settings.exec_root
+    config = replace(initial_config, settings=apply_userns_remap(initial_config.settings))
+    with (
+        DataRoot(data_root, exec_root, _get_remapped_root(config.settings)),
+        PidFile(config.pidfile),
+    ):
         write_origin(config.settings.data_root, config.origin)
         listeners = listen(config.addresses, config.access)
         _warn_if_clients_unverified(config, listeners)
@@ -81,7 +84,7 @@ def _warn_if_clients_unverified(config: DaemonConfig, listeners: Iterable[Listen
         )
 
 
-def _remapped_root(settings: Settings) -> RemappedRoot | None:
+def _get_remapped_root(settings: Settings) -> RemappedRoot | None:
     """Return the subdirectory of the data root that userns-remap uses, if it is on."""
     if settings.id_maps is None:
         return None
@@ -91,12 +94,12 @@ def _remapped_root(settings: Settings) -> RemappedRoot | None:
 async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[Listener]) -> None:
     signals: asyncio.Queue[signal.Signals] = asyncio.Queue()
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-        loop.add_signal_handler(number, signals.put_nowait, number)
-    live = LiveSettings(config.settings)
+    for signal_number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        loop.add_signal_handler(signal_number, signals.put_nowait, signal_number)
+    live_settings = LiveSettings(config.settings)
     metrics_listeners = swarm_wiring.open_metrics_listeners(config)
     swarm = swarm_wiring.prepare(config)
-    engine = await start(live, swarm.view)
+    engine = await start(live_settings, swarm.view)
     app = Api()
     swarm_wiring.install_networks(swarm, app, engine)
     engine.install(app)
@@ -114,29 +117,29 @@ async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[
     log.info("daemon.ready", hosts=[str(address) for address in config.addresses])
     notify("READY=1")
     while await signals.get() == signal.SIGHUP:
-        await _reload(live, read_config, engine.system)
+        await _reload(live_settings, read_config, engine.system)
     notify("STOPPING=1")
     if await should_stop_containers(config.settings.exec_root):
-        live.current = replace(live.current, live_restore=False)
-    log.info("daemon.stopping", containers_stop=not live.current.live_restore)
+        live_settings.current = replace(live_settings.current, live_restore=False)
+    log.info("daemon.stopping", containers_stop=not live_settings.current.live_restore)
     await metrics.stop(_STREAM_GRACE_S)
     await server.stop(_STREAM_GRACE_S)
-    await swarm.stop(keep_tasks_running=live.current.live_restore)
-    await _stop_engine(engine, live)
+    await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
+    await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
 
 
-async def _stop_engine(engine: Engine, live: LiveSettings) -> None:
-    timeout_s = live.current.shutdown_timeout_s
-    limit_s = None if timeout_s < 0 else timeout_s + _ENGINE_GRACE_S
+async def _stop_engine(engine: Engine, live_settings: LiveSettings) -> None:
+    timeout_s = live_settings.current.shutdown_timeout_s
+    total_timeout_s = None if timeout_s < 0 else timeout_s + _ENGINE_GRACE_S
     try:
-        async with asyncio.timeout(limit_s):
+        async with asyncio.timeout(total_timeout_s):
             await engine.stop()
     except TimeoutError:
-        log.warning("daemon.stop_timed_out", timeout_s=limit_s)
+        log.warning("daemon.stop_timed_out", timeout_s=total_timeout_s)
 
 
-async def _reload(live: LiveSettings, read_config: ReadConfig, env: SystemEnv) -> None:
+async def _reload(live_settings: LiveSettings, read_config: ReadConfig, env: SystemEnv) -> None:
     """Apply the reloadable settings; if the new configuration is invalid, keep the current one."""
     notify_reloading()
     try:
@@ -144,7 +147,7 @@ async def _reload(live: LiveSettings, read_config: ReadConfig, env: SystemEnv) -
     except SkepError as error:
         log.error("daemon.reload_failed", error=error.message)  # noqa: TRY400 - the message says it all
     else:
-        live.current = apply_reload(live.current, new_config.settings)
+        live_settings.current = apply_reload(live_settings.current, new_config.settings)
         _set_up_logs(new_config)
         log.info("daemon.reloaded")
         await publish_reload(env)

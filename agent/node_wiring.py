@@ -1,6 +1,6 @@
-"""Wiring of a swarm node: chooses the adapters that a daemon outside a swarm does not need.
+"""Wiring of a swarm node: create the node with its real adapters, and clean up after it leaves.
 
-Import this module lazily: importing gRPC and cryptography costs 20 MB of memory and 0.25 s.
+Import this module only in a swarm: gRPC and cryptography cost 20 MB of memory and 0.25 s.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ from agent.adapters.manager_process import SubprocessLauncher
 from agent.adapters.manager_shortcut import ManagerShortcut
 from agent.adapters.node_file import DiskNodeFile
 from agent.core.addresses import HostInterfaces
-from agent.core.description import describe
+from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import manager_unavailable_error
 from agent.routes import manager_proxy
@@ -106,7 +106,7 @@ def install(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> SwarmEnv:
 
     async def describe_node() -> NodeDescription:
         system = replace(engine.system, cluster=NoCluster())
-        return describe(await info(system), system.version)
+        return build_node_description(await info(system), system.version)
 
     async def new_node(state: SavedNodeState) -> SwarmNode:
         node_wiring = await asyncio.to_thread(_import_node_wiring)

@@ -51,6 +51,7 @@ def _key_from_wire(key: wire.AssignmentKey) -> AssignmentKey:
 
 
 def _decode_assignment(kind: type[Assignment], value: wire.ApiValue) -> Assignment:
+    """Decode one assigned object. Errors: Unsupported for a newer or invalid encoding."""
     if value.version > VERSION:
         raise Unsupported(
             f"the managers send tasks in version {value.version}, but this node supports up to "

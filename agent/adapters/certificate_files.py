@@ -1,4 +1,4 @@
-"""The node's certificate and the manager's keys on disk."""
+"""Store the node's TLS certificate and key on disk, and read the manager's encryption keys."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class DiskCertificates:
         self._files = CertificateFiles(directory)
 
     async def read_public(self) -> tuple[bytes, bytes] | None:
-        """Return the trusted roots and the certificate chain; None if there is no certificate."""
+        """Return the root CA certificates and the node's chain; None if it has no certificate."""
         return await _run_in_thread(self._read_public)
 
     async def load(self, passphrase: bytes | None) -> Credentials:
@@ -40,7 +40,7 @@ class DiskCertificates:
         await _run_in_thread(lambda: self._replace(credentials, passphrase))
 
     async def replace_roots(self, roots: bytes) -> None:
-        """Replace the trusted roots."""
+        """Replace the trusted root CA certificates."""
         await _run_in_thread(lambda: self._files.replace_roots(roots))
 
     async def change_passphrase(self, old: bytes | None, new: bytes | None) -> None:

@@ -111,13 +111,13 @@ class _GrpcDispatcher:
         request = wire.HeartbeatRequest(
             session_id=session_id, connections=connections_to_wire(connections)
         )
-        with _unary_call():
+        with _translate_unary_errors():
             response = await self._stub.Heartbeat(request, timeout=timeout_s)
         return HeartbeatReply(response.period_ms / 1000, tuple(response.counted_services))
 
     async def pause(self, session_id: str, timeout_s: float) -> None:
         """Announce that this agent is temporarily unavailable, while its tasks keep running."""
-        with _unary_call():
+        with _translate_unary_errors():
             await self._stub.Pause(wire.PauseRequest(session_id=session_id), timeout=timeout_s)
 
     async def assignments(self, session_id: str) -> AsyncIterator[AssignmentsMessage]:
@@ -131,7 +131,7 @@ class _GrpcDispatcher:
             call.cancel()
 
     async def overlays(self, session_id: str) -> AsyncIterator[OverlayUpdate]:
-        """Yield the state of the node's overlay networks."""
+        """Yield the updates to the overlay networks of this node."""
         request = overlay_wire.OverlayRequest(session_id=session_id, takes_targets=True)
         call = OverlayStub(self._channel).Watch(request)
         try:
@@ -148,23 +148,26 @@ class _GrpcDispatcher:
         request = overlay_wire.ConfirmRequest(
             session_id=session_id, sequence=sequence, draining=sorted(draining)
         )
-        with _unary_call():
+        with _translate_unary_errors():
             await OverlayStub(self._channel).Confirm(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
         """Send the report of this node's gateway."""
         request = report_to_wire(session_id, report)
-        with _unary_call():
+        with _translate_unary_errors():
             await OverlayStub(self._channel).Report(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def wait_overlays_settled(
         self, session_id: str, limit_s: float, task_id: str = ""
     ) -> Settled:
-        """Wait until all nodes have applied the current state, and the task has drained."""
+        """Wait until all nodes have applied the current overlay state ("settled").
+
+        With `task_id`, also wait until the requests in flight to that task have finished.
+        """
         request = overlay_wire.SettledRequest(
             session_id=session_id, limit_ms=round(limit_s * 1000), task_id=task_id
         )
-        with _unary_call():
+        with _translate_unary_errors():
             response = await OverlayStub(self._channel).Settled(request, timeout=limit_s + 1)
         return Settled(response.settled, response.draining)
 
@@ -184,7 +187,7 @@ class _GrpcDispatcher:
             names=names,
             addresses=addresses,
         )
-        with _unary_call():
+        with _translate_unary_errors():
             response = await OverlayStub(self._channel).Attach(request, timeout=_ATTACH_TIMEOUT_S)
         return attachment_from_wire(response)
 
@@ -199,13 +202,13 @@ class _GrpcDispatcher:
                 for container_id, network_id in attachments
             ],
         )
-        with _unary_call():
+        with _translate_unary_errors():
             await OverlayStub(self._channel).Keep(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def renew_keys(self, session_id: str) -> None:
         """Request new keys for encrypted networks."""
         request = overlay_wire.RenewKeysRequest(session_id=session_id)
-        with _unary_call():
+        with _translate_unary_errors():
             await OverlayStub(self._channel).RenewKeys(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def update_task_status(self, session_id: str, updates: Mapping[str, TaskStatus]) -> None:
@@ -217,7 +220,7 @@ class _GrpcDispatcher:
                 for task_id, status in updates.items()
             ],
         )
-        with _unary_call():
+        with _translate_unary_errors():
             await self._stub.UpdateTaskStatus(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def listen_subscriptions(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage]:
@@ -243,7 +246,7 @@ class _GrpcDispatcher:
         call = LogsStub(self._channel).Publish()
         try:
             with translate_rpc_errors():
-                await _write_all(call, session_id, subscription_id, messages)
+                await _write_log_messages(call, session_id, subscription_id, messages)
                 await call
         finally:
             call.cancel()
@@ -254,7 +257,7 @@ class _GrpcDispatcher:
 
 
 @contextmanager
-def _unary_call() -> Iterator[None]:
+def _translate_unary_errors() -> Iterator[None]:
     """Convert a call's errors, and raise Unavailable if the channel is closed during the call."""
     try:
         with translate_rpc_errors():
@@ -266,7 +269,7 @@ def _unary_call() -> Iterator[None]:
         raise Unavailable("the connection to the manager was closed; try again") from None
 
 
-async def _write_all(
+async def _write_log_messages(
     call: Any, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
 ) -> None:
     # The first message identifies the subscription, even if there is no output.

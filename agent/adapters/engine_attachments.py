@@ -38,5 +38,5 @@ class ManagerAttachments:
         return AddressGrant(attachment.network.ID, ips)
 
     def detached(self) -> None:
-        """Record that a container left a network."""
+        """Notify the overlay sync that a container left a network, so its address is released."""
         self._overlays.on_detached()

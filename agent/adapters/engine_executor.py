@@ -1,4 +1,4 @@
-"""Run tasks' containers on the engine in the daemon's process."""
+"""Task executor: run the containers of swarm tasks on the engine, in the daemon's process."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 import structlog
 
-from agent.core.connections import count_inbound, exposed_tcp_ports, listening_ports
+from agent.core.connections import count_inbound, parse_exposed_tcp_ports, parse_listening_ports
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import ExitStatus, RunningContainer
@@ -37,7 +37,7 @@ _MAX_CONCURRENT_STARTS = 8
 # Closing a listener resets the connections in its accept queue, so wait up to 1 s for it to empty.
 # Accepted connections may stay open indefinitely, so they get only 0.2 s to finish short requests.
 _DRAIN_POLL_S = 0.02
-_DRAIN_POLLS, _ACCEPTED_POLLS = 50, 10
+_MAX_DRAIN_POLLS, _MAX_ACCEPTED_POLLS = 50, 10
 _PORT_POLL_S = 0.1
 
 
@@ -48,10 +48,12 @@ class EngineExecutor:
         self._env = env
         self._overlay = overlay
         self._pulls: dict[str, asyncio.Task[None]] = {}
-        self._starts = asyncio.Semaphore(_MAX_CONCURRENT_STARTS)
+        self._start_semaphore = asyncio.Semaphore(_MAX_CONCURRENT_STARTS)
 
     async def ensure_image(self, reference: str, auth: str) -> None:
-        """Pull the image if it is missing or its tag has changed; concurrent tasks share one pull.
+        """Pull the image if it is missing, or if its tag has changed in the registry.
+
+        Concurrent tasks share one pull.
 
         If the registry fails, the local image with that name is used.
         """
@@ -77,7 +79,7 @@ class EngineExecutor:
     async def create(self, container: TaskContainer, files: Sequence[TaskFileMount]) -> str:
         """Create the container."""
         file_mounts = {file.target: file.source for file in files}
-        async with self._starts:
+        async with self._start_semaphore:
             response = await create(
                 self._env, container.request, container.name, file_mounts, is_task=True
             )
@@ -87,14 +89,14 @@ class EngineExecutor:
         """Start the container."""
         # The task's assignment includes the addresses, so the engine must not request any.
         self._overlay.preallocated.add(container_id)
-        async with self._starts:
+        async with self._start_semaphore:
             with suppress(NotModified):
                 await start(self._env, container_id)
 
     def inspect(self, container_id: str) -> RunningContainer:
         """Return the container's pid and published ports."""
         record = self._get_record(container_id)
-        return RunningContainer(record.state.pid, tuple(_published_ports(record)))
+        return RunningContainer(record.state.pid, tuple(_list_published_ports(record)))
 
     async def wait_healthy(self, container_id: str) -> bool:
         """Return True once the container is healthy or has exited, False if it is unhealthy."""
@@ -103,23 +105,32 @@ class EngineExecutor:
         record = await self._wait_until(
             container_id,
             lambda current: (
-                _health(current) is not HealthStatus.STARTING or not current.state.is_running
+                _get_health_status(current) is not HealthStatus.STARTING
+                or not current.state.is_running
             ),
         )
-        return _health(record) is not HealthStatus.UNHEALTHY or not record.state.is_running
+        return (
+            _get_health_status(record) is not HealthStatus.UNHEALTHY or not record.state.is_running
+        )
 
     async def wait_listening(
         self, container_id: str, ports: Collection[int], timeout_s: float
     ) -> None:
-        """Wait up to `timeout_s` until a container without a health check listens on its ports."""
+        """Wait up to `timeout_s` until the container listens on all of `ports`.
+
+        If `ports` is empty, any exposed TCP port suffices. Returns immediately if the container
+        has a health check.
+        """
         config = self._get_record(container_id).config
-        exposed = exposed_tcp_ports(config.ExposedPorts or {})
+        exposed = parse_exposed_tcp_ports(config.ExposedPorts or {})
         if probe_of(config) is not None or not (ports or exposed):
             return
         with suppress(TimeoutError, OSError):
             async with asyncio.timeout(timeout_s):
                 while pid := self._get_record(container_id).state.pid:
-                    listening = listening_ports(*await asyncio.to_thread(_read_tcp_tables, pid))
+                    listening = parse_listening_ports(
+                        *await asyncio.to_thread(_read_tcp_tables, pid)
+                    )
                     if listening.issuperset(ports) if ports else listening & exposed:
                         return
                     await asyncio.sleep(_PORT_POLL_S)
@@ -127,9 +138,10 @@ class EngineExecutor:
     async def wait_unhealthy(self, container_id: str) -> None:
         """Wait until the container becomes unhealthy."""
         if probe_of(self._get_record(container_id).config) is None:
+            # Without a health check, wait until cancelled.
             await asyncio.get_running_loop().create_future()
         await self._wait_until(
-            container_id, lambda current: _health(current) is HealthStatus.UNHEALTHY
+            container_id, lambda current: _get_health_status(current) is HealthStatus.UNHEALTHY
         )
 
     async def wait_exit(self, container_id: str) -> ExitStatus:
@@ -144,7 +156,7 @@ class EngineExecutor:
     async def wait_drained(self, container_id: str) -> None:
         """Wait briefly until pending connections are accepted and short requests have finished."""
         pid = self._get_record(container_id).state.pid
-        for poll in range(_DRAIN_POLLS):
+        for poll in range(_MAX_DRAIN_POLLS):
             # Sleep first: connections may still arrive that were opened just before the last
             # node removed the task from load balancing.
             await asyncio.sleep(_DRAIN_POLL_S)
@@ -152,7 +164,7 @@ class EngineExecutor:
                 inbound = count_inbound(*await asyncio.to_thread(_read_tcp_tables, pid))
             except OSError:
                 return
-            if not inbound.waiting and (not inbound.accepted or poll >= _ACCEPTED_POLLS):
+            if not inbound.waiting and (not inbound.accepted or poll >= _MAX_ACCEPTED_POLLS):
                 return
 
     async def stop(self, container_id: str) -> None:
@@ -178,12 +190,16 @@ class EngineExecutor:
             log.warning("task.image_not_refreshed", image=reference, error=error.message)
 
     async def _pull(self, reference: str, auth: str) -> None:
-        named = parse_normalized(reference)
-        if not named.tag and not named.digest:
-            named = named.with_tag("latest")
+        parsed_reference = parse_normalized(reference)
+        if not parsed_reference.tag and not parsed_reference.digest:
+            parsed_reference = parsed_reference.with_tag("latest")
         try:
             await pull(
-                self._env.images, str(named), named.digest or "", "", parse_credentials(auth)
+                self._env.images,
+                str(parsed_reference),
+                parsed_reference.digest or "",
+                "",
+                parse_credentials(auth),
             )
         except SkepError as error:
             raise Internal(error.message) from error
@@ -209,15 +225,15 @@ class EngineExecutor:
 
 def _read_tcp_tables(pid: int) -> list[str]:
     """Return /proc/PID/net/tcp and tcp6 of a process's network namespace. Errors: OSError."""
-    net = Path(f"/proc/{pid}/net")
-    return [path.read_text() for path in (net / "tcp", net / "tcp6") if path.exists()]
+    net_dir = Path(f"/proc/{pid}/net")
+    return [path.read_text() for path in (net_dir / "tcp", net_dir / "tcp6") if path.exists()]
 
 
-def _health(record: ContainerRecord) -> HealthStatus:
+def _get_health_status(record: ContainerRecord) -> HealthStatus:
     return record.health.status if record.health is not None else HealthStatus.STARTING
 
 
-def _published_ports(record: ContainerRecord) -> list[PortConfig]:
+def _list_published_ports(record: ContainerRecord) -> list[PortConfig]:
     return [
         PortConfig(
             Protocol=port.partition("/")[2],

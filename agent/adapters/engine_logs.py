@@ -21,7 +21,7 @@ class EngineLogs:
     async def read(
         self, container_id: str, options: LogOptions, context: str
     ) -> AsyncIterator[ContainerLogChunk]:
-        """Yield a container's log."""
+        """Yield a container's log. With `--details`, each line starts with `context`."""
         record = self._env.store.resolve(container_id)
         check_readable(self._env, record)
         details = b""

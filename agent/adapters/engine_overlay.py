@@ -42,7 +42,10 @@ class EngineOverlay:
         return {network.id for network in self._env.store.all() if network.scope == SWARM}
 
     def attachments(self) -> set[tuple[str, str]]:
-        """Return standalone containers' attachments, plus those of tasks from before a restart."""
+        """Return the (container id, network id) of each attachment of a standalone container.
+
+        Tasks that were started before the daemon restarted are included too.
+        """
         store, preallocated = self._env.store, self._env.state.preallocated
         network_ids = self.network_ids()
         return self._env.state.pending_grants | {
@@ -81,7 +84,7 @@ class EngineOverlay:
         await reset_zero_weight_connections(self._env)
 
     async def age_flows(self) -> None:
-        """Delete flows to targets that were already retired or removed at the previous call."""
+        """Delete flows to targets that have been retired or removed since before the last call."""
         await age_flows(self._env)
 
     async def is_rekeying_due(self) -> bool:
@@ -93,7 +96,7 @@ class EngineOverlay:
         await set_keys(self._env, keys)
 
     async def count_connections(self, services: Collection[str]) -> ConnectionCounts | None:
-        """Return the connections opened on this node to tasks of these services."""
+        """Count the connections opened on this node to tasks of these services."""
         return await count_connections(self._env, self._counting, services)
 
     async def apply(self, update: NetworkUpdate, node_id: str) -> None:
@@ -115,7 +118,7 @@ class EngineOverlay:
         return self._env.state.has_route(service_id)
 
     async def draining(self) -> frozenset[str]:
-        """Return the former targets that still have in-flight requests from the HTTP gateway."""
+        """Return the ids of removed targets that still serve requests from the HTTP gateway."""
         gateway = self._env.state.gateway
         return frozenset() if gateway is None else await gateway.draining()
 

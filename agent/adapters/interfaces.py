@@ -13,7 +13,7 @@ from api.errors import Internal
 from engine.adapters.network import netlink
 from engine.adapters.network.netlink_socket import NetlinkSocket
 
-_UP, _LOOPBACK = 0x1, 0x8
+_IFF_UP, _IFF_LOOPBACK = 0x1, 0x8
 
 
 async def list_interfaces() -> list[Interface]:
@@ -46,12 +46,12 @@ async def find_source_address(remotes: Sequence[str]) -> str:
 def _read_interfaces() -> list[Interface]:
     with closing(NetlinkSocket()) as connection:
         links = netlink.links(connection)
-        entries = netlink.addresses(connection)
+        indexed_cidrs = netlink.addresses(connection)
     addresses: dict[int, list[Address]] = {}
-    for index, cidr in entries:
+    for index, cidr in indexed_cidrs:
         addresses.setdefault(index, []).append(ip_interface(cidr).ip)
     return [
-        Interface(link.name, tuple(addresses.get(link.index, ())), bool(link.flags & _LOOPBACK))
+        Interface(link.name, tuple(addresses.get(link.index, ())), bool(link.flags & _IFF_LOOPBACK))
         for link in links
-        if link.flags & _UP
+        if link.flags & _IFF_UP
     ]

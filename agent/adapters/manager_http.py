@@ -16,9 +16,9 @@ from api.swarm_errors import ManagerNotReady
 from process.tasks import cancel
 
 _CONNECT_TIMEOUT_S = 5.0
-_MAX_IDLE = 32
+_MAX_IDLE_CONNECTIONS = 32
 _READ_AHEAD_BYTES = 256 << 10
-_HOP_BY_HOP = frozenset(
+_HOP_BY_HOP_HEADERS = frozenset(
     {b"connection", b"keep-alive", b"transfer-encoding", b"te", b"trailer", b"upgrade", b"host"}
 )
 
@@ -48,7 +48,7 @@ class ManagerHttp:
                 if upload is not None and not upload.done():
                     await cancel(upload)
             finally:
-                self._release(connection, sent=upload is None or _has_succeeded(upload))
+                self._release(connection, is_request_sent=upload is None or _has_succeeded(upload))
 
     def acquire(self) -> ManagerConnection | None:
         """Take an idle connection from the pool; None if there is none."""
@@ -60,7 +60,7 @@ class ManagerHttp:
 
     def release(self, connection: ManagerConnection) -> None:
         """Put a connection whose last response is complete back into the pool."""
-        self._release(connection, sent=True)
+        self._release(connection, is_request_sent=True)
 
     def close(self) -> None:
         """Close all idle connections."""
@@ -83,8 +83,8 @@ class ManagerHttp:
             raise ManagerNotReady from error
         return connection
 
-    def _release(self, connection: ManagerConnection, *, sent: bool) -> None:
-        if sent and connection.is_usable and len(self._idle) < _MAX_IDLE:
+    def _release(self, connection: ManagerConnection, *, is_request_sent: bool) -> None:
+        if is_request_sent and connection.is_usable and len(self._idle) < _MAX_IDLE_CONNECTIONS:
             self._idle.append(connection)
         else:
             connection.abort()
@@ -95,7 +95,7 @@ def _has_succeeded(upload: asyncio.Future[None]) -> bool:
 
 
 class ManagerConnection(asyncio.Protocol):
-    """One connection, for one request and its response at a time. Implements `ResponseStream`."""
+    """A connection that carries one request at a time. Implements `ResponseStream`."""
 
     def __init__(self) -> None:
         self._transport: asyncio.Transport | None = None
@@ -103,17 +103,17 @@ class ManagerConnection(asyncio.Protocol):
         self._writable.set()
         self._activity = asyncio.Event()
         self._parser: httptools.HttpResponseParser | None = None
-        self._lost = False
+        self._is_connection_lost = False
         self._reset()
 
     def _reset(self) -> None:
         self.status = 0
         self.headers: list[Header] = []
-        self._has_head = self._is_complete = False
+        self._has_headers = self._is_complete = False
         self._keep_alive = True
         self._chunks: deque[bytes] = deque()
         self._buffered_bytes = 0
-        self._paused = False
+        self._is_reading_paused = False
 
     # Callbacks of the transport.
 
@@ -125,7 +125,7 @@ class ManagerConnection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Record that the connection was closed, and wake all waiters."""
         del exc
-        self._lost = True
+        self._is_connection_lost = True
         self._writable.set()
         self._activity.set()
 
@@ -146,14 +146,14 @@ class ManagerConnection(asyncio.Protocol):
             self._parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
             self.abort()
-            self._lost = True
+            self._is_connection_lost = True
         self._activity.set()
         if (
             self._buffered_bytes > _READ_AHEAD_BYTES
-            and not self._paused
+            and not self._is_reading_paused
             and self._transport is not None
         ):
-            self._paused = True
+            self._is_reading_paused = True
             self._transport.pause_reading()
 
     # Callbacks of the parser.
@@ -163,14 +163,14 @@ class ManagerConnection(asyncio.Protocol):
         name = name.lower()
         if name == b"connection" and b"close" in value.lower():
             self._keep_alive = False
-        if name not in _HOP_BY_HOP:
+        if name not in _HOP_BY_HOP_HEADERS:
             self.headers.append((name, value))
 
     def on_headers_complete(self) -> None:
         """Record that the status line and headers have been received."""
         assert self._parser is not None
         self.status = self._parser.get_status_code()
-        self._has_head = True
+        self._has_headers = True
 
     def on_body(self, data: bytes) -> None:
         """Store a chunk of the body."""
@@ -193,25 +193,25 @@ class ManagerConnection(asyncio.Protocol):
     @property
     def is_usable(self) -> bool:
         """Whether the connection is open, and its last response complete."""
-        is_idle = self._is_complete or (self._parser is None and not self._has_head)
-        return is_idle and self._keep_alive and not self._lost and not self._chunks
+        is_idle = self._is_complete or (self._parser is None and not self._has_headers)
+        return is_idle and self._keep_alive and not self._is_connection_lost and not self._chunks
 
     def start_request(self, request: ManagerRequest, body: bytes | None) -> None:
         """Send the request line and headers, and `body` unless it is streamed (None)."""
         self._reset()
         self._parser = httptools.HttpResponseParser(self)
         lines = [request.method, b" ", request.target, b" HTTP/1.1\r\nhost: manager\r\n"]
-        self._chunked = body is None
+        self._is_chunked = body is None
         for name, value in request.headers:
-            lowered = name.lower()
-            if lowered == b"content-length" and body is None:
-                self._chunked = False
-            elif lowered in _HOP_BY_HOP or lowered == b"content-length":
+            lowercase_name = name.lower()
+            if lowercase_name == b"content-length" and body is None:
+                self._is_chunked = False
+            elif lowercase_name in _HOP_BY_HOP_HEADERS or lowercase_name == b"content-length":
                 continue
             lines += [name, b": ", value, b"\r\n"]
         if body:
             lines += [b"content-length: ", str(len(body)).encode(), b"\r\n"]
-        elif self._chunked:
+        elif self._is_chunked:
             lines.append(b"transfer-encoding: chunked\r\n")
         self._write(b"".join([*lines, b"\r\n", body or b""]))
 
@@ -220,11 +220,11 @@ class ManagerConnection(asyncio.Protocol):
         async for chunk in chunks:
             if not chunk:
                 continue
-            self._write(b"%x\r\n%b\r\n" % (len(chunk), chunk) if self._chunked else chunk)
+            self._write(b"%x\r\n%b\r\n" % (len(chunk), chunk) if self._is_chunked else chunk)
             await self._writable.wait()
-            if self._lost:
+            if self._is_connection_lost:
                 return
-        if self._chunked:
+        if self._is_chunked:
             self._write(b"0\r\n\r\n")
 
     async def wait_for_head(self, upload: asyncio.Future[None] | None) -> None:
@@ -232,8 +232,8 @@ class ManagerConnection(asyncio.Protocol):
 
         Errors:  ManagerConnectionLost, or the exception with which `upload` failed.
         """
-        while not self._has_head:
-            if self._lost:
+        while not self._has_headers:
+            if self._is_connection_lost:
                 raise ManagerConnectionLost
             self._activity.clear()
             if upload is None:
@@ -264,7 +264,7 @@ class ManagerConnection(asyncio.Protocol):
                 yield self._pop_chunk()
             if self._is_complete:
                 return
-            if self._lost:
+            if self._is_connection_lost:
                 raise ManagerConnectionLost
             self._activity.clear()
             await self._activity.wait()
@@ -279,14 +279,14 @@ class ManagerConnection(asyncio.Protocol):
         chunk = self._chunks.popleft()
         self._buffered_bytes -= len(chunk)
         if (
-            self._paused
+            self._is_reading_paused
             and self._buffered_bytes < _READ_AHEAD_BYTES // 2
             and self._transport is not None
         ):
-            self._paused = False
+            self._is_reading_paused = False
             self._transport.resume_reading()
         return chunk
 
     def _write(self, data: bytes) -> None:
-        if self._transport is not None and not self._lost:
+        if self._transport is not None and not self._is_connection_lost:
             self._transport.write(data)

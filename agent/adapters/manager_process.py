@@ -32,7 +32,7 @@ class _StatusLine(msgspec.Struct):
     locked: bool = False
     node_id: str = ""
     error: str = ""
-    code: int = 500
+    code: int = 500  # the HTTP status with which the error is reported to API clients
 
 
 class SubprocessLauncher:

@@ -23,9 +23,9 @@ _HEADER_LINE = rb"[-!#$%&'*+.^_`|~0-9A-Za-z]+:[^\r\n\0]*\r\n"
 _UNSUPPORTED_HEADER = re.compile(
     rb"\r\n(?:transfer-encoding|expect|upgrade|connection|te|trailer):", re.IGNORECASE
 )
-_OLD_SERVICE_WRITE = re.compile(rb"POST /v1\.0?[012]?[0-9]/services/")
-_LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*([0-9]{1,6})[ \t]*(?=\r\n)", re.IGNORECASE)
-_ANY_LENGTH = re.compile(rb"\r\ncontent-length", re.IGNORECASE)
+_LEGACY_SERVICE_POST = re.compile(rb"POST /v1\.0?[012]?[0-9]/services/")
+_CONTENT_LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*([0-9]{1,6})[ \t]*(?=\r\n)", re.IGNORECASE)
+_CONTENT_LENGTH_NAME = re.compile(rb"\r\ncontent-length", re.IGNORECASE)
 
 
 class ManagerShortcut:
@@ -50,12 +50,12 @@ class ManagerShortcut:
             or b"/logs" in head
         ):
             return None
-        if _OLD_SERVICE_WRITE.match(head):
+        if _LEGACY_SERVICE_POST.match(head):
             return None  # before API 1.30, the manager proxy must pin the service's image
-        length_headers = _ANY_LENGTH.findall(head)
+        length_headers = _CONTENT_LENGTH_NAME.findall(head)
         if not length_headers:
             return 0
-        match = _LENGTH.search(head)
+        match = _CONTENT_LENGTH.search(head)
         if match is None or len(length_headers) > 1 or int(match[1]) > _BODY_LIMIT_BYTES:
             return None
         return int(match[1])
@@ -88,7 +88,6 @@ class _Relay(asyncio.Protocol):
 
     def send(self, request: bytes) -> None:
         """Send the request."""
-        # uvloop's transports do not inherit from asyncio's classes.
         self._transport.set_protocol(self)
         self._transport.write(request)
 

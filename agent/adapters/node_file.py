@@ -29,13 +29,13 @@ _MANAGER_FILES = (
     f"{_RAFT_LOG}-mark",
     "keys.json",
 )
-# Maps each directory, innermost first, to a pattern for the files that node and manager create in
-# it. Files that do not match are never deleted.
-_CERTIFICATE = re.compile(r"(root\.crt|node\.crt|node\.key)(\.new)?|\.lock")
-_OWN_FILES = {
-    "certificates/next.new": _CERTIFICATE,
-    "certificates/next": _CERTIFICATE,
-    "certificates": _CERTIFICATE,
+_CERTIFICATE_FILE_PATTERN = re.compile(r"(root\.crt|node\.crt|node\.key)(\.new)?|\.lock")
+# Maps each directory, innermost first, to a pattern for the files that the agent and the manager
+# create in it. Files that do not match are never deleted.
+_SKEP_FILE_PATTERNS = {
+    "certificates/next.new": _CERTIFICATE_FILE_PATTERN,
+    "certificates/next": _CERTIFICATE_FILE_PATTERN,
+    "certificates": _CERTIFICATE_FILE_PATTERN,
     ".": re.compile(
         r"node\.(json|new)|(keys\.json|joining\.pem)(\.new)?|(raft|tasks)\.db(-[a-z]+)?"
     ),
@@ -63,7 +63,10 @@ class DiskNodeFile:
         await self._run_in_thread("write", lambda: self._save(state))
 
     async def claim(self) -> None:
-        """Delete leftover state; raise Conflict if the directory contains unknown files."""
+        """Prepare the directory for a new swarm by deleting leftover state.
+
+        Errors:  Conflict if the directory contains files that Skep did not create.
+        """
         await self._run_in_thread("clear", self._clear)
         foreign = await self._run_in_thread("read", self._list_foreign_files)
         if foreign:
@@ -120,7 +123,7 @@ class DiskNodeFile:
             return
         self._path.unlink(missing_ok=True)
         fsync_paths(self.directory)
-        for subdirectory, pattern in _OWN_FILES.items():
+        for subdirectory, pattern in _SKEP_FILE_PATTERNS.items():
             _remove_matching(self.directory / subdirectory, pattern)
 
     def _list_foreign_files(self) -> list[str]:

@@ -34,16 +34,16 @@ class TaskDatabase:
 
     async def load(self) -> StoredRecords:
         """Return all records."""
-        records = await self._open()
-        rows = await records.load("task")
-        networks = await records.load("cluster network")
+        database = await self._open()
+        task_rows = await database.load("task")
+        network_rows = await database.load("cluster network")
         try:
-            tasks = {id_: msgspec.json.decode(raw, type=_Row) for id_, raw in rows.items()}
+            tasks = {id_: msgspec.json.decode(raw, type=_Row) for id_, raw in task_rows.items()}
             return StoredRecords(
                 tasks={id_: TaskRecord(row.task, row.status) for id_, row in tasks.items()},
                 networks={
                     id_: msgspec.json.decode(raw, type=ClusterNetwork)
-                    for id_, raw in networks.items()
+                    for id_, raw in network_rows.items()
                 },
             )
         except msgspec.MsgspecError as error:

@@ -25,7 +25,7 @@ _SPARE_PAGES = 16
 class TmpfsTaskFiles:
     """Implements `TaskFiles` under `<exec root>/tasks`.
 
-    File owners are given as container ids, and mapped to host ids with `id_maps` (userns-remap).
+    With userns-remap, `id_maps` maps each file's UID and GID from the container to the host.
     """
 
     def __init__(self, root: Path, id_maps: IdMaps | None = None) -> None:

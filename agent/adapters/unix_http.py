@@ -39,21 +39,23 @@ def send_request(
     """
     connection = _UnixConnection(path, timeout_s)
     try:
-        content = json.dumps(body) if isinstance(body, Mapping) else body
+        encoded_body = json.dumps(body) if isinstance(body, Mapping) else body
         try:
             all_headers = {"Content-Type": "application/json", **headers}
-            connection.request(method, target, content, all_headers)
+            connection.request(method, target, encoded_body, all_headers)
             response = connection.getresponse()
         except OSError as error:
             raise Unavailable(f"cannot reach {path}: {error.strerror or error}") from error
         if response.status >= 400:
-            raise ErrorResponse(_error_message(response.read(), response.status), response.status)
+            raise ErrorResponse(
+                _parse_error_message(response.read(), response.status), response.status
+            )
         yield response
     finally:
         connection.close()
 
 
-def _error_message(content: bytes, status: int) -> str:
+def _parse_error_message(content: bytes, status: int) -> str:
     try:
         return str(json.loads(content)["message"])
     except (ValueError, KeyError, TypeError):

@@ -6,15 +6,15 @@ import re
 from collections.abc import Iterable
 from datetime import datetime
 
-_NAME = re.compile(r"cluster-\d{8}T\d{6}Z\.bak")
+_BACKUP_NAME = re.compile(r"cluster-\d{8}T\d{6}Z\.bak")
 
 
-def name_at(moment: datetime) -> str:
+def format_backup_name(timestamp: datetime) -> str:
     """Return the name of a backup taken at this time, in UTC."""
-    return f"cluster-{moment:%Y%m%dT%H%M%S}Z.bak"
+    return f"cluster-{timestamp:%Y%m%dT%H%M%S}Z.bak"
 
 
-def surplus(names: Iterable[str], keep: int) -> list[str]:
+def select_backups_to_prune(names: Iterable[str], keep: int) -> list[str]:
     """Return the backups to delete: all but the newest `keep`. Other file names are ignored."""
-    backups = sorted((name for name in names if _NAME.fullmatch(name)), reverse=True)
+    backups = sorted((name for name in names if _BACKUP_NAME.fullmatch(name)), reverse=True)
     return backups[keep:]

@@ -46,7 +46,7 @@ def read_or_prompt_key(file: Path | None) -> str:
 def save_key(file: Path, key: str) -> None:
     """Append a new key to the file, and fsync it; existing content is never overwritten.
 
-    Errors:  Conflict if another backup has created the file meanwhile; OSError, after removing a
+    Errors:  Conflict if another backup creates the file concurrently; OSError, after removing a
              file that this call created.
     """
     is_new = not file.exists()

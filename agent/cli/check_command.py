@@ -12,19 +12,19 @@ from importlib.metadata import distributions
 from pathlib import Path
 
 from agent.core.requirements import (
-    FEATURES,
+    HAPROXY,
+    KERNEL_FEATURES,
     PROGRAMS,
-    PROXY,
     Requirement,
     find_missing,
-    install_command,
+    format_install_command,
 )
 from api.errors import Unsupported
 from engine.gateway.haproxy.process import find_binary
 from process.version import DISTRIBUTION
 
 _PACKAGE_MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
-_OWN_PACKAGES = ("process", "api", "agent", "engine", "manager", "protos", "pki")
+_SKEP_PACKAGES = ("process", "api", "agent", "engine", "manager", "protos", "pki")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -35,20 +35,23 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Print the missing requirements; return 0 if only optional ones are missing."""
     del parsed
-    programs = find_missing(PROGRAMS, _available_programs())
-    features = find_missing(FEATURES, _available_features())
-    conflicts = find_shadowed_packages(Path(__file__).parents[2]) + find_former_distribution()
-    for requirement in (*programs, *features):
+    missing_programs = find_missing(PROGRAMS, _detect_programs())
+    missing_features = find_missing(KERNEL_FEATURES, _detect_kernel_features())
+    conflicts = find_shadowed_packages(Path(__file__).parents[2]) + find_legacy_distribution()
+    for requirement in (*missing_programs, *missing_features):
         sys.stdout.write(f"{_format_missing(requirement)}\n")
-    if problem := _proxy_problem():
+    if problem := _check_haproxy():
         sys.stdout.write(f"{'not found':<10} haproxy: {problem}\n")
-        programs.append(PROXY)
+        missing_programs.append(HAPROXY)
     for line in conflicts:
         sys.stdout.write(f"{line}\n")
     package_manager = next(filter(shutil.which, _PACKAGE_MANAGERS), "")
-    if command := install_command(programs, package_manager):
+    if command := format_install_command(missing_programs, package_manager):
         sys.stdout.write(f"Install it:  {command}\n")
-    if any(requirement.is_required for requirement in (*programs, *features)) or conflicts:
+    if (
+        any(requirement.is_required for requirement in (*missing_programs, *missing_features))
+        or conflicts
+    ):
         return 1
     sys.stdout.write("Skep can run here.\n")
     return 0
@@ -57,7 +60,7 @@ def run(parsed: argparse.Namespace) -> int:
 def find_shadowed_packages(root: Path) -> list[str]:
     """Return a message for each Skep package that another Python distribution shadows."""
     lines = []
-    for name in _OWN_PACKAGES:
+    for name in _SKEP_PACKAGES:
         spec = importlib.util.find_spec(name)
         locations = (
             [Path(location) for location in (spec.submodule_search_locations or [])] if spec else []
@@ -71,7 +74,7 @@ def find_shadowed_packages(root: Path) -> list[str]:
     return lines
 
 
-def find_former_distribution() -> list[str]:
+def find_legacy_distribution() -> list[str]:
     """Return a message if release 0.1.0, which was distributed as `skep`, is still installed."""
     for distribution in distributions(name="skep"):
         if "agent/daemon.py," in (distribution.read_text("RECORD") or ""):
@@ -82,7 +85,8 @@ def find_former_distribution() -> list[str]:
     return []
 
 
-def _proxy_problem() -> str:
+def _check_haproxy() -> str:
+    """Return the reason why HAProxy cannot be used; "" if it can."""
     try:
         find_binary()
     except Unsupported as error:
@@ -95,7 +99,7 @@ def _format_missing(requirement: Requirement) -> str:
     return f"{kind:<10} {' or '.join(requirement.any_of)}: {requirement.purpose}"
 
 
-def _available_programs() -> set[str]:
+def _detect_programs() -> set[str]:
     available = set()
     for name in (name for requirement in PROGRAMS for name in requirement.any_of):
         if ".so." in name:
@@ -109,20 +113,24 @@ def _available_programs() -> set[str]:
     return available
 
 
-def _available_features() -> set[str]:
+def _detect_kernel_features() -> set[str]:
     """Return the kernel's features: built in, loaded, or available as modules."""
     release = platform.release()
-    loaded = {"overlay"} if "\toverlay" in _read(Path("/proc/filesystems")) else set()
-    loaded |= {line.split()[0] for line in _read(Path("/proc/modules")).splitlines() if line}
+    loaded = {"overlay"} if "\toverlay" in _read_text_or_empty(Path("/proc/filesystems")) else set()
+    loaded |= {
+        line.split()[0] for line in _read_text_or_empty(Path("/proc/modules")).splitlines() if line
+    }
     modules = Path("/lib/modules", release)
-    module_index = "".join(_read(modules / name) for name in ("modules.builtin", "modules.dep"))
-    names = {name for requirement in FEATURES for name in requirement.any_of}
+    module_index = "".join(
+        _read_text_or_empty(modules / name) for name in ("modules.builtin", "modules.dep")
+    )
+    names = {name for requirement in KERNEL_FEATURES for name in requirement.any_of}
     available = {name for name in names if name in loaded or f"/{name}.ko" in module_index}
     # Without a module index, only overlayfs can be detected; assume that the rest is built in.
     return available if module_index else available | names - {"overlay"}
 
 
-def _read(path: Path) -> str:
+def _read_text_or_empty(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8", errors="replace")
     except OSError:

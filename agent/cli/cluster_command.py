@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from agent.adapters.unix_http import send_request
-from agent.cli.backup_folder import name_at, surplus
+from agent.cli.backup_folder import format_backup_name, select_backups_to_prune
 from agent.cli.backup_key import read_existing_key, read_or_prompt_key, save_key
 from agent.cli.host_flag import add_host_flag, parse_socket_path
 from agent.cli.table import format_table
@@ -64,7 +64,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the target and the flags of a backup."""
+    """Add the destination argument and the flags of `skep cluster backup`."""
     parser.add_argument(
         "file", type=Path, metavar="FILE", help="a file, or a directory for dated backups"
     )
@@ -94,11 +94,11 @@ def run(parsed: argparse.Namespace) -> int:
 
 def _print_status(parsed: argparse.Namespace, socket: Path) -> None:
     with send_request(socket, "GET", "/cluster/status") as response:
-        content = response.read()
+        body = response.read()
     if parsed.json:
-        sys.stdout.write(content.decode())
+        sys.stdout.write(body.decode())
         return
-    status = msgspec.json.decode(content)
+    status = msgspec.json.decode(body)
     quorum = "has a quorum" if status["HasQuorum"] else "HAS NO QUORUM"
     sys.stdout.write(f"Cluster {status['ClusterID']}: {quorum}, term {status['Term']}\n")
     for line in format_table([_HEADINGS, *map(_format_row, status["Members"])]):
@@ -127,7 +127,7 @@ def _create_backup(parsed: argparse.Namespace, socket: Path) -> None:
     if parsed.keep is not None and (directory is None or key_file is None or parsed.keep < 1):
         raise InvalidArgument("--keep needs a directory, a --key-file, and N >= 1")
     if directory is not None:
-        target = directory / name_at(datetime.now(UTC))
+        target = directory / format_backup_name(datetime.now(UTC))
     if key_file is not None and key_file.resolve() == target.resolve():
         raise InvalidArgument("the backup and its key must be different files")
     existing_key = "" if key_file is None else read_existing_key(key_file)
@@ -154,11 +154,13 @@ def _create_backup(parsed: argparse.Namespace, socket: Path) -> None:
         )
     if directory is not None and parsed.keep is not None:
         _verify_backup(target, key)
-        for name in surplus((path.name for path in directory.iterdir()), parsed.keep):
+        for name in select_backups_to_prune(
+            (path.name for path in directory.iterdir()), parsed.keep
+        ):
             (directory / name).unlink()
 
 
-def _verify(parsed: argparse.Namespace, _: Path) -> None:
+def _run_verify(parsed: argparse.Namespace, _: Path) -> None:
     _verify_backup(parsed.file, read_or_prompt_key(parsed.key_file))
 
 
@@ -176,8 +178,10 @@ def _verify_backup(file: Path, key: str) -> None:
         raise InvalidArgument(f"{file}: cannot be checked: {result.stderr.decode()}") from error
     if "error" in summary:
         raise InvalidArgument(f"{file}: {summary['error']}")
-    parts = ", ".join(f"{count} {name}" for name, count in summary.items() if name != "cluster")
-    sys.stdout.write(f"{file} can be restored: cluster {summary['cluster']}, {parts}.\n")
+    object_counts = ", ".join(
+        f"{count} {name}" for name, count in summary.items() if name != "cluster"
+    )
+    sys.stdout.write(f"{file} can be restored: cluster {summary['cluster']}, {object_counts}.\n")
 
 
 def _download(socket: Path, file: Path, existing_key: str) -> str:
@@ -238,7 +242,7 @@ _SUBCOMMANDS = {
     "backup": _create_backup,
     "restore": _restore,
     "label": _set_labels,
-    "verify": _verify,
+    "verify": _run_verify,
 }
 
 

@@ -24,7 +24,7 @@ complete -F _skep skep
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the shell's name."""
+    """Add the argument that selects the shell."""
     parser.add_argument("shell", choices=["bash"], help="the shell to print the script for")
 
 
@@ -42,11 +42,11 @@ def render_script() -> str:
     for name, (module, _) in commands.items():
         parser = argparse.ArgumentParser(prog=name)
         importlib.import_module(module).add_arguments(parser)
-        cases.append(f'            {name}) words="{" ".join(_completions(parser))}" ;;')
+        cases.append(f'            {name}) words="{" ".join(_list_completions(parser))}" ;;')
     return _SCRIPT.format(commands=" ".join(commands), cases="\n".join(cases))
 
 
-def _completions(parser: argparse.ArgumentParser) -> list[str]:
+def _list_completions(parser: argparse.ArgumentParser) -> list[str]:
     """Return the long flags and subcommands of a parser, recursively."""
     words: list[str] = []
     for action in parser._actions:  # noqa: SLF001 argparse has no other way to list them
@@ -55,7 +55,7 @@ def _completions(parser: argparse.ArgumentParser) -> list[str]:
         words += [option for option in action.option_strings if option.startswith("--")]
         if isinstance(action, argparse._SubParsersAction):  # noqa: SLF001
             for name, subparser in action.choices.items():
-                words += [name, *_completions(subparser)]
+                words += [name, *_list_completions(subparser)]
         elif not action.option_strings and action.choices:
             words += map(str, action.choices)
     return list(dict.fromkeys(words))

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from agent.cli.daemon_flags import add_flags, flags_as_keys
+from agent.cli.daemon_flags import add_flags, flags_to_config
 from agent.cli.version_flag import add_version_flag
 from agent.startup.config import DEFAULT_FILE, DaemonConfig, read_config
 from api.errors import SkepError
@@ -32,7 +32,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Run the daemon until it stops."""
     try:
-        flags = flags_as_keys(parsed)
+        flags = flags_to_config(parsed)
         config = read_config(parsed.config_file, flags)
         if parsed.validate:
             check_access(config.addresses, config.access)

@@ -33,7 +33,7 @@ _SHORT_FLAGS = {
     "hosts": "-H", "debug": "-D", "group": "-G", "log-level": "-l", "pidfile": "-p",
     "bridge": "-b", "storage-driver": "-s", "restart": "-r",
 }  # fmt: skip
-_PROXIES = ("http-proxy", "https-proxy", "no-proxy")
+_PROXY_KEYS = ("http-proxy", "https-proxy", "no-proxy")
 # Keys without a flag of the same name: `builder` is too complex for a flag, `proxies` has three
 # flags, and the flag for `host-gateway-ips` is named after the older key `host-gateway-ip`.
 FILE_ONLY_KEYS = frozenset({"builder", "proxies", "host-gateway-ips"})
@@ -48,20 +48,24 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         if key in FILE_ONLY_KEYS:
             continue
         names = [_SHORT_FLAGS[key]] if key in _SHORT_FLAGS else []
-        settings: dict[str, Any] = {"dest": key, "default": argparse.SUPPRESS, "help": HELP[key]}
-        kinds = field.type.types if isinstance(field.type, UnionType) else (field.type,)
+        kwargs: dict[str, Any] = {"dest": key, "default": argparse.SUPPRESS, "help": HELP[key]}
+        field_types = field.type.types if isinstance(field.type, UnionType) else (field.type,)
         if key in _REPEATABLE_FLAGS:
             flag, metavar = _REPEATABLE_FLAGS[key]
-            settings |= {"action": "append", "metavar": metavar}
-        elif isinstance(kinds[0], BoolType):
+            kwargs |= {"action": "append", "metavar": metavar}
+        elif isinstance(field_types[0], BoolType):
             flag = key
-            settings |= _BOOLEAN_FLAG
+            kwargs |= _BOOLEAN_FLAG
         else:
             flag = key
-            settings |= {"type": int if len(kinds) == 1 and isinstance(kinds[0], IntType) else str}
-            settings["metavar"] = "N" if settings["type"] is int else "VALUE"
-        parser.add_argument(*names, f"--{flag}", **settings)
-    for key in _PROXIES:
+            kwargs |= {
+                "type": int
+                if len(field_types) == 1 and isinstance(field_types[0], IntType)
+                else str
+            }
+            kwargs["metavar"] = "N" if kwargs["type"] is int else "VALUE"
+        parser.add_argument(*names, f"--{flag}", **kwargs)
+    for key in _PROXY_KEYS:
         parser.add_argument(
             f"--{key}", dest=key, default=argparse.SUPPRESS, metavar="URL", help=HELP[key]
         )
@@ -73,21 +77,21 @@ def _add_unsupported_flags(parser: argparse.ArgumentParser) -> None:
         if not unsupported.flag:
             continue
         names = [_SHORT_FLAGS[key]] if key in _SHORT_FLAGS else []
-        settings: dict[str, Any] = _BOOLEAN_FLAG if unsupported.is_switch else {}
+        kwargs: dict[str, Any] = _BOOLEAN_FLAG if unsupported.is_boolean else {}
         if unsupported.is_list:
-            settings = {"action": "append"}
+            kwargs = {"action": "append"}
         parser.add_argument(
             *names,
             f"--{unsupported.flag}",
             dest=key,
             default=argparse.SUPPRESS,
             help=argparse.SUPPRESS,
-            **settings,
+            **kwargs,
         )
 
 
-def flags_as_keys(parsed: argparse.Namespace) -> dict[str, Any]:
-    """Return the flags' values in the form of daemon.json.
+def flags_to_config(parsed: argparse.Namespace) -> dict[str, Any]:
+    """Convert the parsed flags to a dictionary with the keys and values of daemon.json.
 
     Errors:  ValueError with the flag's name.
     """
@@ -95,7 +99,7 @@ def flags_as_keys(parsed: argparse.Namespace) -> dict[str, Any]:
     for key, parse in _PARSERS.items():
         if key in keys:
             keys[key] = parse(keys[key])
-    if proxies := {key: value for key, value in vars(parsed).items() if key in _PROXIES}:
+    if proxies := {key: value for key, value in vars(parsed).items() if key in _PROXY_KEYS}:
         keys["proxies"] = proxies
     return keys
 
@@ -126,12 +130,12 @@ def _parse_pairs(flag: str, values: list[str]) -> dict[str, str]:
     for text in values:
         name, separator, value = text.partition("=")
         if not separator or not name:
-            raise ValueError(f"--{flag}: {text!r} is not of the form {_metavar_of(flag)}")
+            raise ValueError(f"--{flag}: {text!r} is not of the form {_get_metavar(flag)}")
         pairs[name] = value
     return pairs
 
 
-def _metavar_of(flag: str) -> str:
+def _get_metavar(flag: str) -> str:
     return next(metavar for name, metavar in _REPEATABLE_FLAGS.values() if name == flag)
 
 
@@ -159,11 +163,11 @@ def _parse_runtimes(values: list[str]) -> dict[str, Any]:
 def _parse_pools(values: list[str]) -> list[dict[str, Any]]:
     pools: list[dict[str, Any]] = []
     for text in values:
-        pair = _parse_pairs("default-address-pool", text.split(","))
-        if pair.keys() != {"base", "size"} or not pair["size"].isdecimal():
-            metavar = _metavar_of("default-address-pool")
+        fields = _parse_pairs("default-address-pool", text.split(","))
+        if fields.keys() != {"base", "size"} or not fields["size"].isdecimal():
+            metavar = _get_metavar("default-address-pool")
             raise ValueError(f"--default-address-pool: {text!r} is not of the form {metavar}")
-        pools.append({"base": pair["base"], "size": int(pair["size"])})
+        pools.append({"base": fields["base"], "size": int(fields["size"])})
     return pools
 
 
@@ -175,7 +179,7 @@ def _parse_ulimits(values: list[str]) -> dict[str, Any]:
             limits[name] = {"Name": name, "Soft": int(soft), "Hard": int(hard or soft)}
         except ValueError as error:
             text = f"{name}={value}"
-            metavar = _metavar_of("default-ulimit")
+            metavar = _get_metavar("default-ulimit")
             raise ValueError(f"--default-ulimit: {text!r} is not of the form {metavar}") from error
     return limits
 

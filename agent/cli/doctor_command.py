@@ -53,9 +53,9 @@ def _diagnose(socket: Path) -> list[str]:
     )
     problems += _diagnose_certificate_file(Path(info.DockerRootDir) / "swarm/certificates/node.crt")
     if info.Swarm.ControlAvailable:
-        managers = _get(socket, "/cluster/status", ReportedCluster)
-        problems += diagnose_managers(managers) + (
-            _diagnose_gateway(socket) if managers.HasQuorum else []
+        cluster = _get(socket, "/cluster/status", ReportedCluster)
+        problems += diagnose_managers(cluster) + (
+            _diagnose_gateway(socket) if cluster.HasQuorum else []
         )
     differences = _get(socket, "/skep/networks/differences", list[str])
     return problems + [f"network: {difference}" for difference in differences]
@@ -72,19 +72,19 @@ def _diagnose_gateway(socket: Path) -> list[str]:
 
 def _diagnose_certificate_file(file: Path) -> list[str]:
     try:
-        content = file.read_bytes()
+        pem = file.read_bytes()
     except FileNotFoundError:
         return []
     except OSError as error:
         return [f"certificate: cannot read {file}: {error.strerror}"]
     from pki.certificates import load_certificate  # noqa: PLC0415 - slow to import
 
-    leaf = load_certificate(content)
+    leaf = load_certificate(pem)
     return diagnose_certificate(
         leaf.not_valid_before_utc, leaf.not_valid_after_utc, datetime.now(UTC)
     )
 
 
-def _get(socket: Path, target: str, kind: type[T]) -> T:
+def _get(socket: Path, target: str, response_type: type[T]) -> T:
     with send_request(socket, "GET", target) as response:
-        return msgspec.json.decode(response.read(), type=kind)
+        return msgspec.json.decode(response.read(), type=response_type)

@@ -28,13 +28,13 @@ def run(parsed: argparse.Namespace) -> int:
     """Print the routes, then a line for each problem; return 0 if there is none."""
     try:
         with send_request(parse_socket_path(parsed.host), "GET", "/cluster/gateway") as response:
-            content = response.read()
+            body = response.read()
     except SkepError as error:
         sys.stderr.write(f"skep gateway status: {error.message}\n")
         return 1
-    status = msgspec.json.decode(content, type=GatewayStatus)
+    status = msgspec.json.decode(body, type=GatewayStatus)
     if parsed.json:
-        sys.stdout.write(content.decode())
+        sys.stdout.write(body.decode())
     else:
         problems = (f"problem: {problem}" for problem in status.Problems)
         for line in (*format_table([_HEADINGS, *map(_format_row, status.Routes)]), *problems):

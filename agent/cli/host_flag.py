@@ -11,7 +11,7 @@ from api.errors import InvalidArgument
 
 
 def add_host_flag(parser: argparse.ArgumentParser, owner: str) -> None:
-    """Add the flag; `owner` names the socket's owner in the help text."""
+    """Add the flag. `owner` starts its help text, as in "the daemon's" socket."""
     parser.add_argument(
         "-H",
         "--host",

@@ -24,8 +24,8 @@ from agent.core.installation import (
     RemoveFile,
     Systemctl,
     WriteFile,
-    configuration_notes,
-    describe,
+    describe_step,
+    list_skipped_settings,
     plan_install,
     plan_restore,
     render_unit,
@@ -33,7 +33,7 @@ from agent.core.installation import (
 from agent.startup.config import read_config
 from api.errors import InvalidArgument
 
-_UNIT = Path(__file__).parents[2] / "packaging/skep.service"
+_SOURCE_TREE_UNIT = Path(__file__).parents[2] / "packaging/skep.service"
 _INSTALLED_UNIT = Path(sys.prefix) / "share/skep/skep.service"
 
 
@@ -68,8 +68,8 @@ def run(parsed: argparse.Namespace) -> int:
             if parsed.restore_docker
             else plan_install(state, unit, replace_docker=parsed.replace_docker)
         )
-        sys.stdout.writelines(f"{describe(step)}\n" for step in steps)
-        sys.stdout.writelines(f"note: {line}\n" for line in configuration_notes(state))
+        sys.stdout.writelines(f"{describe_step(step)}\n" for step in steps)
+        sys.stdout.writelines(f"note: {line}\n" for line in list_skipped_settings(state))
         if parsed.replace_docker and state.docker_units:
             sys.stdout.write("Docker's running containers stop with its daemon.\n")
         if not parsed.yes and not confirm("Continue?"):
@@ -96,7 +96,7 @@ def _inspect_system(root: Path, *, replace_docker: bool) -> InstallState:
     return InstallState(
         has_packaged_unit=any((root / path).exists() for path in PACKAGED_UNITS),
         docker_units=units,
-        has_taken_socket=(root / DOCKER_SOCKET).is_symlink(),
+        is_docker_socket_linked=(root / DOCKER_SOCKET).is_symlink(),
         configuration=_read_valid_config(root / CONFIGURATION) if replace_docker else None,
         docker_configuration=_read_valid_config(root / DOCKER_CONFIGURATION)
         if replace_docker
@@ -108,7 +108,10 @@ _UNIT_PREFIXES = ("lib", "usr/lib", "etc")
 
 
 def _read_valid_config(file: Path) -> dict[str, object] | None:
-    """Return a parsed daemon.json, None if missing. Errors: InvalidArgument if it is invalid."""
+    """Validate and return a parsed daemon.json; None if the file does not exist.
+
+    Errors:  InvalidArgument if the configuration is invalid.
+    """
     if not file.exists():
         return None
     read_config(file, {})
@@ -117,7 +120,7 @@ def _read_valid_config(file: Path) -> dict[str, object] | None:
 
 def _build_unit() -> str:
     """Return the systemd unit that starts this installation's `skep` binary."""
-    template = (_INSTALLED_UNIT if _INSTALLED_UNIT.exists() else _UNIT).read_text()
+    template = (_INSTALLED_UNIT if _INSTALLED_UNIT.exists() else _SOURCE_TREE_UNIT).read_text()
     binary = Path(sys.prefix) / "bin/skep"
     return render_unit(template, str(binary))
 

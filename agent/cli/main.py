@@ -31,7 +31,7 @@ COMMANDS = {
     "version": ("agent.cli.version_command", "show the version"),
 }
 # Separate programs that parse their own command lines.
-_DELEGATED = {
+_EXTERNAL_COMMANDS = {
     "manager": ("agent.cli.manager_command", "run a standalone manager, without an engine")
 }
 
@@ -49,7 +49,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     add_version_flag(parser)
     commands = parser.add_subparsers(dest="command", metavar="COMMAND", required=True)
     requested = argv[0] if argv else ""
-    for name, (module, summary) in _DELEGATED.items():
+    for name, (module, summary) in _EXTERNAL_COMMANDS.items():
         commands.add_parser(name, help=summary, add_help=False)
         if name == requested:
             delegated_code: int = importlib.import_module(module).exec_program(argv[1:])

@@ -10,13 +10,13 @@ from pathlib import Path
 
 from agent.cli.confirmation import confirm
 from agent.cli.host_flag import parse_socket_path
-from agent.core.migration.inventory import Json, is_running, name_of, restart_policy_of
-from agent.core.migration.plan import KINDS, MigrationPlan, plan
+from agent.core.migration.inventory import Json, get_name, get_restart_policy, is_running
+from agent.core.migration.plan import KINDS, MigrationPlan, plan_migration
 from agent.core.migration.requests import keeps_subnets
 from agent.migration.daemon import DaemonClient
 from agent.migration.env import MigrationEnv
 from agent.migration.journal_file import open_journal
-from agent.migration.move import move
+from agent.migration.move import execute_plan
 from agent.migration.progress import ProgressPrinter
 from agent.migration.stack import write_stack
 from agent.migration.swarm import load_swarm, save_swarm
@@ -76,19 +76,19 @@ def run(parsed: argparse.Namespace) -> int:
     """Show the plan, ask for confirmation, and execute it; return 0 if nothing failed."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        old = DaemonClient(parse_socket_path(parsed.source), "the old daemon")
+        docker_api = DaemonClient(parse_socket_path(parsed.source), "the old daemon")
         if parsed.stack_file is not None:
-            return _write_stack(old, parsed.stack_file)
+            return _write_stack(docker_api, parsed.stack_file)
         if parsed.save_swarm is not None:
-            return _save_swarm(old, parsed.save_swarm)
-        new = DaemonClient(parse_socket_path(parsed.host), "the new daemon")
+            return _save_swarm(docker_api, parsed.save_swarm)
+        skep_api = DaemonClient(parse_socket_path(parsed.host), "the new daemon")
         if parsed.load_swarm is not None:
-            return _load_swarm(new, parsed)
-        old_id, info = old.get("/info")["ID"], new.get("/info")
-        if old_id == info["ID"]:
+            return _load_swarm(skep_api, parsed)
+        docker_id, info = docker_api.get("/info")["ID"], skep_api.get("/info")
+        if docker_id == info["ID"]:
             raise InvalidArgument("both addresses belong to the same daemon")
-        with open_journal(Path(info["DockerRootDir"]), old_id) as journal:
-            return _migrate(MigrationEnv(old, new, journal, ProgressPrinter()), parsed)
+        with open_journal(Path(info["DockerRootDir"]), docker_id) as journal:
+            return _migrate(MigrationEnv(docker_api, skep_api, journal, ProgressPrinter()), parsed)
     except (SkepError, OSError) as error:
         sys.stderr.write(f"skep migrate: {error}\n")
     except KeyboardInterrupt:
@@ -103,15 +103,17 @@ def _migrate(env: MigrationEnv, parsed: argparse.Namespace) -> int:
         print_line(f"The move of {names} was interrupted, and is completed or rolled back first.")
         if not parsed.dry_run:
             finish_switchover(env)
-    old_inventory = env.old.inventory()
-    migration = plan(old_inventory, env.new.inventory(), kinds, env.journal.current)
-    for line in (*_summarize(migration), *(f"note: {note}" for note in migration.notes)):
+    docker_inventory = env.docker_api.fetch_inventory()
+    migration_plan = plan_migration(
+        docker_inventory, env.skep_api.fetch_inventory(), kinds, env.journal.current
+    )
+    for line in (*_summarize(migration_plan), *(f"note: {note}" for note in migration_plan.notes)):
         print_line(line)
-    if migration.is_empty or parsed.dry_run:
+    if migration_plan.is_empty or parsed.dry_run:
         return 0
     if not parsed.yes and not confirm("Continue?"):
         return 1
-    if failures := move(env, old_inventory, migration):
+    if failures := execute_plan(env, docker_inventory, migration_plan):
         print_line(f"{failures} could not be moved. Run the command again for the rest.")
         return 1
     print_line("Done.")
@@ -127,49 +129,51 @@ def _parse_kinds(text: str) -> set[str]:
     return kinds
 
 
-def _summarize(migration: MigrationPlan) -> Iterator[str]:
-    if migration.is_empty:
+def _summarize(migration_plan: MigrationPlan) -> Iterator[str]:
+    if migration_plan.is_empty:
         yield (
             "Nothing to transfer."
-            if migration.notes
+            if migration_plan.notes
             else "Everything has been transferred already."
         )
         return
-    megabytes = sum(image.size for image in migration.images) / 1e6
-    yield f"images       {len(migration.images)}, at most {megabytes:.0f} MB"
-    yield f"networks     {_join_names(migration.networks)}"
-    yield f"volumes      {_join_names(migration.volumes)}"
-    yield f"containers   {_join_names(migration.containers)}"
-    if bridges := [network for network in migration.networks if not keeps_subnets(network)]:
+    megabytes = sum(image.size for image in migration_plan.images) / 1e6
+    yield f"images       {len(migration_plan.images)}, at most {megabytes:.0f} MB"
+    yield f"networks     {_join_names(migration_plan.networks)}"
+    yield f"volumes      {_join_names(migration_plan.volumes)}"
+    yield f"containers   {_join_names(migration_plan.containers)}"
+    if bridges := [network for network in migration_plan.networks if not keeps_subnets(network)]:
         yield f"New subnets for: {_join_names(bridges)}"
-    for group in migration.groups:
+    for group in migration_plan.groups:
         if running := list(filter(is_running, group)):
             yield f"Stopped while their data is copied: {_join_names(running)}"
-    if restarting := list(filter(restart_policy_of, migration.containers)):
+    if restarting := list(filter(get_restart_policy, migration_plan.containers)):
         yield f'On Docker the restart policy becomes "no" for: {_join_names(restarting)}'
 
 
 def _join_names(resources: Iterable[Json]) -> str:
-    return ", ".join(map(name_of, resources)) or "none"
+    return ", ".join(map(get_name, resources)) or "none"
 
 
-def _write_stack(old: DaemonClient, file: Path) -> int:
-    sys.stdout.writelines(f"note: {line}\n" for line in write_stack(old, file))
+def _write_stack(docker_api: DaemonClient, file: Path) -> int:
+    sys.stdout.writelines(f"note: {line}\n" for line in write_stack(docker_api, file))
     sys.stdout.write(f"Deploy it with:  docker stack deploy -c {file} NAME\n")
     return 0
 
 
-def _save_swarm(old: DaemonClient, file: Path) -> int:
-    sys.stdout.writelines(f"note: {line}\n" for line in save_swarm(old, file))
+def _save_swarm(docker_api: DaemonClient, file: Path) -> int:
+    sys.stdout.writelines(f"note: {line}\n" for line in save_swarm(docker_api, file))
     sys.stdout.write(f"On a manager of the new swarm, run:  skep migrate --load-swarm {file}\n")
     return 0
 
 
-def _load_swarm(new: DaemonClient, parsed: argparse.Namespace) -> int:
+def _load_swarm(skep_api: DaemonClient, parsed: argparse.Namespace) -> int:
     if parsed.dry_run:
         raise InvalidArgument("--load-swarm has no --dry-run; it only adds missing objects")
     print_line = ProgressPrinter().print_line
-    if failures := load_swarm(new, parsed.load_swarm, print_line, rerun_jobs=parsed.rerun_jobs):
+    if failures := load_swarm(
+        skep_api, parsed.load_swarm, print_line, rerun_jobs=parsed.rerun_jobs
+    ):
         print_line(f"{failures} could not be created. Run the command again for the rest.")
         return 1
     print_line("Done.")

@@ -67,7 +67,7 @@ def run(parsed: argparse.Namespace) -> int:
     try:
         socket = parse_socket_path(parsed.host)
         if parsed.subcommand == "ls":
-            _list(socket)
+            _list_rollouts(socket)
             return 0
         if parsed.subcommand == "status":
             return _show_status(socket, parsed)
@@ -83,16 +83,16 @@ def run(parsed: argparse.Namespace) -> int:
     return 0
 
 
-def _list(socket: Path) -> None:
+def _list_rollouts(socket: Path) -> None:
     with send_request(socket, "GET", "/cluster/rollouts") as response:
         rollouts = msgspec.json.decode(response.read(), type=list[RolloutStatus])
-    _write(format_table([_HEADINGS, *map(_format_row, rollouts)]))
+    _print_lines(format_table([_HEADINGS, *map(_format_row, rollouts)]))
 
 
 def _format_row(rollout: RolloutStatus) -> tuple[str, ...]:
-    step, share = f"{rollout.Step}/{len(rollout.Steps)}", f"{rollout.Share} %"
-    tasks = str(rollout.StableTasks), str(rollout.NewTasks)
-    return (rollout.Service, rollout.Strategy, rollout.State, step, share, *tasks)
+    step, canary_weight = f"{rollout.Step}/{len(rollout.Steps)}", f"{rollout.Share} %"
+    task_counts = str(rollout.StableTasks), str(rollout.NewTasks)
+    return (rollout.Service, rollout.Strategy, rollout.State, step, canary_weight, *task_counts)
 
 
 def _show_status(socket: Path, parsed: argparse.Namespace) -> int:
@@ -106,9 +106,9 @@ def _show_status(socket: Path, parsed: argparse.Namespace) -> int:
     if status.IsStale:
         sys.stderr.write(f"Warning: {NO_LEADER}; this is the last known state\n")
     if parsed.json:
-        _write([msgspec.json.encode(status).decode()])
+        _print_lines([msgspec.json.encode(status).decode()])
     else:
-        _write([format_summary(status), *format_metrics(status.Sides, status.Checks)])
+        _print_lines([format_summary(status), *format_metrics(status.Sides, status.Checks)])
     return 0
 
 
@@ -117,15 +117,15 @@ def _show_history(socket: Path, parsed: argparse.Namespace) -> None:
     if not parsed.json:
         show_history(socket, parsed.service)
     with send_request(socket, "GET", f"{_rollout_path(parsed.service)}s") as response:
-        content = response.read()
+        body = response.read()
     if parsed.json:
-        _write([content.decode().rstrip()])
+        _print_lines([body.decode().rstrip()])
         return
-    for result in msgspec.json.decode(content, type=list[RolloutResult]):
-        _write(["", *format_result(result)])
+    for result in msgspec.json.decode(body, type=list[RolloutResult]):
+        _print_lines(["", *format_result(result)])
 
 
-def _write(lines: Iterable[str]) -> None:
+def _print_lines(lines: Iterable[str]) -> None:
     sys.stdout.writelines(f"{line}\n" for line in lines)
 
 

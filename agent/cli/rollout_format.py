@@ -1,6 +1,7 @@
 """Format the output of `skep rollout status` and `skep rollout history`.
 
-A rollout has two sides: the stable (old) tasks and the canary (new) tasks.
+A rollout has two sides: the stable (old) tasks and the canary (new) tasks. A side's share is its
+percentage of the traffic.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ def format_metrics(sides: Sequence[RolloutSide], checks: Sequence[RolloutCheck])
     """Yield the tables of traffic per side and of analysis checks, each after an empty line."""
     if sides:
         yield ""
-        yield from format_table(_side_rows(sides))
+        yield from format_table(_format_side_rows(sides))
     if checks:
         yield ""
         rows = [(check.Name, check.State, check.Message) for check in checks]
@@ -48,20 +49,23 @@ def format_result(result: RolloutResult) -> Iterator[str]:
         yield f"    {line}".rstrip()
 
 
-def _side_rows(sides: Sequence[RolloutSide]) -> list[tuple[str, ...]]:
+def _format_side_rows(sides: Sequence[RolloutSide]) -> list[tuple[str, ...]]:
     has_request_metrics = sides[0].Requests is not None
     headings = (
         ("REQUESTS", "ERRORS", "P50", "P99") if has_request_metrics else ("CONNECTIONS", "FAILED")
     )
     rows: list[tuple[str, ...]] = [("SIDE", "WANTED", "MEASURED", *headings)]
     for side in sides:
-        shares = side.Side, f"{side.WantedShare} %", _format_amount(side.MeasuredShare, "%")
+        leading_cells = side.Side, f"{side.WantedShare} %", _format_amount(side.MeasuredShare, "%")
         if has_request_metrics:
-            chosen = f" ({side.ChosenRequests} chosen)" if side.ChosenRequests else ""
+            # "Chosen" requests selected their side explicitly, rather than by weight.
+            chosen_suffix = f" ({side.ChosenRequests} chosen)" if side.ChosenRequests else ""
             latencies = _format_amount(side.P50Ms, "ms"), _format_amount(side.P99Ms, "ms")
-            rows.append((*shares, f"{side.Requests}{chosen}", str(side.Errors), *latencies))
+            rows.append(
+                (*leading_cells, f"{side.Requests}{chosen_suffix}", str(side.Errors), *latencies)
+            )
         else:
-            rows.append((*shares, str(side.Connections), str(side.Errors)))
+            rows.append((*leading_cells, str(side.Connections), str(side.Errors)))
     return rows
 
 

@@ -45,7 +45,10 @@ class ExitCode(IntEnum):
 
 
 class RolloutWatch:
-    """Polls the first rollout that it observes until it ends, even across daemon restarts."""
+    """Polls a service's rollout until it ends, even across daemon restarts.
+
+    The watch follows the revision that it sees first, and exits if an update replaces it.
+    """
 
     def __init__(self, socket: Path, service: str, *, is_json: bool, until_paused: bool) -> None:
         self._socket = socket
@@ -115,12 +118,15 @@ class RolloutWatch:
             return ExitCode.COMPLETED
         return ExitCode.ABORTED if status.State == "aborted" else None
 
-    def _poll_service(self, no_rollout: SkepError) -> ExitCode | None:
-        """Poll a service that was created or updated without a rollout, until all tasks run."""
+    def _poll_service(self, no_rollout_error: SkepError) -> ExitCode | None:
+        """Poll a service that was created or updated without a rollout.
+
+        Returns None until all its tasks run. Raises `no_rollout_error` unless it is replicated.
+        """
         service = self._get(self._path, Service)
         mode = service.Spec.Mode.Replicated
         if mode is None:
-            raise no_rollout
+            raise no_rollout_error
         filters = {"service": [service.ID], "desired-state": ["running"], "_up-to-date": ["true"]}
         tasks = self._get(f"/tasks?filters={quote(json.dumps(filters))}", list[Task])
         running = sum(task.Status.State is TaskState.RUNNING for task in tasks)
@@ -136,13 +142,13 @@ class RolloutWatch:
         is_done = update.State not in _IN_PROGRESS and running >= (mode.Replicas or 0)
         return ExitCode.COMPLETED if is_done else None
 
-    def _get(self, target: str, kind: type[T]) -> T:
+    def _get(self, target: str, response_type: type[T]) -> T:
         """Return a decoded response. Errors: Unavailable if a retry may help; ErrorResponse."""
         try:
             with send_request(
                 self._socket, "GET", target, timeout_s=_REQUEST_TIMEOUT_S
             ) as response:
-                return msgspec.json.decode(response.read(), type=kind)
+                return msgspec.json.decode(response.read(), type=response_type)
         except ErrorResponse as error:
             if error.http_status >= http.HTTPStatus.INTERNAL_SERVER_ERROR:
                 raise Unavailable(error.message) from error

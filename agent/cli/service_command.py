@@ -61,11 +61,11 @@ def _run_history(parsed: argparse.Namespace, socket: Path) -> None:
 def show_history(socket: Path, service: str, *, is_json: bool = False) -> None:
     """Print the revisions of a service, newest first."""
     with send_request(socket, "GET", f"/services/{quote(service, safe='')}/revisions") as response:
-        content = response.read()
+        body = response.read()
     if is_json:
-        sys.stdout.write(content.decode())
+        sys.stdout.write(body.decode())
         return
-    revisions = msgspec.json.decode(content, type=list[ServiceRevision])
+    revisions = msgspec.json.decode(body, type=list[ServiceRevision])
     rows = [
         _format_row(revision, older) for revision, older in zip_longest(revisions, revisions[1:])
     ]

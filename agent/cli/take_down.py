@@ -25,15 +25,15 @@ from engine.core.networks.link_names import mac_from_bytes
 from engine.ports.network import BridgeSpec
 
 _SOCKET = Path("/run/skep.sock")
-_CONFIGURATION = Path("/etc/skep/daemon.json")
-_BRIDGE_NAME = "com.docker.network.bridge.name"
+_CONFIG_FILE = Path("/etc/skep/daemon.json")
+_BRIDGE_NAME_OPTION = "com.docker.network.bridge.name"
 _UNITS = ("skep.socket", "skep.service", "skep-backup.timer")
 
 
 def main() -> int:
     """Stop the service and its containers, then clean up the kernel; works without a daemon."""
     try:
-        settings = read_file(_CONFIGURATION)
+        settings = read_file(_CONFIG_FILE)
         exec_root = Path(settings.get("exec-root", "/run/skep"))
         bridges = _list_bridges() if _SOCKET.exists() else []
         if exec_root.is_dir():
@@ -53,11 +53,11 @@ def main() -> int:
 def _list_bridges() -> list[BridgeSpec]:
     with send_request(_SOCKET, "GET", "/networks") as response:
         networks: list[dict[str, Any]] = json.loads(response.read())
-    return [_bridge_spec(network) for network in networks if network["Driver"] == "bridge"]
+    return [_to_bridge_spec(network) for network in networks if network["Driver"] == "bridge"]
 
 
-def _bridge_spec(network: dict[str, Any]) -> BridgeSpec:
-    name = (network["Options"] or {}).get(_BRIDGE_NAME) or f"br-{network['Id'][:12]}"
+def _to_bridge_spec(network: dict[str, Any]) -> BridgeSpec:
+    name = (network["Options"] or {}).get(_BRIDGE_NAME_OPTION) or f"br-{network['Id'][:12]}"
     mac = mac_from_bytes(bytes.fromhex(network["Id"][:8]))
     return BridgeSpec(name=name, mac=mac, addresses=(), mtu=0)
 

@@ -17,12 +17,12 @@ from pathlib import Path
 
 _SOCKET = Path("/run/skep.sock")
 _TIMEOUT_S = 60.0
-_CREDENTIALS = struct.Struct("3i")  # pid, uid, gid: unix(7), SO_PEERCRED
+_UCRED = struct.Struct("3i")  # pid, uid, gid: unix(7), SO_PEERCRED
 
 
 def main() -> int:
     """Stop the daemon gracefully; return 1 if it does not exit in time."""
-    pid = listener_pid(_SOCKET)
+    pid = get_listener_pid(_SOCKET)
     if not _is_started_manually(pid):
         return 0
     sys.stdout.write(f"Stopping the daemon that was started by hand, process {pid}.\n")
@@ -44,15 +44,15 @@ def is_listening(path: Path) -> bool:
         return probe.connect_ex(str(path)) not in {errno.ENOENT, errno.ECONNREFUSED}
 
 
-def listener_pid(path: Path) -> int:
+def get_listener_pid(path: Path) -> int:
     """Return the pid of the process that listens on a socket; 0 if there is no listener."""
     with socket.socket(socket.AF_UNIX) as probe:
         try:
             probe.connect(str(path))
         except OSError:
             return 0
-        raw = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    pid: int = _CREDENTIALS.unpack(raw)[0]
+        raw = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
+    pid: int = _UCRED.unpack(raw)[0]
     return pid
 
 

@@ -1,4 +1,7 @@
-"""`skep upgrade --check`: show the installed version's effects on this node and its cluster."""
+"""`skep upgrade --check`: report what a restart with the installed version would do.
+
+The checks cover this node and its cluster. A schema is the format version of the cluster's state.
+"""
 
 from __future__ import annotations
 
@@ -126,12 +129,12 @@ def _run_checks(
 ) -> Iterator[UpgradeFinding]:
     info = _fetch_info(socket)
     root = data_root or Path(info.get("DockerRootDir") or Settings().data_root)
-    running_version = _running_version(socket) if info else ""
+    running_version = _fetch_running_version(socket) if info else ""
     yield from check_node(
         NodeUpgrade(
             installed=release.version,
             running=running_version,
-            files=[*_stored_files(root, release)],
+            files=[*_list_stored_files(root, release)],
             containers=info.get("ContainersRunning", 0),
             is_live_restore=info.get("LiveRestoreEnabled", True),
         )
@@ -188,8 +191,11 @@ def _fetch_info(socket: Path) -> dict[str, Any]:
     return info
 
 
-def _running_version(socket: Path) -> str:
-    """Return the daemon's Skep version. Releases up to 0.2.0 do not list it as a component."""
+def _fetch_running_version(socket: Path) -> str:
+    """Return the Skep version of the running daemon.
+
+    Releases up to 0.2.0 list no Skep component, and report it in the `Version` field.
+    """
     with send_request(socket, "GET", "/version") as response:
         version = json.loads(response.read())
     versions = {component["Name"]: component["Version"] for component in version["Components"]}
@@ -220,23 +226,25 @@ def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> Clu
     )
 
 
-def _stored_files(root: Path, release: _Release) -> Iterator[StoredFile]:
+def _list_stored_files(root: Path, release: _Release) -> Iterator[StoredFile]:
     """Yield the versioned files that exist in the data root, with their format versions."""
     for name, max_supported in release.files.items():
         path = root / name
         if path.exists():
-            version = _json_version(path) if path.suffix == ".json" else _database_version(path)
+            version = (
+                _read_json_version(path) if path.suffix == ".json" else _read_database_version(path)
+            )
             yield StoredFile(name, version, max_supported)
 
 
-def _json_version(path: Path) -> int | None:
+def _read_json_version(path: Path) -> int | None:
     try:
         return int(json.loads(path.read_bytes()).get("version", _FIRST_VERSION))
     except (OSError, ValueError, AttributeError):
         return None
 
 
-def _database_version(path: Path) -> int | None:
+def _read_database_version(path: Path) -> int | None:
     try:
         with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True)) as database:
             row = database.execute("SELECT version FROM schema").fetchone()

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.cli import daemon_command
-from agent.cli.daemon_flags import flags_as_keys
-from agent.cli.take_over import listener_pid
+from agent.cli.daemon_flags import flags_to_config
+from agent.cli.take_over import get_listener_pid
 from agent.core.claim import LOCK_FILE
 from agent.core.upgrade import UpgradeFinding, check_tls
 from agent.startup.config import DEFAULT_FILE, read_config, read_file
@@ -22,7 +22,7 @@ from api.http.listeners import UnixAddress
 
 INSTALLED_SOURCE_DIR = Path(__file__).parents[2]
 _TIMEOUT_S = 120.0
-_WARNING = "warning: "
+_WARNING_PREFIX = "warning: "
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class CommandLine:
 
 def read_daemon_command_line(socket: Path, data_root: Path) -> CommandLine | None:
     """Return the command line of the daemon that serves a socket; None if it cannot be read."""
-    pids = [listener_pid(socket)]
+    pids = [get_listener_pid(socket)]
     # With socket activation the listener is systemd, so also try the pid in the daemon's lock file.
     # With userns-remap, that file is in the parent of the data root.
     for root in (data_root, data_root.parent):
@@ -49,28 +49,30 @@ def read_daemon_command_line(socket: Path, data_root: Path) -> CommandLine | Non
     return None
 
 
-def check_start(release: Path, command_line: CommandLine) -> Iterator[UpgradeFinding]:
-    """Yield the warnings and errors with which the version in `release` would start."""
-    validated = _run_python(
-        release, command_line, "-m", "agent", "daemon", *command_line.arguments, "--validate"
+def check_start(release_dir: Path, command_line: CommandLine) -> Iterator[UpgradeFinding]:
+    """Yield the warnings and errors with which the version in `release_dir` would start."""
+    validation = _run_python(
+        release_dir, command_line, "-m", "agent", "daemon", *command_line.arguments, "--validate"
     )
-    lines = validated.stderr.splitlines()
-    for warning in (line for line in lines if line.startswith(_WARNING)):
-        yield UpgradeFinding(f"Configuration: {warning.removeprefix(_WARNING)}.")
+    lines = validation.stderr.splitlines()
+    for warning in (line for line in lines if line.startswith(_WARNING_PREFIX)):
+        yield UpgradeFinding(f"Configuration: {warning.removeprefix(_WARNING_PREFIX)}.")
     # Releases up to 0.2.0 have the manager's wiring in manager/manager.py.
-    wiring = "wiring" if (release / "manager/wiring.py").exists() else "manager"
+    wiring = "wiring" if (release_dir / "manager/wiring.py").exists() else "manager"
     imports = f"import agent.daemon, manager.{wiring}"
-    outcome = (
-        validated if validated.returncode else _run_python(release, command_line, "-c", imports)
+    result = (
+        validation
+        if validation.returncode
+        else _run_python(release_dir, command_line, "-c", imports)
     )
-    if outcome.returncode:
-        reason = outcome.stderr.strip().rpartition("\n")[2]
+    if result.returncode:
+        reason = result.stderr.strip().rpartition("\n")[2]
         yield UpgradeFinding(f"The daemon would not start: {reason}", is_blocker=True)
     else:
         yield UpgradeFinding("The daemon will start with its current configuration.")
 
 
-def check_clients(command_line: CommandLine, running: str) -> Iterator[UpgradeFinding]:
+def check_clients(command_line: CommandLine, running_version: str) -> Iterator[UpgradeFinding]:
     """Yield the changes that the installed version causes for clients that connect over TCP."""
     parser = argparse.ArgumentParser(exit_on_error=False)
     daemon_command.add_arguments(parser)
@@ -80,29 +82,29 @@ def check_clients(command_line: CommandLine, running: str) -> Iterator[UpgradeFi
         chdir(command_line.directory),
     ):
         parsed, _ = parser.parse_known_args(command_line.arguments)
-        flags = flags_as_keys(parsed)
+        flags = flags_to_config(parsed)
         config = read_config(parsed.config_file, flags)
-        keys = {**read_file(parsed.config_file or DEFAULT_FILE), **flags}
+        options = {**read_file(parsed.config_file or DEFAULT_FILE), **flags}
         tls = config.access.tls
         if tls is not None and not all(
             isinstance(address, UnixAddress) for address in config.addresses
         ):
             yield from check_tls(
-                running,
-                had_tls=bool(keys.get("tls") or keys.get("tlsverify")),
-                is_verified_by_default="tlsverify" not in keys and tls.verify,
+                running_version,
+                had_tls=bool(options.get("tls") or options.get("tlsverify")),
+                is_verified_by_default="tlsverify" not in options and tls.verify,
             )
 
 
 def _run_python(
-    release: Path, command_line: CommandLine, *argv: str
+    release_dir: Path, command_line: CommandLine, *argv: str
 ) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-P", *argv]
     try:
         return subprocess.run(
             command,
             cwd=command_line.directory,
-            env={**os.environ, "PYTHONPATH": str(release.absolute())},
+            env={**os.environ, "PYTHONPATH": str(release_dir.absolute())},
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,

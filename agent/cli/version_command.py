@@ -14,7 +14,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     del parser
 
 
-def version_line() -> str:
+def format_version_line() -> str:
     """Return the version and build in the format of `docker --version`."""
     return f"Skep version {own_version()}, build {revision() or 'unknown'}"
 

@@ -11,7 +11,7 @@ class _ShowVersion(argparse.Action):
     def __call__(self, parser: argparse.ArgumentParser, *_: object) -> None:
         """Print version and build, and exit."""
         # Imported lazily, because every command loads this module.
-        line = importlib.import_module("agent.cli.version_command").version_line()
+        line = importlib.import_module("agent.cli.version_command").format_version_line()
         sys.stdout.write(f"{line}\n")
         parser.exit()
 

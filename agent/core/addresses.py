@@ -94,21 +94,21 @@ class AmbiguousInterface(BadAddress):
         )
 
 
-_NO_LISTEN = (
+_LISTEN_REQUIRED = (
     "must specify a listening address because the address to advertise is not recognized as a "
     "system address, and a system's IP address to use could not be uniquely identified"
 )
-_BAD_LISTEN = (
+_INVALID_LISTEN = (
     "listen address must be an IP address or network interface (with optional port number)"
 )
-_BAD_ADVERTISE = (
+_INVALID_ADVERTISE = (
     "advertise address must be a non-zero IP address or network interface (with optional port "
     "number)"
 )
-_BAD_DATA_PATH = (
+_INVALID_DATA_PATH = (
     "data path address must be a non-zero IP address or network interface (without a port number)"
 )
-_BAD_DEFAULT = (
+_INVALID_DEFAULT_ADVERTISE = (
     "default advertise address must be a non-zero IP address or network interface (without a "
     "port number)"
 )
@@ -167,9 +167,9 @@ def _resolve_listen(host_interfaces: HostInterfaces, text: str) -> tuple[Address
     host, port = split_host_port(text.removeprefix("tcp://"), DEFAULT_PORT)
     if not host:
         return IPv4Address(0), port
-    address = _interface_address(host_interfaces, host) or _parse_ip(host)
+    address = _find_interface_address(host_interfaces, host) or _parse_ip(host)
     if address is None:
-        raise BadAddress(_BAD_LISTEN)
+        raise BadAddress(_INVALID_LISTEN)
     return address, port
 
 
@@ -178,24 +178,27 @@ def _resolve_advertise(
 ) -> tuple[Address, int]:
     if text:
         host, port = split_host_port(text, port)
-        return _resolve_host(host_interfaces, host, _BAD_ADVERTISE), port
+        return _resolve_host(host_interfaces, host, _INVALID_ADVERTISE), port
     if host_interfaces.default_advertise:
-        return _resolve_host(host_interfaces, host_interfaces.default_advertise, _BAD_DEFAULT), port
+        return _resolve_host(
+            host_interfaces, host_interfaces.default_advertise, _INVALID_DEFAULT_ADVERTISE
+        ), port
     return _find_system_address(host_interfaces), port
 
 
 def _resolve_data_path(host_interfaces: HostInterfaces, text: str) -> str:
-    return str(_resolve_host(host_interfaces, text, _BAD_DATA_PATH)) if text else ""
+    return str(_resolve_host(host_interfaces, text, _INVALID_DATA_PATH)) if text else ""
 
 
 def _resolve_host(host_interfaces: HostInterfaces, host: str, error_message: str) -> Address:
-    address = _interface_address(host_interfaces, host) or _parse_ip(host)
+    address = _find_interface_address(host_interfaces, host) or _parse_ip(host)
     if address is None or address.is_unspecified:
         raise BadAddress(error_message)
     return address
 
 
 def _choose_local(host_interfaces: HostInterfaces, listen: Address, advertise: Address) -> str:
+    """Return an IP address of this machine: the listen, advertise or system address."""
     if not listen.is_unspecified:
         return str(listen)
     if advertise.is_loopback or any(
@@ -205,7 +208,7 @@ def _choose_local(host_interfaces: HostInterfaces, listen: Address, advertise: A
     try:
         return str(_find_system_address(host_interfaces))
     except BadAddress as error:
-        raise BadAddress(_NO_LISTEN) from error
+        raise BadAddress(_LISTEN_REQUIRED) from error
 
 
 def _find_system_address(host_interfaces: HostInterfaces) -> Address:
@@ -220,7 +223,7 @@ def _find_system_address(host_interfaces: HostInterfaces) -> Address:
             _is_in_container_subnet(host_interfaces, ip) for ip in usable
         ):
             continue
-        address = _only_address(interface.name, usable)
+        address = _select_single_address(interface.name, usable)
         if address is None:
             continue
         if chosen is not None:
@@ -231,7 +234,8 @@ def _find_system_address(host_interfaces: HostInterfaces) -> Address:
     return chosen[1]
 
 
-def _only_address(name: str, usable: Sequence[Address]) -> Address | None:
+def _select_single_address(name: str, usable: Sequence[Address]) -> Address | None:
+    """Return an interface's IPv4 address, else its IPv6 address. Errors: AmbiguousAddress."""
     for version in (4, 6):
         match [ip for ip in usable if ip.version == version]:
             case [first, second, *_]:
@@ -241,7 +245,7 @@ def _only_address(name: str, usable: Sequence[Address]) -> Address | None:
     return None
 
 
-def _interface_address(host_interfaces: HostInterfaces, name: str) -> Address | None:
+def _find_interface_address(host_interfaces: HostInterfaces, name: str) -> Address | None:
     """Return an interface's address; None if there is no interface with this name."""
     for interface in host_interfaces.interfaces:
         if interface.name != name:

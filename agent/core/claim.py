@@ -1,4 +1,6 @@
-"""Check that the daemon may use a directory: it is empty, or contains the daemon's marker file.
+"""Check that the daemon may use a directory as its data root or exec root.
+
+The directory must be empty, or contain the daemon's marker file.
 
 A directory without the marker is assumed to belong to another program, whatever its layout. Other
 engines also create `containers`, `volumes` and `swarm`, and the daemon would delete every entry in

@@ -15,7 +15,7 @@ _NO_INODE = "0"
 
 
 class InboundConnections(Struct, frozen=True):
-    """The number of connections waiting to be accepted, and of accepted open ones."""
+    """Counts of TCP connections: `waiting` in the accept queue, and `accepted` and still open."""
 
     waiting: int = 0
     accepted: int = 0
@@ -40,20 +40,20 @@ def count_inbound(*tables: str) -> InboundConnections:
     return InboundConnections(waiting, accepted)
 
 
-def listening_ports(*tables: str) -> set[int]:
+def parse_listening_ports(*tables: str) -> set[int]:
     """Return the ports with a listener, from the contents of /proc/PID/net/tcp and tcp6."""
     rows = (row for table in tables for row in _parse_table(table))
     return {int(port, 16) for port, state, _ in rows if state == _LISTEN}
 
 
-def exposed_tcp_ports(exposed: Iterable[str]) -> set[int]:
+def parse_exposed_tcp_ports(exposed: Iterable[str]) -> set[int]:
     """Return the TCP port numbers from exposed ports such as `80/tcp`."""
     numbers = (port.removesuffix("/tcp") for port in exposed)
     return {int(number) for number in numbers if number.isdecimal()}
 
 
 def _parse_table(table: str) -> Iterator[tuple[str, str, str]]:
-    """Yield each line's port, state and inode."""
+    """Yield the local port (hexadecimal), the state and the inode of each socket."""
     for line in table.splitlines()[1:]:
         columns = line.split()
         yield columns[1].rpartition(":")[2], columns[3], columns[9]

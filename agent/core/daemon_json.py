@@ -19,7 +19,8 @@ _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
 _BYTE_OFFSET = re.compile(r" \(byte (\d+)\)$")
-# The message, the key, a marker for values inside a map or list, and the path inside the value.
+# Matches a msgspec validation error. The groups are the reason, the top-level key, a subscript if
+# the value is inside a map or list, and the remaining path.
 _TYPE_ERROR = re.compile(r"(.*) - at `\$\.([^.\[]+)(\[[^\]]*\])?(.*)`")
 
 
@@ -46,12 +47,17 @@ def describe_type_error(error: msgspec.ValidationError, options: dict[str, Any])
     match = _TYPE_ERROR.fullmatch(str(error))
     if match is None:
         return str(error)
-    reason, key, is_in_map, inner = match.groups()
+    reason, key, subscript, inner_path = match.groups()
     values = options.get(key)
-    if is_in_map and not inner and isinstance(values, dict) and reason.startswith("Expected `str`"):
+    if (
+        subscript
+        and not inner_path
+        and isinstance(values, dict)
+        and reason.startswith("Expected `str`")
+    ):
         name = next(name for name, value in values.items() if not isinstance(value, str))
         return f"{key}: {name}: expected text: write {_quote(values[name])}"
-    return f"{key}: {f'{inner[1:]}: ' if inner else ''}{reason[0].lower()}{reason[1:]}"
+    return f"{key}: {f'{inner_path[1:]}: ' if inner_path else ''}{reason[0].lower()}{reason[1:]}"
 
 
 def _decode_text(content: bytes) -> str:
@@ -68,9 +74,9 @@ def _describe_syntax_error(message: str, raw: bytes) -> str:
     offset = _BYTE_OFFSET.search(message)
     if offset is None:
         return message.partition(" - at")[0]
-    before = raw[: int(offset[1])]
-    line, column = before.count(b"\n") + 1, len(before.rpartition(b"\n")[2].decode(errors="ignore"))
-    rest = raw[len(before) :].lstrip()
+    prefix = raw[: int(offset[1])]
+    line, column = prefix.count(b"\n") + 1, len(prefix.rpartition(b"\n")[2].decode(errors="ignore"))
+    rest = raw[len(prefix) :].lstrip()
     reason = message[: offset.start()].removeprefix("JSON is malformed: ")
     if rest.startswith((b"//", b"/*", b"#")):
         reason = "JSON has no comments"

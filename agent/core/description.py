@@ -7,10 +7,10 @@ from api.types.resources import ResourceObject
 from api.types.system import SystemInfo
 from api.wire_version import version_plugins
 
-_NANOS = 1_000_000_000
+_NANO_CPUS_PER_CPU = 1_000_000_000
 
 
-def describe(info: SystemInfo, version: str) -> NodeDescription:
+def build_node_description(info: SystemInfo, version: str) -> NodeDescription:
     """Return the node description without `TLSInfo`, which comes from the certificate.
 
     `version` is Skep's version, so that `docker node ls` shows the progress of an upgrade.
@@ -27,7 +27,7 @@ def describe(info: SystemInfo, version: str) -> NodeDescription:
         Hostname=info.Name,
         Platform=Platform(Architecture=info.Architecture, OS=info.OSType),
         Resources=ResourceObject(
-            NanoCPUs=info.NCPU * _NANOS,
+            NanoCPUs=info.NCPU * _NANO_CPUS_PER_CPU,
             MemoryBytes=info.MemTotal,
             GenericResources=info.GenericResources or [],
         ),

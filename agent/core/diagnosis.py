@@ -1,4 +1,4 @@
-"""The checks of `skep doctor`: find problems in the reports of a node's daemon and managers."""
+"""The checks of `skep doctor`: find problems in the status of a daemon and its managers."""
 
 from __future__ import annotations
 

@@ -22,19 +22,19 @@ from api.errors import InvalidArgument
 class UnsupportedKey:
     """How to treat a key that Skep does not implement.
 
-    `harmless` lists the accepted values (None accepts all), and `explanation` is the warning for
-    them. Any other value is rejected with the message `refusal`, unless the kernel lacks the
-    feature `kernel_feature`, in which case dockerd ignores the key too. `flag` is the name of
+    `accepted_values` lists the values that are safe to ignore (None accepts all), and `explanation`
+    is the warning for them. Any other value is rejected with `rejection_reason`, unless the kernel
+    lacks `kernel_feature`, in which case dockerd ignores the key too. `flag` is the name of
     dockerd's flag, or "" if there is no flag.
     """
 
     explanation: str = ""
-    harmless: tuple[object, ...] | None = None
-    refusal: str = ""
+    accepted_values: tuple[object, ...] | None = None
+    rejection_reason: str = ""
     kernel_feature: str = ""
     flag: str = ""
     is_list: bool = False
-    is_switch: bool = False
+    is_boolean: bool = False
 
 
 SELINUX = "SELinux"
@@ -44,22 +44,22 @@ _ZERO = (0, "0")
 
 UNSUPPORTED_KEYS: Mapping[str, UnsupportedKey] = {
     "allow-direct-routing": UnsupportedKey(
-        harmless=_OFF,
-        refusal="ports are reached at published addresses only; give a network the option "
+        accepted_values=_OFF,
+        rejection_reason="ports are reached at published addresses only; give a network the option "
         "com.docker.network.bridge.gateway_mode_ipv4=routed instead",
         flag="allow-direct-routing",
-        is_switch=True,
+        is_boolean=True,
     ),
     "allow-nondistributable-artifacts": UnsupportedKey("all layers are pushed", is_list=True),
     "authorization-plugins": UnsupportedKey(
-        harmless=(),
-        refusal="there are no plugins, and requests would pass unchecked",
+        accepted_values=(),
+        rejection_reason="there are no plugins, and requests would pass unchecked",
         flag="authorization-plugin",
         is_list=True,
     ),
     "bridge-accept-fwmark": UnsupportedKey(
-        harmless=("",),
-        refusal="packets with this mark would be dropped",
+        accepted_values=("",),
+        rejection_reason="packets with this mark would be dropped",
         flag="bridge-accept-fwmark",
     ),
     "containerd": UnsupportedKey(_NO_CONTAINERD, flag="containerd"),
@@ -69,30 +69,36 @@ UNSUPPORTED_KEYS: Mapping[str, UnsupportedKey] = {
         _NO_CONTAINERD, flag="containerd-plugins-namespace"
     ),
     "cpu-rt-period": UnsupportedKey(
-        harmless=_ZERO, refusal="containers get no real-time scheduling", flag="cpu-rt-period"
+        accepted_values=_ZERO,
+        rejection_reason="containers get no real-time scheduling",
+        flag="cpu-rt-period",
     ),
     "cpu-rt-runtime": UnsupportedKey(
-        harmless=_ZERO, refusal="containers get no real-time scheduling", flag="cpu-rt-runtime"
+        accepted_values=_ZERO,
+        rejection_reason="containers get no real-time scheduling",
+        flag="cpu-rt-runtime",
     ),
     "cri-containerd": UnsupportedKey(
-        harmless=_OFF,
-        refusal="a kubelet would find no container runtime",
+        accepted_values=_OFF,
+        rejection_reason="a kubelet would find no container runtime",
         flag="cri-containerd",
-        is_switch=True,
+        is_boolean=True,
     ),
     "deprecated-key-path": UnsupportedKey("dockerd ignores it, too"),
     "exec-opts": UnsupportedKey(
         "cgroups are created directly, even under systemd",
-        harmless=("native.cgroupdriver=cgroupfs", "native.cgroupdriver=systemd"),
-        refusal="only native.cgroupdriver is known",
+        accepted_values=("native.cgroupdriver=cgroupfs", "native.cgroupdriver=systemd"),
+        rejection_reason="only native.cgroupdriver is known",
         flag="exec-opt",
         is_list=True,
     ),
-    "experimental": UnsupportedKey("no feature depends on it", flag="experimental", is_switch=True),
+    "experimental": UnsupportedKey(
+        "no feature depends on it", flag="experimental", is_boolean=True
+    ),
     "firewall-backend": UnsupportedKey(
         "the firewall is nftables, which keeps the rules of iptables in force",
-        harmless=("", "nftables", "iptables"),
-        refusal="it is nftables",
+        accepted_values=("", "nftables", "iptables"),
+        rejection_reason="it is nftables",
         flag="firewall-backend",
     ),
     "min-api-version": UnsupportedKey("versions from 1.24 are served"),
@@ -103,34 +109,41 @@ UNSUPPORTED_KEYS: Mapping[str, UnsupportedKey] = {
         "`skep network doctor` shows the state of overlay networks", flag="network-diagnostic-port"
     ),
     "nri-opts": UnsupportedKey(
-        harmless=({"enable": False}, "enable=false"),
-        refusal="there are no NRI plugins, and their adjustments would be missing",
+        accepted_values=({"enable": False}, "enable=false"),
+        rejection_reason="there are no NRI plugins, and their adjustments would be missing",
         flag="nri-opts",
     ),
     "raw-logs": UnsupportedKey(
-        '`"log-format"` sets the log format', flag="raw-logs", is_switch=True
+        '`"log-format"` sets the log format', flag="raw-logs", is_boolean=True
     ),
-    "restart": UnsupportedKey("containers have restart policies", flag="restart", is_switch=True),
+    "restart": UnsupportedKey("containers have restart policies", flag="restart", is_boolean=True),
     "rootless": UnsupportedKey(
-        harmless=_OFF, refusal="the daemon runs as root", flag="rootless", is_switch=True
+        accepted_values=_OFF,
+        rejection_reason="the daemon runs as root",
+        flag="rootless",
+        is_boolean=True,
     ),
     "selinux-enabled": UnsupportedKey(
-        harmless=_OFF,
-        refusal="containers get no SELinux labels",
+        accepted_values=_OFF,
+        rejection_reason="containers get no SELinux labels",
         kernel_feature=SELINUX,
         flag="selinux-enabled",
-        is_switch=True,
+        is_boolean=True,
     ),
     "storage-driver": UnsupportedKey(
         "layers are on overlayfs",
-        harmless=("", "overlay2", "overlayfs"),
-        refusal="layers are on overlayfs; move images from other drivers with docker save and load",
+        accepted_values=("", "overlay2", "overlayfs"),
+        rejection_reason="layers are on overlayfs; "
+        "move images from other drivers with docker save and load",
         flag="storage-driver",
     ),
     "storage-opts": UnsupportedKey(
         "the kernel is not checked",
-        harmless=("overlay2.override_kernel_check=true", "overlay2.override_kernel_check=false"),
-        refusal="it would have no effect: containers get no quota on disk",
+        accepted_values=(
+            "overlay2.override_kernel_check=true",
+            "overlay2.override_kernel_check=false",
+        ),
+        rejection_reason="it would have no effect: containers get no quota on disk",
         flag="storage-opt",
         is_list=True,
     ),
@@ -177,19 +190,20 @@ def filter_unsupported(
 def _check_value(
     key: str, unsupported: UnsupportedKey, value: Any, absent_features: Collection[str]
 ) -> list[str]:
+    """Return the warnings for an unsupported key. Errors: InvalidArgument for a rejected value."""
     values = value if isinstance(value, list) else [value]
-    if unsupported.harmless is not None:
+    if unsupported.accepted_values is not None:
         for item in values:
             if not any(
-                item == harmless and type(item) is type(harmless)
-                for harmless in unsupported.harmless
+                item == accepted and type(item) is type(accepted)
+                for accepted in unsupported.accepted_values
             ):
                 if unsupported.kernel_feature in absent_features:
                     return [
                         f"{key} changes nothing: the kernel has no {unsupported.kernel_feature}"
                     ]
                 raise InvalidArgument(
-                    f"{key}: {format_value(item)} is not supported: {unsupported.refusal}"
+                    f"{key}: {format_value(item)} is not supported: {unsupported.rejection_reason}"
                 )
     return (
         [f"{key} changes nothing: {unsupported.explanation}"]

@@ -21,6 +21,7 @@ def parse_generic_resources(entries: Iterable[str]) -> tuple[GenericResource, ..
     Errors:  InvalidArgument for an item that is not KIND=VALUE, a negative count, a duplicate
              name or count, or a kind that is both discrete and named.
     """
+    # Keyed by (kind, name); the name is "" for a discrete resource.
     resources: dict[tuple[str, str], GenericResource] = {}
     for item in ",".join(entries).split(","):
         if not item:
@@ -29,7 +30,7 @@ def parse_generic_resources(entries: Iterable[str]) -> tuple[GenericResource, ..
         if not (kind and separator and value):
             raise InvalidArgument(f"could not parse GenericResource: '{item}' is not KIND=VALUE")
         is_discrete = value.lstrip("-").isdecimal()
-        if any(other == kind and (is_discrete or not name) for other, name in resources):
+        if any(other_kind == kind and (is_discrete or not name) for other_kind, name in resources):
             raise InvalidArgument(
                 f"could not parse GenericResource: '{kind}' is both counted and named, or counted "
                 "twice"

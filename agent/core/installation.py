@@ -19,11 +19,13 @@ DOCKER_UNITS = ("docker.socket", "docker.service")
 # The content of packaging/deb/daemon.json. A file that still has it was not edited by the user.
 _PACKAGED_CONFIGURATION = {"log-opts": {"max-size": "100m", "max-file": "3"}}
 
-_OWN_FILES = "Skep has its own files"
-_OWN_BRIDGE = f"Docker's bridge keeps its name and addresses; set others in /{CONFIGURATION}"
+_SEPARATE_FILES_REASON = "Skep has its own files"
+_SEPARATE_BRIDGE_REASON = (
+    f"Docker's bridge keeps its name and addresses; set others in /{CONFIGURATION}"
+)
 _SKIPPED_KEYS = {
-    **dict.fromkeys(("data-root", "exec-root", "pidfile", "containerd"), _OWN_FILES),
-    **dict.fromkeys(("bridge", "bip", "fixed-cidr"), _OWN_BRIDGE),
+    **dict.fromkeys(("data-root", "exec-root", "pidfile", "containerd"), _SEPARATE_FILES_REASON),
+    **dict.fromkeys(("bridge", "bip", "fixed-cidr"), _SEPARATE_BRIDGE_REASON),
     "hosts": f"Skep listens on /{SOCKET}; add other addresses in /{CONFIGURATION}",
 }
 
@@ -65,12 +67,12 @@ InstallStep = WriteFile | CreateSymlink | RemoveFile | Systemctl
 class InstallState:
     """The state of the system before the installation.
 
-    `has_taken_socket` means that Docker's socket is a symlink to Skep's. `configuration` and
+    `is_docker_socket_linked` means that Docker's socket is a symlink to Skep's. `configuration` and
     `docker_configuration` are the parsed daemon.json files, None if missing.
     """
 
     has_packaged_unit: bool = False
-    has_taken_socket: bool = False
+    is_docker_socket_linked: bool = False
     docker_units: Sequence[str] = ()
     configuration: Mapping[str, Any] | None = None
     docker_configuration: Mapping[str, Any] | None = None
@@ -85,7 +87,7 @@ def plan_install(state: InstallState, unit: str, *, replace_docker: bool) -> lis
     if replace_docker:
         if state.docker_units:
             steps.append(Systemctl(("disable", "--now", *state.docker_units)))
-        if state.docker_configuration and not _has_own_configuration(state):
+        if state.docker_configuration and not _has_custom_configuration(state):
             merged = _merge_configuration(state.configuration or {}, state.docker_configuration)
             steps.append(WriteFile(CONFIGURATION, merged))
             start_steps.append(Systemctl(("restart", "skep.service")))
@@ -94,14 +96,14 @@ def plan_install(state: InstallState, unit: str, *, replace_docker: bool) -> lis
     return [*steps, *start_steps]
 
 
-def configuration_notes(state: InstallState) -> list[str]:
+def list_skipped_settings(state: InstallState) -> list[str]:
     """Return a note for each Docker setting that is not copied to Skep's configuration."""
-    docker = state.docker_configuration or {}
-    if docker and _has_own_configuration(state):
+    docker_settings = state.docker_configuration or {}
+    if docker_settings and _has_custom_configuration(state):
         return [f"/{DOCKER_CONFIGURATION} is not taken over: /{CONFIGURATION} has your settings"]
     return [
         f'"{key}": {json.dumps(value)} is not taken over: {_SKIPPED_KEYS[key]}'
-        for key, value in docker.items()
+        for key, value in docker_settings.items()
         if key in _SKIPPED_KEYS
     ]
 
@@ -114,21 +116,21 @@ def render_unit(template: str, program: str) -> str:
     return template.replace("/usr/bin/skep", quoted)
 
 
-def _has_own_configuration(state: InstallState) -> bool:
+def _has_custom_configuration(state: InstallState) -> bool:
     return state.configuration not in (None, _PACKAGED_CONFIGURATION)
 
 
 def plan_restore(state: InstallState) -> list[InstallStep]:
     """Return the steps to re-enable Docker; Skep keeps running on its own socket."""
     steps: list[InstallStep] = [RemoveFile(TMPFILES_CONF)]
-    if state.has_taken_socket:
+    if state.is_docker_socket_linked:
         steps.append(RemoveFile(DOCKER_SOCKET))
     if state.docker_units:
         steps.append(Systemctl(("enable", "--now", *state.docker_units)))
     return steps
 
 
-def describe(step: InstallStep) -> str:
+def describe_step(step: InstallStep) -> str:
     """Return a line that describes a step."""
     match step:
         case WriteFile():

@@ -24,8 +24,8 @@ def merge_updates(first: OverlayUpdate, second: OverlayUpdate) -> OverlayUpdate:
         return second
     networks = {update.network_id: update for update in first.networks}
     for update in second.networks:
-        before = networks.get(update.network_id)
-        networks[update.network_id] = update if before is None else _merge_network(before, update)
+        earlier = networks.get(update.network_id)
+        networks[update.network_id] = update if earlier is None else _merge_network(earlier, update)
     keys = first.keys if second.keys is None else second.keys
     return replace(first, networks=tuple(networks.values()), keys=keys, sequence=second.sequence)
 
@@ -52,17 +52,19 @@ def _merge_network(first: NetworkUpdate, second: NetworkUpdate) -> NetworkUpdate
 
 def _merge_targets(first: NetworkUpdate, second: NetworkUpdate) -> tuple[TargetsChange, ...]:
     """Merge changes of load-balancer targets; a full service entry supersedes earlier changes."""
-    replaced = {service.id for service in second.services}.union(second.removed_services)
+    replaced_services = {service.id for service in second.services}.union(second.removed_services)
     merged = {
-        change.service_id: change for change in first.targets if change.service_id not in replaced
+        change.service_id: change
+        for change in first.targets
+        if change.service_id not in replaced_services
     }
     for change in second.targets:
-        before = merged.get(change.service_id, TargetsChange(service_id=change.service_id))
+        earlier = merged.get(change.service_id, TargetsChange(service_id=change.service_id))
         removed_now = set(change.removed)
         remaining = {
-            key: weight for key, weight in before.targets.items() if key not in removed_now
+            key: weight for key, weight in earlier.targets.items() if key not in removed_now
         }
-        removed = dict.fromkeys((*before.removed, *change.removed))
+        removed = dict.fromkeys((*earlier.removed, *change.removed))
         merged[change.service_id] = replace(
             change,
             targets={**remaining, **change.targets},

@@ -6,7 +6,7 @@ from api.errors import InvalidArgument, Unsupported
 from api.types.container_spec import Privileges, SeccompOptions, SELinuxContext
 
 
-def security_options(privileges: Privileges | None) -> list[str]:
+def build_security_options(privileges: Privileges | None) -> list[str]:
     """Return the SecurityOpt of a container.
 
     Errors:  Unsupported for Windows credential specs, InvalidArgument.

@@ -56,8 +56,8 @@ PROGRAMS = (
     ),
     Requirement(("git",), "docker build from repositories", _packages("git"), is_required=False),
 )
-PROXY = Requirement(("haproxy",), "the HTTP gateway", _packages("haproxy"), is_required=False)
-FEATURES = (
+HAPROXY = Requirement(("haproxy",), "the HTTP gateway", _packages("haproxy"), is_required=False)
+KERNEL_FEATURES = (
     Requirement(("overlay",), "images and containers (overlayfs)", {}),
     Requirement(("veth",), "networks", {}),
     Requirement(("bridge",), "networks", {}),
@@ -77,7 +77,7 @@ def find_missing(
     ]
 
 
-def install_command(missing: Sequence[Requirement], package_manager: str) -> str:
+def format_install_command(missing: Sequence[Requirement], package_manager: str) -> str:
     """Return the command that installs the missing packages, "" if no package would help."""
     names = dict.fromkeys(
         requirement.packages[package_manager]

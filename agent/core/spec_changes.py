@@ -12,11 +12,11 @@ from api.types.services import ServiceSpec
 
 def describe_changes(before: ServiceSpec, after: ServiceSpec) -> list[str]:
     """Return the changed parts of a service's tasks, such as `Image` and `secret db`."""
-    old, new = _comparable_parts(before), _comparable_parts(after)
+    old, new = _flatten_spec(before), _flatten_spec(after)
     return [name for name in {**old, **new} if old.get(name) != new.get(name)]
 
 
-def _comparable_parts(spec: ServiceSpec) -> Mapping[str, object]:
+def _flatten_spec(spec: ServiceSpec) -> Mapping[str, object]:
     container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
     return {
         **dict(_iter_fields(container, "Env", "Secrets", "Configs")),

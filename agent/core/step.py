@@ -43,7 +43,7 @@ class ControllerCall(Enum):
 
 @dataclass(frozen=True, slots=True)
 class TaskStep:
-    """A call, and the task's state and message after its success."""
+    """A controller call, and the state and status message that the task has if it succeeds."""
 
     call: ControllerCall
     state: TaskState
@@ -59,7 +59,7 @@ _START = TaskStep(ControllerCall.START, TaskState.RUNNING, "started")
 _WAIT = TaskStep(ControllerCall.WAIT, TaskState.COMPLETE, "finished")
 _SHUT_DOWN = TaskStep(ControllerCall.SHUT_DOWN, TaskState.SHUTDOWN, "shutdown")
 
-_TABLE: dict[TaskState, dict[Intent, TaskStep | None]] = {
+_TRANSITIONS: dict[TaskState, dict[Intent, TaskStep | None]] = {
     TaskState.NEW: {Intent.HOLD: _ACCEPT, Intent.RUN: _ACCEPT, Intent.STOP: _SHUT_DOWN},
     TaskState.PENDING: {Intent.HOLD: _ACCEPT, Intent.RUN: _ACCEPT, Intent.STOP: _SHUT_DOWN},
     TaskState.ASSIGNED: {Intent.HOLD: _ACCEPT, Intent.RUN: _ACCEPT, Intent.STOP: _SHUT_DOWN},
@@ -81,7 +81,7 @@ _TABLE: dict[TaskState, dict[Intent, TaskStep | None]] = {
 }
 
 
-def intent_of(desired: TaskState) -> Intent:
+def to_intent(desired: TaskState) -> Intent:
     """Return the intent of a desired state. COMPLETE, the desired state of job tasks, means RUN.
 
     A desired state before READY is treated as READY, the first state in which a task can wait.
@@ -93,10 +93,10 @@ def intent_of(desired: TaskState) -> Intent:
 
 def next_step(state: TaskState, desired: TaskState) -> TaskStep | None:
     """Return the next step for a task in this state; None if there is none."""
-    return _TABLE[state][intent_of(desired)]
+    return _TRANSITIONS[state][to_intent(desired)]
 
 
-def failure_state(state: TaskState) -> TaskState:
+def get_failure_state(state: TaskState) -> TaskState:
     """Return a task's final state after a step from `state` has failed."""
     return TaskState.REJECTED if state < TaskState.STARTING else TaskState.FAILED
 

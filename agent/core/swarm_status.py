@@ -47,8 +47,8 @@ class SwarmStatus:
         return self.role is NodeRole.MANAGER
 
 
-def local_state(status: SwarmStatus) -> LocalNodeState:
-    """Return the state for GET /info."""
+def get_local_node_state(status: SwarmStatus) -> LocalNodeState:
+    """Return `LocalNodeState` for GET /info."""
     if not status.in_swarm:
         return LocalNodeState.INACTIVE
     if status.manager is ManagerPhase.LOCKED:
@@ -58,17 +58,17 @@ def local_state(status: SwarmStatus) -> LocalNodeState:
     return LocalNodeState.ACTIVE if status.has_session else LocalNodeState.PENDING
 
 
-def has_control(status: SwarmStatus) -> bool:
+def is_control_available(status: SwarmStatus) -> bool:
     """Return whether the local manager serves the cluster API (`ControlAvailable` in GET /info)."""
     return status.in_swarm and status.manager is ManagerPhase.SERVING
 
 
-def ping_header(status: SwarmStatus) -> str:
+def format_ping_header(status: SwarmStatus) -> str:
     """Return the `Swarm` header of GET /_ping."""
-    state = local_state(status)
+    state = get_local_node_state(status)
     if state is not LocalNodeState.ACTIVE:
         return state
-    return f"{state}/{'manager' if has_control(status) else 'worker'}"
+    return f"{state}/{'manager' if is_control_available(status) else 'worker'}"
 
 
 def manager_unavailable_error(status: SwarmStatus) -> SkepError | None:

@@ -10,7 +10,11 @@ import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from agent.core.task_to_container import TemplateNodeInfo, container_spec, template_context
+from agent.core.task_to_container import (
+    TemplateNodeInfo,
+    build_template_context,
+    expand_container_spec,
+)
 from api.container_templates import TEMPLATE_NAME
 from api.errors import InvalidArgument, NotFound
 from api.templates.errors import CallError, excerpt
@@ -61,10 +65,11 @@ def build_task_files(
 
     Errors:  MissingDependency, TemplateError, InvalidArgument for an owner that is not a number.
     """
-    spec = container_spec(task, node)
+    spec = expand_container_spec(task, node)
     task_secrets: dict[str, bytes] = {}
     task_configs: dict[str, bytes] = {}
-    files: list[tuple[FileTarget, str, bytes, Driver | None]] = []
+    # For each file: its owner and mode, its path, its content, and its template driver.
+    unexpanded_files: list[tuple[FileTarget, str, bytes, Driver | None]] = []
     for secret_ref in spec.Secrets:
         secret = secrets.get(secret_ref.SecretID)
         if secret is None:
@@ -72,7 +77,7 @@ def build_task_files(
         if secret_ref.File is not None:
             task_secrets[secret_ref.File.Name] = secret.Data
             path = _resolve_path(_SECRETS_DIR, secret_ref.File.Name or secret.Name)
-            files.append((secret_ref.File, path, secret.Data, secret.Templating))
+            unexpanded_files.append((secret_ref.File, path, secret.Data, secret.Templating))
     for config_ref in spec.Configs:
         config = configs.get(config_ref.ConfigID)
         if config is None:
@@ -80,13 +85,13 @@ def build_task_files(
         if config_ref.File is not None:
             task_configs[config_ref.File.Name] = config.Data
             path = _resolve_path("/", config_ref.File.Name or config.Name)
-            files.append((config_ref.File, path, config.Data, config.Templating))
+            unexpanded_files.append((config_ref.File, path, config.Data, config.Templating))
     functions = payload_functions(
         secret=_make_lookup("secret", task_secrets),
         config=_make_lookup("config", task_configs),
         env=_make_lookup("env", _parse_env(spec.Env), b""),
     )
-    context = template_context(task, node).to_record()
+    context = build_template_context(task, node).to_record()
 
     def expand(data: bytes, templating: Driver | None) -> bytes:
         if templating is None or not templating.Name:
@@ -103,7 +108,7 @@ def build_task_files(
             mode=target.Mode & _MODE_MASK,
             content=expand(data, templating),
         )
-        for target, path, data, templating in files
+        for target, path, data, templating in unexpanded_files
     ]
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from agent.core.privileges import security_options
+from agent.core.privileges import build_security_options
 from api.container_templates import TemplateContext, expand_container
 from api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from api.templates.limits import Budget
@@ -28,7 +28,7 @@ from api.types.tasks import READY_PORT_LABEL
 LABEL_PREFIX = "com.docker.swarm."
 # Marks swarm networks that represent a node's predefined network: host, none or bridge.
 PREDEFINED_LABEL = "com.docker.swarm.predefined"
-_NANOS = 1_000_000_000
+_NS_PER_S = 1_000_000_000
 _RESOURCE_ENV_PREFIX = "DOCKER_RESOURCE_"
 
 
@@ -58,32 +58,34 @@ def build_task_container(
     Errors:  InvalidArgument and others for an invalid spec, TemplateError; Unsupported for features
              that this node lacks; NoSuchNetwork.
     """
-    spec = container_spec(task, node)
+    spec = expand_container_spec(task, node)
     host_config = replace(
-        _host_config(task, spec), NetworkMode=_network_mode(task, networks), **_limits(task)
+        _build_host_config(task, spec),
+        NetworkMode=_choose_network_mode(task, networks),
+        **_build_resource_limits(task),
     )
     request = ContainerCreateRequest(
-        Labels=_labels(task, spec),
+        Labels=_build_labels(task, spec),
         StopSignal=spec.StopSignal or UNSET,
         StopTimeout=_stop_timeout_s(spec),
         Tty=spec.TTY,
         OpenStdin=spec.OpenStdin,
         User=spec.User,
-        Env=[*spec.Env, *_resource_env(task.GenericResources)] or None,
+        Env=[*spec.Env, *_build_resource_env(task.GenericResources)] or None,
         Hostname=spec.Hostname,
         WorkingDir=spec.Dir,
         Image=spec.Image,
-        ExposedPorts={port: {} for port in _port_bindings(task)} or UNSET,
+        ExposedPorts={port: {} for port in _build_port_bindings(task)} or UNSET,
         Healthcheck=spec.Healthcheck or UNSET,
         Entrypoint=spec.Command or None,
         Cmd=spec.Args or None,
         HostConfig=host_config,
-        NetworkingConfig=_networking_config(task, networks),
+        NetworkingConfig=_build_networking_config(task, networks),
     )
     return TaskContainer(task_name(task), request)
 
 
-def container_spec(task: AssignedTask, node: TemplateNodeInfo) -> ContainerSpec:
+def expand_container_spec(task: AssignedTask, node: TemplateNodeInfo) -> ContainerSpec:
     """Return the task's container spec with its placeholders filled in.
 
     Errors:  Unsupported for tasks without a container, TemplateError.
@@ -91,10 +93,10 @@ def container_spec(task: AssignedTask, node: TemplateNodeInfo) -> ContainerSpec:
     spec = task.Spec.ContainerSpec
     if spec is None or task.Spec.Runtime not in {"", "container"}:
         raise Unsupported(f'tasks of runtime "{task.Spec.Runtime}" are not supported by this node')
-    return expand_container(spec, template_context(task, node), Budget(is_stored=True))
+    return expand_container(spec, build_template_context(task, node), Budget(is_stored=True))
 
 
-def template_context(task: AssignedTask, node: TemplateNodeInfo) -> TemplateContext:
+def build_template_context(task: AssignedTask, node: TemplateNodeInfo) -> TemplateContext:
     """Return the values of this task's placeholders."""
     return TemplateContext(
         service_id=task.ServiceID,
@@ -106,11 +108,11 @@ def template_context(task: AssignedTask, node: TemplateNodeInfo) -> TemplateCont
         node_architecture=node.architecture,
         task_id=task.ID,
         task_name=task_name(task),
-        task_slot=_slot(task),
+        task_slot=_format_slot(task),
     )
 
 
-def http_port(task: AssignedTask) -> int:
+def get_http_port(task: AssignedTask) -> int:
     """Return the port to which the gateway or a proxy sends a task's requests; 0 for none."""
     label = task.ServiceLabels.get(PORT_LABEL) or task.ServiceLabels.get(READY_PORT_LABEL, "")
     digits = re.search("[0-9]{1,5}", label)  # the label may have quotes, or end with `/tcp`
@@ -119,14 +121,15 @@ def http_port(task: AssignedTask) -> int:
 
 def task_name(task: AssignedTask) -> str:
     """Return the name of a task and of its container: `<service>.<slot>.<id>`."""
-    return f"{task.ServiceName}.{_slot(task)}.{task.ID}"
+    return f"{task.ServiceName}.{_format_slot(task)}.{task.ID}"
 
 
-def _slot(task: AssignedTask) -> str:
+def _format_slot(task: AssignedTask) -> str:
+    """Return the task's slot (replica number), or the node id for a task of a global service."""
     return str(task.Slot) if task.Slot else task.NodeID
 
 
-def _labels(task: AssignedTask, spec: ContainerSpec) -> dict[str, str]:
+def _build_labels(task: AssignedTask, spec: ContainerSpec) -> dict[str, str]:
     task_labels = {
         "task": "",
         "task.id": task.ID,
@@ -138,11 +141,11 @@ def _labels(task: AssignedTask, spec: ContainerSpec) -> dict[str, str]:
     return {**spec.Labels, **{LABEL_PREFIX + name: value for name, value in task_labels.items()}}
 
 
-def _host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:
+def _build_host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:
     dns = spec.DNSConfig
     return HostConfig(
         GroupAdd=spec.Groups or None,
-        PortBindings=_port_bindings(task) or None,
+        PortBindings=_build_port_bindings(task) or None,
         Mounts=[_check_mount(mount) for mount in spec.Mounts] or UNSET,
         ReadonlyRootfs=spec.ReadOnly,
         Isolation=spec.Isolation,
@@ -154,8 +157,8 @@ def _host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:
         Dns=dns.Nameservers or None if dns else None,
         DnsSearch=dns.Search or None if dns else None,
         DnsOptions=dns.Options or None if dns else None,
-        ExtraHosts=_extra_hosts(spec.Hosts) or None,
-        SecurityOpt=security_options(spec.Privileges) or None,
+        ExtraHosts=_to_extra_hosts(spec.Hosts) or None,
+        SecurityOpt=build_security_options(spec.Privileges) or None,
         LogConfig=(
             LogConfig(task.LogDriver.Name, task.LogDriver.Options or None)
             if task.LogDriver
@@ -171,13 +174,13 @@ def _check_mount(mount: Mount) -> Mount:
     return mount
 
 
-def _extra_hosts(lines: list[str]) -> list[str]:
+def _to_extra_hosts(lines: list[str]) -> list[str]:
     """Convert lines in the form of hosts(5) to `name:address`, with the first name only."""
     rows = (line.split() for line in lines)
     return [f"{names[0]}:{address}" for address, *names in filter(None, rows) if names]
 
 
-def _port_bindings(task: AssignedTask) -> dict[str, list[PortBinding] | None]:
+def _build_port_bindings(task: AssignedTask) -> dict[str, list[PortBinding] | None]:
     """Return the bindings of the ports that are published in host mode."""
     bindings: dict[str, list[PortBinding] | None] = {}
     for port in task.Ports:
@@ -188,7 +191,7 @@ def _port_bindings(task: AssignedTask) -> dict[str, list[PortBinding] | None]:
     return bindings
 
 
-def _limits(task: AssignedTask) -> dict[str, int | None]:
+def _build_resource_limits(task: AssignedTask) -> dict[str, int | None]:
     """Return the task's resource limits as HostConfig fields. Reservations are not enforced."""
     resources = task.Spec.Resources
     limits = resources.Limits if resources else None
@@ -202,11 +205,12 @@ def _limits(task: AssignedTask) -> dict[str, int | None]:
             "PidsLimit": limits.Pids or None,
         }
     if resources.SwapBytes is not None:
-        fields["MemorySwap"] = _memory_and_swap(resources, resources.SwapBytes)
+        fields["MemorySwap"] = _compute_memory_swap(resources, resources.SwapBytes)
     return fields
 
 
-def _memory_and_swap(resources: ResourceRequirements, swap_bytes: int) -> int:
+def _compute_memory_swap(resources: ResourceRequirements, swap_bytes: int) -> int:
+    """Return `MemorySwap`, the limit of memory plus swap; -1 means unlimited swap."""
     if swap_bytes < 0:
         return -1
     if resources.Limits is None or not resources.Limits.MemoryBytes:
@@ -214,7 +218,7 @@ def _memory_and_swap(resources: ResourceRequirements, swap_bytes: int) -> int:
     return resources.Limits.MemoryBytes + swap_bytes
 
 
-def _resource_env(resources: list[GenericResource]) -> list[str]:
+def _build_resource_env(resources: list[GenericResource]) -> list[str]:
     """Return the `DOCKER_RESOURCE_*` environment variables for the assigned generic resources."""
     by_kind: dict[str, list[str]] = {}
     for resource in resources:
@@ -234,14 +238,14 @@ def _stop_timeout_s(spec: ContainerSpec) -> int | None:
     """Return the grace period in seconds, rounded up; None for the engine's default."""
     if spec.StopGracePeriod is None:
         return None
-    return -(-spec.StopGracePeriod // _NANOS)
+    return -(-spec.StopGracePeriod // _NS_PER_S)
 
 
 def _is_predefined(network: ClusterNetwork) -> bool:
     return network.Spec.Labels.get(PREDEFINED_LABEL) == "true"
 
 
-def _network_mode(task: AssignedTask, networks: Mapping[str, ClusterNetwork]) -> str:
+def _choose_network_mode(task: AssignedTask, networks: Mapping[str, ClusterNetwork]) -> str:
     """Return the network mode: a predefined network's name, else the first network's.
 
     The ingress network is the mode only for tasks without another network.
@@ -257,7 +261,7 @@ def _network_mode(task: AssignedTask, networks: Mapping[str, ClusterNetwork]) ->
     return ""
 
 
-def _networking_config(
+def _build_networking_config(
     task: AssignedTask, networks: Mapping[str, ClusterNetwork]
 ) -> NetworkingConfig | None:
     """Return the endpoints on the cluster's networks, with the addresses from the managers."""
@@ -268,12 +272,13 @@ def _networking_config(
         network = networks[attachment.NetworkID]
         # No aliases here: they resolve to the service's VIP, and arrive with overlay updates.
         endpoints[network.ID] = EndpointSettings(
-            IPAMConfig=_ipam_config(attachment.Addresses), DriverOpts=attachment.DriverOpts or None
+            IPAMConfig=_build_ipam_config(attachment.Addresses),
+            DriverOpts=attachment.DriverOpts or None,
         )
     return NetworkingConfig(EndpointsConfig=endpoints) if endpoints else None
 
 
-def _ipam_config(addresses: list[str]) -> EndpointIPAMConfig | None:
+def _build_ipam_config(addresses: list[str]) -> EndpointIPAMConfig | None:
     """Return the addresses that the managers allocated, without their prefix lengths."""
     ips = [address.partition("/")[0] for address in addresses]
     ipv4 = [ip for ip in ips if ":" not in ip]

@@ -1,4 +1,8 @@
-"""Predict the effects of starting another version of Skep on a node and its cluster."""
+"""The checks of `skep upgrade --check`: predict the effects of starting another Skep version.
+
+A schema is the format version of the cluster's replicated state. `FIRST_READERS` maps each schema
+to the first release that can read it: 1 to 0.1.0, and 2 to 0.2.0.
+"""
 
 from __future__ import annotations
 
@@ -104,10 +108,10 @@ def _check_containers(node: NodeUpgrade) -> UpgradeFinding:
 
 
 def check_tls(
-    running: str, *, had_tls: bool, is_verified_by_default: bool
+    running_version: str, *, had_tls: bool, is_verified_by_default: bool
 ) -> Iterator[UpgradeFinding]:
     """Yield the changes in TLS behaviour for TCP clients when upgrading from release 0.1.0."""
-    if running != FIRST_READERS[1]:
+    if running_version != FIRST_READERS[1]:
         return
     if is_verified_by_default:
         yield UpgradeFinding(
@@ -122,9 +126,9 @@ def check_tls(
         )
 
 
-def check_file_modes(running: str, services: Iterable[Service]) -> Iterator[UpgradeFinding]:
+def check_file_modes(running_version: str, services: Iterable[Service]) -> Iterator[UpgradeFinding]:
     """Warn about services with a secret or config of mode 0, which meant 0444 before 0.3.0."""
-    if running not in (FIRST_READERS[1], FIRST_READERS[2]):
+    if running_version not in (FIRST_READERS[1], FIRST_READERS[2]):
         return
     names = [service.Spec.Name for service in services if _has_file_of_mode_zero(service)]
     if names:
@@ -174,10 +178,10 @@ def check_cluster(cluster: ClusterUpgrade) -> Iterator[UpgradeFinding]:
             "This manager will be locked after the restart: run `docker swarm unlock` with the "
             "key that `docker swarm unlock-key` shows now, before you restart the next one."
         )
-    behind = [manager for manager in others if manager.version != cluster.installed]
-    if local is not None and local.is_leader and behind:
+    outdated = [manager for manager in others if manager.version != cluster.installed]
+    if local is not None and local.is_leader and outdated:
         yield UpgradeFinding(
-            f"This manager leads: upgrade {_format_managers(behind)} first, and this one last."
+            f"This manager leads: upgrade {_format_managers(outdated)} first, and this one last."
         )
 
 
@@ -218,9 +222,9 @@ def _check_schema(cluster: ClusterUpgrade, others: Sequence[ManagerVersion]) -> 
             f"With this restart the cluster's state goes from schema {current} to {next_schema}. "
             f"There is no way back: managers then need {_describe_release(next_schema)}."
         )
-    behind = [manager for manager in others if manager.schema <= current]
+    outdated = [manager for manager in others if manager.schema <= current]
     return UpgradeFinding(
-        f"The cluster's state stays at schema {current} until {_format_managers(behind)} can "
+        f"The cluster's state stays at schema {current} until {_format_managers(outdated)} can "
         "read a newer one. Until then, this manager can return to its old version."
     )
 

@@ -1,4 +1,4 @@
-"""API client for the old and the new daemon of a migration."""
+"""Engine API client that `skep migrate` uses for both Docker and Skep."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from agent.adapters.unix_http import ErrorResponse, send_request
-from agent.core.migration.inventory import Inventory, root_ids_of
+from agent.core.migration.inventory import Inventory, get_root_ids
 from api.errors import SkepError, Unavailable
 
 _TIMEOUT_S = 600.0
@@ -21,7 +21,7 @@ _CHUNK_BYTES = 1 << 20
 
 
 class DaemonError(SkepError):
-    """The daemon responded with an error, or a step on it failed."""
+    """The daemon responded with an error, or a migration step failed on it."""
 
 
 class DaemonClient:
@@ -39,8 +39,8 @@ class DaemonClient:
     def post(self, target: str, body: Mapping[str, object] | None = None) -> Any:
         """Send a request, and return the decoded response, None for an empty one."""
         with self._request("POST", target, body) as response:
-            content = response.read()
-        return json.loads(content) if content.strip() else None
+            response_body = response.read()
+        return json.loads(response_body) if response_body.strip() else None
 
     def delete(self, target: str) -> None:
         """Send a DELETE request."""
@@ -60,7 +60,7 @@ class DaemonClient:
         ) as response:
             return response.read()
 
-    def inventory(self) -> Inventory:
+    def fetch_inventory(self) -> Inventory:
         """Return all objects, with containers and networks as `inspect` shows them."""
         containers = self.get("/containers/json?all=1")
         return Inventory(
@@ -70,10 +70,10 @@ class DaemonClient:
             containers=[
                 self.get(f"/containers/{container['Id']}/json") for container in containers
             ],
-            root_ids=root_ids_of(self.get("/info")),
+            root_ids=get_root_ids(self.get("/info")),
         )
 
-    def states(self) -> dict[str, str]:
+    def fetch_container_states(self) -> dict[str, str]:
         """Return a map from each container's name and id to its state."""
         return {
             ref.removeprefix("/"): container["State"]
@@ -81,7 +81,7 @@ class DaemonClient:
             for ref in (container["Id"], *container["Names"])
         }
 
-    def link_target(self, container_id: str, path: str) -> str:
+    def read_link(self, container_id: str, path: str) -> str:
         """Return the absolute target of a symbolic link in a container, "" for any other path."""
         target = with_query(f"/containers/{container_id}/archive", path=path)
         with suppress(DaemonError), self._request("HEAD", target) as response:

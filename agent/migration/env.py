@@ -11,9 +11,9 @@ from agent.migration.progress import ProgressPrinter
 
 @dataclass(frozen=True, slots=True)
 class MigrationEnv:
-    """Both daemons, the journal, and the progress output."""
+    """API clients for Docker and Skep, the journal, and the progress output."""
 
-    old: DaemonClient
-    new: DaemonClient
+    docker_api: DaemonClient
+    skep_api: DaemonClient
     journal: JournalFile
     progress: ProgressPrinter

@@ -1,4 +1,4 @@
-"""Transfer images by piping `docker save` on the old daemon into `docker load` on the new one."""
+"""Transfer images by piping `docker save` on Docker into `docker load` on Skep."""
 
 from __future__ import annotations
 
@@ -7,38 +7,40 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from agent.core.migration.inventory import Json
-from agent.core.migration.plan import ImageMove
+from agent.core.migration.plan import ImageTransfer
 from agent.migration.daemon import DaemonClient, DaemonError, with_query
 from agent.migration.env import MigrationEnv
 
 
-def group_by_base_layer(old: DaemonClient, images: Sequence[ImageMove]) -> list[list[ImageMove]]:
+def group_by_base_layer(
+    docker_api: DaemonClient, images: Sequence[ImageTransfer]
+) -> list[list[ImageTransfer]]:
     """Group tagged images by base layer, so that shared layers are transferred only once."""
-    groups: dict[str, list[ImageMove]] = {}
+    groups: dict[str, list[ImageTransfer]] = {}
     for image in images:
         layers = []
         if image.names:
             with suppress(DaemonError):  # The transfer fails later, and reports the error.
-                layers = old.get(f"/images/{image.image_id}/json")["RootFS"].get("Layers")
+                layers = docker_api.get(f"/images/{image.image_id}/json")["RootFS"].get("Layers")
         groups.setdefault(layers[0] if layers else image.image_id, []).append(image)
     return list(groups.values())
 
 
-def copy_images(env: MigrationEnv, images: Sequence[ImageMove]) -> None:
+def copy_images(env: MigrationEnv, images: Sequence[ImageTransfer]) -> None:
     """Transfer images in one archive; record their new ids. Errors: DaemonError, Unavailable."""
     refs = [ref for image in images for ref in image.names or [image.image_id]]
     archive = _report_progress(
-        env, f"image {refs[0]}", env.old.stream(with_query("/images/get", names=refs))
+        env, f"image {refs[0]}", env.docker_api.stream(with_query("/images/get", names=refs))
     )
-    response = env.new.upload("POST", "/images/load?quiet=1", archive)
-    loaded = ""
+    response = env.skep_api.upload("POST", "/images/load?quiet=1", archive)
+    loaded_ref = ""
     for line in map(json.loads, filter(None, response.splitlines())):
         if error := line.get("error"):
             raise DaemonError(error)
-        loaded = line.get("stream", "").strip().rpartition(" ")[2] or loaded
+        loaded_ref = line.get("stream", "").strip().rpartition(" ")[2] or loaded_ref
     for image in images:
-        ref = image.names[0] if image.names else loaded
-        env.journal.record_image(image.image_id, env.new.get(f"/images/{ref}/json")["Id"])
+        ref = image.names[0] if image.names else loaded_ref
+        env.journal.record_image(image.image_id, env.skep_api.get(f"/images/{ref}/json")["Id"])
 
 
 def resolve_image(env: MigrationEnv, container: Json) -> str:
@@ -47,7 +49,7 @@ def resolve_image(env: MigrationEnv, container: Json) -> str:
     old_id: str = container["Image"]
     new_id = env.journal.current.images.get(old_id, old_id)
     with suppress(DaemonError):
-        if env.new.get(f"/images/{name}/json")["Id"] == new_id:
+        if env.skep_api.get(f"/images/{name}/json")["Id"] == new_id:
             return name
     return new_id
 

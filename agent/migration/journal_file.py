@@ -1,4 +1,4 @@
-"""Keep a migration's journal in the new daemon's data root."""
+"""Store the journal of `skep migrate` in Skep's data root, so that a later run can resume."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ class JournalFile:
         self._write(replace(self.current, images={**self.current.images, old_id: new_id}))
 
     def record_volume(self, name: str, last_start: str | None) -> None:
-        """Record a volume's copy: see `MigrationJournal.volumes`."""
+        """Record that a volume was copied. `last_start` is None while the copy is incomplete.
+
+        Otherwise it is the latest start time of the containers that use the volume.
+        """
         self._write(replace(self.current, volumes={**self.current.volumes, name: last_start}))
 
     def record_switch(self, switch: Switchover | None) -> None:

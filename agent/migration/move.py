@@ -1,13 +1,13 @@
-"""Execute a migration's plan. Nothing is deleted on the old daemon."""
+"""Execute the plan of `skep migrate`. Nothing is deleted from Docker."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from agent.core.migration.inventory import Inventory, name_of, volumes_of
+from agent.core.migration.inventory import Inventory, get_name, get_volume_names
 from agent.core.migration.plan import MigrationPlan
-from agent.core.migration.requests import network_request
+from agent.core.migration.requests import build_network_request
 from agent.migration.env import MigrationEnv
 from agent.migration.images import copy_images, group_by_base_layer
 from agent.migration.switch import finish_switchover, switch_over
@@ -15,9 +15,9 @@ from agent.migration.volumes import copy_volume
 from api.errors import SkepError
 
 
-def move(env: MigrationEnv, old: Inventory, plan: MigrationPlan) -> int:
+def execute_plan(env: MigrationEnv, docker_inventory: Inventory, plan: MigrationPlan) -> int:
     """Run all steps, continuing after failures; return the number of failed steps."""
-    steps = list(_build_steps(env, old, plan))
+    steps = list(_build_steps(env, docker_inventory, plan))
     failures = 0
     for number, (label, step) in enumerate(steps, 1):
         env.progress.print_line(f"[{number}/{len(steps)}] {label}")
@@ -32,23 +32,29 @@ def move(env: MigrationEnv, old: Inventory, plan: MigrationPlan) -> int:
 
 
 def _build_steps(
-    env: MigrationEnv, old: Inventory, plan: MigrationPlan
+    env: MigrationEnv, docker_inventory: Inventory, plan: MigrationPlan
 ) -> Iterator[tuple[str, Callable[[], object]]]:
-    for images in group_by_base_layer(env.old, plan.images):
+    for images in group_by_base_layer(env.docker_api, plan.images):
         names = [name for image in images for name in image.names or [image.image_id[7:19]]]
         yield f"image {', '.join(names)}", partial(copy_images, env, images)
     for network in plan.networks:
-        request = network_request(network)
-        yield f"network {name_of(network)}", partial(env.new.post, "/networks/create", request)
-    remaining = {name_of(volume): volume for volume in plan.volumes}
+        request = build_network_request(network)
+        yield (
+            f"network {get_name(network)}",
+            partial(env.skep_api.post, "/networks/create", request),
+        )
+    remaining = {get_name(volume): volume for volume in plan.volumes}
     for group in plan.groups:
         volumes = [
             remaining.pop(name)
             for container in group
-            for name in volumes_of(container)
+            for name in get_volume_names(container)
             if name in remaining
         ]
-        names = [name_of(container) for container in group]
-        yield f"container {', '.join(names)}", partial(switch_over, env, old, group, volumes)
+        names = [get_name(container) for container in group]
+        yield (
+            f"container {', '.join(names)}",
+            partial(switch_over, env, docker_inventory, group, volumes),
+        )
     for name, volume in remaining.items():
-        yield f"volume {name}", partial(copy_volume, env, old, volume)
+        yield f"volume {name}", partial(copy_volume, env, docker_inventory, volume)

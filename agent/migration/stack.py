@@ -11,13 +11,13 @@ from agent.migration.swarm import read_swarm
 from process.atomic_files import replace_file
 
 
-def write_stack(old: DaemonClient, file: Path) -> list[str]:
+def write_stack(docker_api: DaemonClient, file: Path) -> list[str]:
     """Write the stack file and its data files, with mode 0600; return notes for the user.
 
     Errors:  DaemonError, OSError.
     """
     directory = file.with_name(f"{file.name}.files")
-    saved = read_swarm(old)
+    saved = read_swarm(docker_api)
     stack, files, notes = build_stack(saved, directory.name)
     for name, content in files.items():
         directory.mkdir(mode=0o700, exist_ok=True)

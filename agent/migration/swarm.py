@@ -11,18 +11,18 @@ from pathlib import Path
 
 import msgspec
 
-from agent.core.migration.inventory import PREDEFINED, Json
+from agent.core.migration.inventory import PREDEFINED_NETWORKS, Json
 from agent.core.migration.swarm import (
     MissingObject,
     SavedSwarm,
-    attachments_of,
+    build_node_spec,
+    build_overlay_request,
+    build_service_spec,
     completed_jobs,
     find_lost_settings,
+    get_hostname,
+    get_network_attachments,
     has_node_settings,
-    hostname_of,
-    node_spec,
-    overlay_request,
-    service_spec,
 )
 from agent.migration.daemon import DaemonClient, DaemonError, with_query
 from api.errors import InvalidArgument
@@ -34,30 +34,30 @@ _Step = Callable[[], str]
 _EXISTS = "exists already, and is left as it is"
 
 
-def read_swarm(old: DaemonClient) -> SavedSwarm:
+def read_swarm(docker_api: DaemonClient) -> SavedSwarm:
     """Return the objects of a manager's swarm. Errors: DaemonError, Unavailable."""
-    services, secrets = old.get("/services"), old.get("/secrets")
+    services, secrets = docker_api.get("/services"), docker_api.get("/secrets")
     # GET /networks omits the swarm-scoped ids of `host` and `bridge`, so take them from services.
     ids = {
         attachment["Target"]
         for service in services
-        for attachment in attachments_of(service["Spec"])
+        for attachment in get_network_attachments(service["Spec"])
     }
-    ids |= {network["Id"] for network in old.get("/networks") if network["Scope"] == "swarm"}
+    ids |= {network["Id"] for network in docker_api.get("/networks") if network["Scope"] == "swarm"}
     return SavedSwarm(
         services=services,
-        networks=[{**old.get(f"/networks/{id_}"), "Id": id_} for id_ in sorted(ids)],
-        configs=old.get("/configs"),
+        networks=[{**docker_api.get(f"/networks/{id_}"), "Id": id_} for id_ in sorted(ids)],
+        configs=docker_api.get("/configs"),
         secrets=secrets,
-        nodes=old.get("/nodes"),
-        secret_data=_read_secret_data(old, secrets),
-        completed_jobs=completed_jobs(services, old.get("/tasks")),
+        nodes=docker_api.get("/nodes"),
+        secret_data=_read_secret_data(docker_api, secrets),
+        completed_jobs=completed_jobs(services, docker_api.get("/tasks")),
     )
 
 
-def save_swarm(old: DaemonClient, file: Path) -> list[str]:
+def save_swarm(docker_api: DaemonClient, file: Path) -> list[str]:
     """Save the swarm to a file of mode 0600; return notes. Errors: DaemonError, OSError."""
-    saved = read_swarm(old)
+    saved = read_swarm(docker_api)
     replace_file(file, msgspec.json.format(msgspec.json.encode(saved)) + b"\n")
     notes = [
         f"secret {name} cannot be read here: get its content before you leave the swarm"
@@ -69,7 +69,7 @@ def save_swarm(old: DaemonClient, file: Path) -> list[str]:
 
 
 def load_swarm(
-    new: DaemonClient, file: Path, report: Callable[[str], None], *, rerun_jobs: bool
+    skep_api: DaemonClient, file: Path, report: Callable[[str], None], *, rerun_jobs: bool
 ) -> int:
     """Create the objects that the swarm lacks, and report each; return the number of failures.
 
@@ -78,10 +78,10 @@ def load_swarm(
     """
     try:
         saved = msgspec.json.decode(file.read_bytes(), type=SavedSwarm)
-        steps = list(_build_steps(new, saved, rerun_jobs=rerun_jobs))
+        steps = list(_build_steps(skep_api, saved, rerun_jobs=rerun_jobs))
     except (msgspec.MsgspecError, KeyError, TypeError) as error:
         raise InvalidArgument(f"{file} was not written by --save-swarm: {error}") from error
-    new.get("/swarm")
+    skep_api.get("/swarm")
     failures = 0
     for name, step in steps:
         try:
@@ -92,9 +92,9 @@ def load_swarm(
     return failures
 
 
-def _read_secret_data(old: DaemonClient, secrets: list[Json]) -> dict[str, str]:
+def _read_secret_data(docker_api: DaemonClient, secrets: list[Json]) -> dict[str, str]:
     """Read secrets from the tmpfs mounts of this node's tasks; the API never returns their data."""
-    containers = Path(old.get("/info")["DockerRootDir"]) / "containers"
+    containers = Path(docker_api.get("/info")["DockerRootDir"]) / "containers"
     data = {}
     # Skip templated secrets: a task's file holds the expanded text, not the template.
     for secret in (candidate for candidate in secrets if not candidate["Spec"].get("Templating")):
@@ -105,70 +105,76 @@ def _read_secret_data(old: DaemonClient, secrets: list[Json]) -> dict[str, str]:
 
 
 def _build_steps(
-    new: DaemonClient, saved: SavedSwarm, *, rerun_jobs: bool
+    skep_api: DaemonClient, saved: SavedSwarm, *, rerun_jobs: bool
 ) -> Iterator[tuple[str, _Step]]:
     for node in filter(has_node_settings, saved.nodes):
-        yield f"node {hostname_of(node)}", partial(_update_node, new, node)
+        yield f"node {get_hostname(node)}", partial(_update_node, skep_api, node)
     for network in saved.networks:
         if network.get("Ingress"):
-            yield f"network {network['Name']}", partial(_compare_ingress, new, network)
-        elif network["Name"] not in PREDEFINED:
-            yield f"network {network['Name']}", partial(_create_network, new, network)
+            yield f"network {network['Name']}", partial(_ensure_ingress, skep_api, network)
+        elif network["Name"] not in PREDEFINED_NETWORKS:
+            yield f"network {network['Name']}", partial(_create_network, skep_api, network)
     for spec in (config["Spec"] for config in saved.configs):
-        yield f"config {spec['Name']}", partial(_create_secret_or_config, new, "config", spec)
+        yield f"config {spec['Name']}", partial(_create_secret_or_config, skep_api, "config", spec)
     for spec in (secret["Spec"] for secret in saved.secrets):
         with_data = {**spec, "Data": saved.secret_data.get(spec["Name"], "")}
-        yield f"secret {spec['Name']}", partial(_create_secret_or_config, new, "secret", with_data)
+        yield (
+            f"secret {spec['Name']}",
+            partial(_create_secret_or_config, skep_api, "secret", with_data),
+        )
     for spec in (service["Spec"] for service in saved.services):
         is_done = spec["Name"] in saved.completed_jobs and not rerun_jobs
-        step = _skip_job if is_done else partial(_create_service, new, spec, saved)
+        step = _skip_job if is_done else partial(_create_service, skep_api, spec, saved)
         yield f"service {spec['Name']}", step
 
 
-def _fetch_ids(new: DaemonClient, kind: str) -> dict[str, str]:
+def _fetch_ids(skep_api: DaemonClient, kind: str) -> dict[str, str]:
     """Return the ids of the swarm's objects by their names."""
-    items = new.get(f"/{kind}s")
+    items = skep_api.get(f"/{kind}s")
     if kind == "network":
         swarm_scoped = {
             network["Name"]: network["Id"] for network in items if network["Scope"] == "swarm"
         }
-        return {**{name: name for name in PREDEFINED}, **swarm_scoped}
+        return {**{name: name for name in PREDEFINED_NETWORKS}, **swarm_scoped}
     if kind == "node":
         # If two nodes have the same hostname, prefer the ready node.
         items.sort(key=lambda node: node["Status"]["State"] == "ready")
-        return {hostname_of(node): node["ID"] for node in items}
+        return {get_hostname(node): node["ID"] for node in items}
     return {item["Spec"]["Name"]: item["ID"] for item in items}
 
 
-def _update_node(new: DaemonClient, old: Json) -> str:
-    node_id = _fetch_ids(new, "node").get(hostname_of(old))
+def _update_node(skep_api: DaemonClient, saved_node: Json) -> str:
+    node_id = _fetch_ids(skep_api, "node").get(get_hostname(saved_node))
     if node_id is None:
         raise MissingObject("it has not joined, so its labels and availability are not set")
-    node = new.get(f"/nodes/{node_id}")
+    node = skep_api.get(f"/nodes/{node_id}")
     target = with_query(f"/nodes/{node_id}/update", version=node["Version"]["Index"])
-    new.post(target, node_spec(old, node))
+    skep_api.post(target, build_node_spec(saved_node, node))
     return "has its labels and availability"
 
 
-def _compare_ingress(new: DaemonClient, old: Json) -> str:
-    existing = next((network for network in new.get("/networks") if network.get("Ingress")), None)
+def _ensure_ingress(skep_api: DaemonClient, saved_network: Json) -> str:
+    """Create the ingress network if the swarm has none; otherwise report how the two differ."""
+    existing = next(
+        (network for network in skep_api.get("/networks") if network.get("Ingress")), None
+    )
     if existing is None:
-        new.post("/networks/create", {**overlay_request(old), "Ingress": True})
+        skep_api.post("/networks/create", {**build_overlay_request(saved_network), "Ingress": True})
         return "created"
-    lost = find_lost_settings({**overlay_request(old), "Name": ""}, existing)
+    lost = find_lost_settings({**build_overlay_request(saved_network), "Name": ""}, existing)
     hint = f", without {', '.join(lost)}; remove it and repeat this to get them" if lost else ""
     return f"the swarm has its own{hint}"
 
 
-def _create_network(new: DaemonClient, network: Json) -> str:
-    if network["Name"] in _fetch_ids(new, "network"):
+def _create_network(skep_api: DaemonClient, network: Json) -> str:
+    if network["Name"] in _fetch_ids(skep_api, "network"):
         return _EXISTS
-    new.post("/networks/create", overlay_request(network))
+    skep_api.post("/networks/create", build_overlay_request(network))
     return "created"
 
 
-def _create_secret_or_config(new: DaemonClient, kind: str, spec: Json) -> str:
-    if spec["Name"] in _fetch_ids(new, kind):
+def _create_secret_or_config(skep_api: DaemonClient, kind: str, spec: Json) -> str:
+    if spec["Name"] in _fetch_ids(skep_api, kind):
         return _EXISTS
     if not spec.get("Data") and not spec.get("Driver"):
         labels = spec.get("Labels") or {}
@@ -176,7 +182,7 @@ def _create_secret_or_config(new: DaemonClient, kind: str, spec: Json) -> str:
         flags += ["--template-driver golang"] if spec.get("Templating") else []
         command = " ".join(("docker", kind, "create", *flags, spec["Name"], "FILE"))
         raise MissingObject(f"its content was not saved: {command}")
-    new.post(f"/{kind}s/create", spec)
+    skep_api.post(f"/{kind}s/create", spec)
     return "created"
 
 
@@ -184,13 +190,13 @@ def _skip_job() -> str:
     return "not created: this job has completed tasks, which would run again (--rerun-jobs)"
 
 
-def _create_service(new: DaemonClient, old: Json, saved: SavedSwarm) -> str:
-    if old["Name"] in _fetch_ids(new, "service"):
+def _create_service(skep_api: DaemonClient, saved_spec: Json, saved: SavedSwarm) -> str:
+    if saved_spec["Name"] in _fetch_ids(skep_api, "service"):
         return _EXISTS
-    ids = {kind: _fetch_ids(new, kind) for kind in ("network", "secret", "config", "node")}
-    spec = service_spec(old, saved, ids)
-    created = new.post("/services/create", spec)
-    stored = new.get(f"/services/{created['ID']}")["Spec"]
+    ids = {kind: _fetch_ids(skep_api, kind) for kind in ("network", "secret", "config", "node")}
+    spec = build_service_spec(saved_spec, saved, ids)
+    created = skep_api.post("/services/create", spec)
+    stored = skep_api.get(f"/services/{created['ID']}")["Spec"]
     # The swarm stores an id for the networks `host` and `bridge`.
     lost = [
         setting

@@ -1,4 +1,4 @@
-"""Switch a group of containers over to the new daemon, all or nothing.
+"""Switch a group of containers over from Docker to Skep, all or nothing.
 
     stop the old ones, copy volumes, create replacements ── error, interruption ──► roll back
     commit: restart policies of the old ones become "no" ┐ interruption ──────────► complete
@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from msgspec.structs import replace
 
 from agent.core.migration.groups import Group
-from agent.core.migration.inventory import Inventory, Json, is_running, name_of, restart_policy_of
+from agent.core.migration.inventory import Inventory, Json, get_name, get_restart_policy, is_running
 from agent.core.migration.journal import MovedContainer, Switchover
 from agent.migration.daemon import DaemonClient, DaemonError
 from agent.migration.env import MigrationEnv
@@ -30,18 +30,25 @@ _POLL_S = 0.1
 _MAX_CONCURRENT_STOPS = 16
 
 
-def switch_over(env: MigrationEnv, old: Inventory, group: Group, volumes: Sequence[Json]) -> None:
-    """Move the containers with these volumes. After any exception, call `finish_switchover`."""
-    if conflicts := env.new.states().keys() & set(map(name_of, group)):
+def switch_over(
+    env: MigrationEnv, docker_inventory: Inventory, group: Group, volumes: Sequence[Json]
+) -> None:
+    """Move a group of containers and their volumes to Skep.
+
+    If this raises an exception, the caller must call `finish_switchover`.
+    """
+    if conflicts := env.skep_api.fetch_container_states().keys() & set(map(get_name, group)):
         raise Conflict(f"a container {min(conflicts)} was created on Skep meanwhile")
-    members = tuple(_capture_state(env.old.get(f"/containers/{item['Id']}/json")) for item in group)
-    switch = Switchover(members=members, volumes=tuple(map(name_of, volumes)))
-    env.journal.record_switch(switch)
-    _stop(env.old, members)
-    for volume in volumes:
-        copy_volume(env, old, volume)
     members = tuple(
-        replace(member, new_id=create_replacement(env, old, container))
+        _capture_state(env.docker_api.get(f"/containers/{item['Id']}/json")) for item in group
+    )
+    switch = Switchover(members=members, volumes=tuple(map(get_name, volumes)))
+    env.journal.record_switch(switch)
+    _stop(env.docker_api, members)
+    for volume in volumes:
+        copy_volume(env, docker_inventory, volume)
+    members = tuple(
+        replace(member, new_id=create_replacement(env, docker_inventory, container))
         for member, container in zip(members, group, strict=True)
     )
     switch = replace(switch, members=members)
@@ -54,7 +61,7 @@ def switch_over(env: MigrationEnv, old: Inventory, group: Group, volumes: Sequen
         ]:
             time.sleep(_MIN_UPTIME_S)
         for member in running:
-            _wait_healthy(env.new, member)
+            _wait_healthy(env.skep_api, member)
     except DaemonError:
         env.journal.record_switch(switch)
         raise
@@ -71,7 +78,7 @@ def finish_switchover(env: MigrationEnv) -> None:
         _discard_replacements(env, switch)
     for member in switch.members:
         try:
-            (_start_replacement if switch.is_committed else _restore)(env, member)
+            (_start_replacement if switch.is_committed else _restore_on_docker)(env, member)
         except DaemonError as error:
             env.progress.print_line(
                 f"container {member.name} needs your attention: {error.message}"
@@ -84,52 +91,53 @@ def finish_switchover(env: MigrationEnv) -> None:
 
 def _capture_state(container: Json) -> MovedContainer:
     return MovedContainer(
-        name=name_of(container),
+        name=get_name(container),
         old_id=container["Id"],
         was_running=is_running(container),
         was_paused=container["State"]["Paused"],
-        restart_policy=restart_policy_of(container),
+        restart_policy=get_restart_policy(container),
     )
 
 
-def _stop(old: DaemonClient, members: Sequence[MovedContainer]) -> None:
+def _stop(docker_api: DaemonClient, members: Sequence[MovedContainer]) -> None:
     """Stop containers concurrently: each may take its whole stop timeout."""
     targets = [f"/containers/{member.old_id}/stop" for member in members if member.was_running]
     with ThreadPoolExecutor(_MAX_CONCURRENT_STOPS) as pool:
-        list(pool.map(old.post, targets))
+        list(pool.map(docker_api.post, targets))
 
 
 def _start_replacement(env: MigrationEnv, member: MovedContainer) -> None:
-    if env.old.states().get(member.name) == "running":
+    if env.docker_api.fetch_container_states().get(member.name) == "running":
         raise DaemonError(f"{member.name} was started on Docker meanwhile")
-    _set_restart_policy(env.old, member, {"Name": "no"})
-    if member.was_running and env.new.states().get(member.name) == "created":
-        _start(env.new, member.new_id, member)
+    _set_restart_policy(env.docker_api, member, {"Name": "no"})
+    if member.was_running and env.skep_api.fetch_container_states().get(member.name) == "created":
+        _start(env.skep_api, member.new_id, member)
 
 
 def _discard_replacements(env: MigrationEnv, switch: Switchover) -> None:
     """Remove the replacements. Copied volumes stay until the next attempt replaces them."""
-    states = env.new.states()
+    states = env.skep_api.fetch_container_states()
     for member in reversed(switch.members):
         # If the new id was not recorded, match by name, but only a container that never ran.
         if member.new_id in states or states.get(member.name) == "created":
-            env.new.delete(f"/containers/{member.name}?force=1")
+            env.skep_api.delete(f"/containers/{member.name}?force=1")
     for name in switch.volumes & env.journal.current.volumes.keys():
         env.journal.record_volume(name, None)
 
 
-def _restore(env: MigrationEnv, member: MovedContainer) -> None:
-    _set_restart_policy(env.old, member, member.restart_policy)
+def _restore_on_docker(env: MigrationEnv, member: MovedContainer) -> None:
+    """Roll back a container: restore its restart policy, and start it if it was running."""
+    _set_restart_policy(env.docker_api, member, member.restart_policy)
     if member.was_running:
         # A stop request of the interrupted run may still be in progress. Wait for it, or it would
         # stop the container again after the start below.
-        env.old.post(f"/containers/{member.old_id}/stop")
-        _start(env.old, member.old_id, member)
+        env.docker_api.post(f"/containers/{member.old_id}/stop")
+        _start(env.docker_api, member.old_id, member)
 
 
-def _set_restart_policy(old: DaemonClient, member: MovedContainer, policy: Json) -> None:
+def _set_restart_policy(docker_api: DaemonClient, member: MovedContainer, policy: Json) -> None:
     if member.restart_policy:
-        old.post(f"/containers/{member.old_id}/update", {"RestartPolicy": policy})
+        docker_api.post(f"/containers/{member.old_id}/update", {"RestartPolicy": policy})
 
 
 def _start(daemon: DaemonClient, container_id: str, member: MovedContainer) -> None:
@@ -138,12 +146,12 @@ def _start(daemon: DaemonClient, container_id: str, member: MovedContainer) -> N
         daemon.post(f"/containers/{container_id}/pause")
 
 
-def _wait_healthy(new: DaemonClient, member: MovedContainer) -> None:
+def _wait_healthy(skep_api: DaemonClient, member: MovedContainer) -> None:
     """Wait until a container runs and passes its health check, if any. Errors: DaemonError."""
     deadline = time.monotonic() + _HEALTH_TIMEOUT_S
     has_retried = False
     while True:
-        state = new.get(f"/containers/{member.new_id}/json")["State"]
+        state = skep_api.get(f"/containers/{member.new_id}/json")["State"]
         health = (state.get("Health") or {}).get("Status", "none")
         if state["Status"] == "running" and health in {"healthy", "none"}:
             return
@@ -152,7 +160,7 @@ def _wait_healthy(new: DaemonClient, member: MovedContainer) -> None:
         if not state["Running"] and not has_retried:
             # Retry once: it may depend on a container of its group that was not yet healthy.
             has_retried = True
-            new.post(f"/containers/{member.new_id}/start")
+            skep_api.post(f"/containers/{member.new_id}/start")
             time.sleep(_MIN_UPTIME_S)
         elif not state["Running"] or health == "unhealthy" or time.monotonic() > deadline:
             reason = health if state["Running"] else f"exit code {state['ExitCode']}"

@@ -6,40 +6,42 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from agent.core.migration.inventory import Inventory, Json, is_managed_volume, name_of
-from agent.core.migration.journal import last_start
-from agent.core.migration.requests import volume_request
+from agent.core.migration.inventory import Inventory, Json, get_name, is_managed_volume
+from agent.core.migration.journal import get_last_start_time
+from agent.core.migration.requests import build_volume_request
 from agent.migration.env import MigrationEnv
 from api.errors import Conflict, Internal
 
 _POLL_S = 0.2
 
 
-def copy_volume(env: MigrationEnv, old: Inventory, volume: Json) -> None:
+def copy_volume(env: MigrationEnv, docker_inventory: Inventory, volume: Json) -> None:
     """Create a volume with the files of the old one; an unfinished copy is replaced.
 
-    Errors:  Conflict if the name was taken after the plan; DaemonError, Unavailable, Internal.
+    Errors:  Conflict if a volume with this name was created after planning; DaemonError,
+             Unavailable, Internal.
     """
-    name = name_of(volume)
-    if name in map(name_of, env.new.get("/volumes")["Volumes"] or ()):
+    name = get_name(volume)
+    if name in map(get_name, env.skep_api.get("/volumes")["Volumes"] or ()):
+        # Only an incomplete copy, which the journal records as None, may be replaced.
         if env.journal.current.volumes.get(name, "") is not None:
             raise Conflict(f"a volume {name} was created on Skep meanwhile")
-        env.new.delete(f"/volumes/{name}")
+        env.skep_api.delete(f"/volumes/{name}")
     env.journal.record_volume(name, None)
-    target = env.new.post("/volumes/create", volume_request(volume))["Mountpoint"]
+    target = env.skep_api.post("/volumes/create", build_volume_request(volume))["Mountpoint"]
     if is_managed_volume(volume):
         source = f"{volume['Mountpoint']}/."
         try:
-            _run(env, name, "cp", "--archive", "--reflink=auto", source, target)
-            _run(env, name, "sync", "--file-system", target)
+            _run_with_progress(env, name, "cp", "--archive", "--reflink=auto", source, target)
+            _run_with_progress(env, name, "sync", "--file-system", target)
         except BaseException:
             # A partial copy may have filled the disk that the old containers need.
-            env.new.delete(f"/volumes/{name}")
+            env.skep_api.delete(f"/volumes/{name}")
             raise
-    env.journal.record_volume(name, last_start(old, name))
+    env.journal.record_volume(name, get_last_start_time(docker_inventory, name))
 
 
-def _run(env: MigrationEnv, name: str, *command: str) -> None:
+def _run_with_progress(env: MigrationEnv, name: str, *command: str) -> None:
     """Run a command, and show how many bytes it has written. It is killed if this process dies."""
     with subprocess.Popen(
         ["setpriv", "--pdeathsig", "SIGKILL", "--", *command], stderr=subprocess.PIPE
@@ -49,7 +51,7 @@ def _run(env: MigrationEnv, name: str, *command: str) -> None:
                 with suppress(subprocess.TimeoutExpired):
                     _, stderr = process.communicate(timeout=_POLL_S)
                     break
-                if written := _written_bytes(process.pid):
+                if written := _read_written_bytes(process.pid):
                     env.progress.show_bytes(f"volume {name}", written)
         finally:
             process.kill()
@@ -58,7 +60,7 @@ def _run(env: MigrationEnv, name: str, *command: str) -> None:
         raise Internal(reason or f"{command[0]} exited with code {process.returncode}")
 
 
-def _written_bytes(pid: int) -> int:
+def _read_written_bytes(pid: int) -> int:
     with suppress(OSError, IndexError):
         return int(Path(f"/proc/{pid}/io").read_text().partition("wchar:")[2].split()[0])
     return 0

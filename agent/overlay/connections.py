@@ -33,7 +33,7 @@ class ConnectionCounter:
         return reply.period_s
 
     async def count(self) -> None:
-        """Poll the connection counts while there are services to monitor, until cancelled."""
+        """Poll the connection counts until cancelled; stay idle while no service is listed."""
         while True:
             self._services_changed.clear()
             self._counts = await self._plane.count_connections(self._services)

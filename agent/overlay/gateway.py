@@ -1,4 +1,8 @@
-"""Report the node's HTTP gateway to the managers: draining tasks, request counts and problems."""
+"""Report the state of this node's HTTP gateway to the managers.
+
+Reports carry request counts and problems. Acknowledgements of overlay updates list the draining
+tasks: tasks that were removed from the gateway but still have requests in flight.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +19,11 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _DRAIN_POLL_S = 0.1
-_REPORT_S = 0.5
-_REPAIR_S = 2.0
+_REPORT_INTERVAL_S = 0.5
+_REPAIR_INTERVAL_S = 2.0
 
 
-class Confirmations:
+class UpdateAcknowledger:
     """Acknowledges overlay updates, and lists the draining tasks that have in-flight requests."""
 
     def __init__(self, plane: OverlayPlane, clock: Clock) -> None:
@@ -64,8 +68,8 @@ class Confirmations:
             self._is_draining.clear()
 
 
-class GatewayWatch:
-    """Reports on and repairs the gateway. Its loops are idle while this node has no gateway."""
+class GatewayMonitor:
+    """Sends gateway reports, and retries failed gateway operations. Idle without a gateway."""
 
     def __init__(self, plane: OverlayPlane, clock: Clock) -> None:
         self._plane = plane
@@ -93,13 +97,13 @@ class GatewayWatch:
                 await self._updated.wait()
             else:
                 self._has_gateway.set()
-                await self._clock.sleep(_REPORT_S)
+                await self._clock.sleep(_REPORT_INTERVAL_S)
 
     async def repair(self) -> None:
         """Periodically retry the gateway operations that have failed."""
         while True:
             await self._has_gateway.wait()
-            await self._clock.sleep(_REPAIR_S)
+            await self._clock.sleep(_REPAIR_INTERVAL_S)
             await self._plane.repair_gateway()
 
 

@@ -12,7 +12,7 @@ import structlog
 
 from agent.core.overlay_updates import merge_updates
 from agent.overlay.connections import ConnectionCounter
-from agent.overlay.gateway import Confirmations, GatewayWatch
+from agent.overlay.gateway import GatewayMonitor, UpdateAcknowledger
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.overlay import OverlayPlane
 from api.errors import SkepError, Unavailable, Unsupported
@@ -73,8 +73,8 @@ class OverlaySync:
         self._no_attach_pending = asyncio.Event()
         self._no_attach_pending.set()
         self._attach_lock = asyncio.Lock()
-        self._confirmations = Confirmations(plane, clock)
-        self._gateway = GatewayWatch(plane, clock)
+        self._confirmations = UpdateAcknowledger(plane, clock)
+        self._gateway = GatewayMonitor(plane, clock)
         self.connections = ConnectionCounter(plane, clock)
 
     @property

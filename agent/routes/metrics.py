@@ -11,7 +11,7 @@ from urllib.parse import parse_qsl, urlencode
 import structlog
 from starlette.types import Receive, Scope, Send
 
-from agent.core.swarm_status import has_control
+from agent.core.swarm_status import is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
 from api.errors import SkepError
@@ -50,7 +50,7 @@ class NodeMetrics:
 
     async def _fetch_traefik_config(self, query: bytes) -> tuple[int, bytes, bytes]:
         """Return the manager's response. After an error, Traefik keeps its last configuration."""
-        if not has_control(self.membership.status):
+        if not is_control_available(self.membership.status):
             return _UNAVAILABLE, _PLAIN, b"this node is not a running manager: query a manager\n"
         network = dict(parse_qsl(query.decode("latin-1"))).get("network", "")
         target = f"/cluster/traefik?{urlencode({'network': network})}".encode()
@@ -72,7 +72,7 @@ class NodeMetrics:
 
     async def _fetch_manager_metrics(self) -> bytes:
         """Return the local manager's metrics; b"" if it is unavailable."""
-        if not has_control(self.membership.status):
+        if not is_control_available(self.membership.status):
             return b""
         try:
             async with asyncio.timeout(_MANAGER_TIMEOUT_S):

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import msgspec
 
 from agent.core.addresses import split_host_port
-from agent.core.swarm_status import has_control, local_state, ping_header
+from agent.core.swarm_status import format_ping_header, get_local_node_state, is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
 from api.errors import SkepError
@@ -28,7 +28,7 @@ class SwarmView:
 
     def ping_state(self) -> str:
         """Return the value of the `Swarm` header of GET /_ping."""
-        return ping_header(self.membership.status)
+        return format_ping_header(self.membership.status)
 
     async def info(self) -> SwarmInfo:
         """Return the node's swarm status, with cluster details from the local manager, if any."""
@@ -36,7 +36,7 @@ class SwarmView:
         status = self.membership.status
         node = self.membership.node
         if node is None:
-            return SwarmInfo(LocalNodeState=local_state(status), Error=status.error)
+            return SwarmInfo(LocalNodeState=get_local_node_state(status), Error=status.error)
         managers = sorted(
             (PeerNode(manager.node_id, manager.address) for manager in node.state.managers),
             key=lambda peer: peer.NodeID,
@@ -44,12 +44,12 @@ class SwarmView:
         local = SwarmInfo(
             NodeID=node.node_id,
             NodeAddr=split_host_port(node.state.advertise, 0)[0],
-            LocalNodeState=local_state(status),
-            ControlAvailable=has_control(status),
+            LocalNodeState=get_local_node_state(status),
+            ControlAvailable=is_control_available(status),
             Error=status.error or node.problem,
             RemoteManagers=managers or None,
         )
-        return await self._add_cluster_info(local) if has_control(status) else local
+        return await self._add_cluster_info(local) if is_control_available(status) else local
 
     async def _add_cluster_info(self, local: SwarmInfo) -> SwarmInfo:
         try:

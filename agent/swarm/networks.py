@@ -15,7 +15,7 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from agent.core.swarm_status import SwarmStatus, has_control, manager_unavailable_error
+from agent.core.swarm_status import SwarmStatus, is_control_available, manager_unavailable_error
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from api.errors import Forbidden, NoSuchNetwork, SkepError
 from api.filters import Filters, passes_label_filters
@@ -76,7 +76,7 @@ class NodeNetworks:
 async def list_all(env: NodeNetworks, filters: Filters) -> list[Network]:
     """Return the local and swarm-scoped networks that match the filters. Errors: InvalidFilter."""
     local = await list_networks(env.engine, filters)
-    if not has_control(env.status()):
+    if not is_control_available(env.status()):
         return local
     cluster = await _call_manager(env, "GET", "/networks", kind=_NETWORKS)
     kinds = set(filters.get("type", ()))
@@ -103,7 +103,7 @@ async def inspect_any(env: NodeNetworks, ref: str, *, scope: str, is_verbose: bo
         return await inspect(env.engine, local.id)
     if scope == LOCAL:
         raise NoSuchNetwork(ref)
-    if not has_control(env.status()):
+    if not is_control_available(env.status()):
         network = await inspect(env.engine, ref)
         if network.Scope != SWARM:
             raise NoSuchNetwork(ref)
@@ -151,7 +151,7 @@ async def remove_any(env: NodeNetworks, ref: str) -> None:
     if local is not None:
         await remove(env.engine, local.id)
         return
-    if not has_control(env.status()):
+    if not is_control_available(env.status()):
         if (record := env.engine.store.find(ref)) is None or record.scope == LOCAL:
             raise NoSuchNetwork(ref)
         _require_manager(env)
@@ -164,7 +164,7 @@ async def prune_all(env: NodeNetworks, filters: Filters, in_use: set[str]) -> Ne
     Errors:  InvalidFilter, InvalidArgument (until), Internal.
     """
     removed = (await prune(env.engine, filters, in_use)).NetworksDeleted or []
-    if has_control(env.status()) and not filters.get("until", ()):
+    if is_control_available(env.status()) and not filters.get("until", ()):
         for network in await _call_manager(env, "GET", "/networks", kind=_NETWORKS):
             if network.Ingress or not passes_label_filters(network.Labels, filters):
                 continue
@@ -180,7 +180,7 @@ async def _has_cluster_name(env: NodeNetworks, name: str) -> bool:
     """Return whether a network of the cluster is known to have this name."""
     if any(record.name == name for record in env.engine.store.all() if record.scope == SWARM):
         return True
-    if not name or not has_control(env.status()):
+    if not name or not is_control_available(env.status()):
         return False
     try:
         async with asyncio.timeout(_NAME_CHECK_TIMEOUT_S):

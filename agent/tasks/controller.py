@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import structlog
 
 from agent.core.task_files import TaskFile
-from agent.core.task_to_container import TaskContainer, http_port, task_name
+from agent.core.task_to_container import TaskContainer, get_http_port, task_name
 from agent.ports.executor import Executor, ExitStatus, RunningContainer
 from agent.ports.task_files import TaskFiles
 from api.errors import NotFound, SkepError
@@ -148,7 +148,7 @@ class TaskController:
     async def _wait_for_ports(self, container_id: str) -> None:
         """Delay RUNNING, and thus traffic, until an HTTP task or a rollout's new task listens."""
         labels = self._task.ServiceLabels
-        ports = {port} if (port := http_port(self._task)) else set()
+        ports = {port} if (port := get_http_port(self._task)) else set()
         timeout_ns = duration_ns(
             labels.get(PORT_TIMEOUT_LABEL, _DEFAULT_PORT_TIMEOUT if ports else "")
         )

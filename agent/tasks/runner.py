@@ -12,10 +12,10 @@ from agent.core.step import (
     ControllerCall,
     Intent,
     TaskStep,
-    failure_state,
-    intent_of,
+    get_failure_state,
     is_terminal,
     next_step,
+    to_intent,
 )
 from agent.core.task_to_container import task_name
 from agent.tasks.controller import NonZeroExit, TaskController
@@ -103,7 +103,7 @@ class TaskRunner:
     async def _wait_for_interruption(self, step: TaskStep) -> None:
         if step.call is ControllerCall.SHUT_DOWN:
             await asyncio.get_running_loop().create_future()
-        await self._changed.wait_for(lambda: intent_of(self.task.DesiredState) is Intent.STOP)
+        await self._changed.wait_for(lambda: to_intent(self.task.DesiredState) is Intent.STOP)
 
     async def _call(self, call: ControllerCall) -> int | None:
         match call:
@@ -126,7 +126,7 @@ class TaskRunner:
         )
 
     async def _fail(self, error: SkepError) -> None:
-        state = failure_state(self.status.State)
+        state = get_failure_state(self.status.State)
         log.warning(
             "task.failed",
             task=task_name(self.task),

@@ -22,7 +22,7 @@ from agent.core.task_to_container import (
     TaskContainer,
     TemplateNodeInfo,
     build_task_container,
-    http_port,
+    get_http_port,
 )
 from agent.overlay.sync import OverlaySync
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
@@ -188,7 +188,7 @@ class TaskWorker:
             )
         # Check both: the task may predate its service's HTTP port label, and a restarted daemon has
         # no routes yet.
-        serves_http = self._env.networks.has_route(task.ServiceID) or bool(http_port(task))
+        serves_http = self._env.networks.has_route(task.ServiceID) or bool(get_http_port(task))
         await self._env.networks.wait_for_drain(task.ID, serves_http=serves_http)
 
     async def _put_networks(self, networks: Sequence[ClusterNetwork]) -> None:

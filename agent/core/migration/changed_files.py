@@ -10,7 +10,7 @@ from agent.core.migration.inventory import Json
 _ADDED, _DELETED = 1, 2
 
 
-def changed_paths(changes: Sequence[Json], mount_points: Collection[str] = ()) -> list[str]:
+def select_changed_paths(changes: Sequence[Json], mount_points: Collection[str] = ()) -> list[str]:
     """Return the topmost paths that were added or changed and contain no mount.
 
     Docker reports mount points as added. They are skipped, because copying a mount point would
@@ -18,18 +18,18 @@ def changed_paths(changes: Sequence[Json], mount_points: Collection[str] = ()) -
     """
     kinds = {PurePosixPath(change["Path"]): change["Kind"] for change in changes}
     parents = {path.parent for path in kinds}
-    covered = {PurePosixPath(mount_point) for mount_point in mount_points}
-    above_mounts = {parent for mount_point in covered for parent in mount_point.parents}
+    excluded_trees = {PurePosixPath(mount_point) for mount_point in mount_points}
+    mount_ancestors = {parent for mount_point in excluded_trees for parent in mount_point.parents}
     paths = []
     for path, kind in sorted(kinds.items()):
-        if kind == _DELETED or path in above_mounts or covered & {path, *path.parents}:
+        if kind == _DELETED or path in mount_ancestors or excluded_trees & {path, *path.parents}:
             continue
         if kind == _ADDED or path not in parents:
-            covered.add(path)
+            excluded_trees.add(path)
             paths.append(str(path))
     return paths
 
 
-def deleted_paths(changes: Sequence[Json]) -> list[str]:
+def select_deleted_paths(changes: Sequence[Json]) -> list[str]:
     """Return the image's paths that the container deleted."""
     return sorted(change["Path"] for change in changes if change["Kind"] == _DELETED)

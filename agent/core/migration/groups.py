@@ -6,27 +6,27 @@ from collections.abc import Sequence
 
 from agent.core.migration.inventory import (
     NAMESPACE_KEYS,
-    PREDEFINED,
+    PREDEFINED_NETWORKS,
     Inventory,
     Json,
-    endpoints_of,
+    get_endpoints,
+    get_name,
+    get_volume_names,
     is_running,
-    name_of,
-    volumes_of,
 )
 
 Group = tuple[Json, ...]
-_SharedResource = tuple[str, str]
+_SharedResource = tuple[str, str]  # kind (container, volume or network) and name
 
 
-def group_containers(containers: Sequence[Json], old: Inventory) -> list[Group]:
+def group_containers(containers: Sequence[Json], docker_inventory: Inventory) -> list[Group]:
     """Group containers that share a volume, a namespace, a link or, while running, a network.
 
     Each group is sorted by start time, but a container comes after its dependencies.
     """
     groups: list[tuple[set[_SharedResource], list[Json]]] = []
     for container in containers:
-        own_resources = _shared_resources(container, old)
+        own_resources = _list_shared_resources(container, docker_inventory)
         resources, members = set(own_resources), [container]
         for other_resources, other_members in list(groups):
             if other_resources & own_resources:
@@ -34,38 +34,43 @@ def group_containers(containers: Sequence[Json], old: Inventory) -> list[Group]:
                 resources |= other_resources
                 members += other_members
         groups.append((resources, members))
-    return [_sort_by_start(members, old) for _, members in groups]
+    return [_sort_by_start(members, docker_inventory) for _, members in groups]
 
 
-def _shared_resources(container: Json, old: Inventory) -> set[_SharedResource]:
-    networks = endpoints_of(container).keys() - PREDEFINED if is_running(container) else ()
+def _list_shared_resources(container: Json, docker_inventory: Inventory) -> set[_SharedResource]:
+    networks = (
+        get_endpoints(container).keys() - PREDEFINED_NETWORKS if is_running(container) else ()
+    )
     return {
-        *(("container", name) for name in (name_of(container), *_dependencies(container, old))),
-        *(("volume", name) for name in volumes_of(container)),
+        *(
+            ("container", name)
+            for name in (get_name(container), *_list_dependencies(container, docker_inventory))
+        ),
+        *(("volume", name) for name in get_volume_names(container)),
         *(("network", name) for name in networks),
     }
 
 
-def _dependencies(container: Json, old: Inventory) -> list[str]:
+def _list_dependencies(container: Json, docker_inventory: Inventory) -> list[str]:
     host_config = container["HostConfig"]
     modes = [(host_config.get(key) or "").partition(":") for key in NAMESPACE_KEYS]
     refs = [ref for kind, _, ref in modes if kind == "container"]
     for key in ("Links", "VolumesFrom"):
         refs += [entry.partition(":")[0] for entry in host_config.get(key) or []]
-    return [old.container_name(ref) for ref in refs]
+    return [docker_inventory.container_name(ref) for ref in refs]
 
 
-def _sort_by_start(members: Sequence[Json], old: Inventory) -> Group:
+def _sort_by_start(members: Sequence[Json], docker_inventory: Inventory) -> Group:
     by_start = sorted(members, key=lambda member: member["State"].get("StartedAt", ""))
-    waiting = {name_of(member): member for member in by_start}
-    order: list[Json] = []
+    unvisited = {get_name(member): member for member in by_start}
+    ordered: list[Json] = []
 
     def visit(name: str) -> None:
-        if container := waiting.pop(name, None):
-            for dependency in _dependencies(container, old):
+        if container := unvisited.pop(name, None):
+            for dependency in _list_dependencies(container, docker_inventory):
                 visit(dependency)
-            order.append(container)
+            ordered.append(container)
 
-    for name in list(waiting):
+    for name in list(unvisited):
         visit(name)
-    return tuple(order)
+    return tuple(ordered)

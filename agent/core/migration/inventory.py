@@ -11,7 +11,7 @@ from typing import Any
 
 Json = Mapping[str, Any]
 
-PREDEFINED = frozenset({"bridge", "host", "none", "docker_gwbridge", "ingress"})
+PREDEFINED_NETWORKS = frozenset({"bridge", "host", "none", "docker_gwbridge", "ingress"})
 # Keys of a host configuration whose value may be `container:REF`.
 NAMESPACE_KEYS = ("NetworkMode", "PidMode", "IpcMode")
 
@@ -38,12 +38,12 @@ class Inventory:
         """Resolve a network's name or id to its name; return an unknown `ref` unchanged."""
         return _resolve_name(self.networks, ref)
 
-    def users_of(self, volume: str) -> list[Json]:
+    def containers_using(self, volume: str) -> list[Json]:
         """Return the containers that mount a volume."""
-        return [container for container in self.containers if volume in volumes_of(container)]
+        return [container for container in self.containers if volume in get_volume_names(container)]
 
 
-def root_ids_of(info: Json) -> str:
+def get_root_ids(info: Json) -> str:
     """Return `Inventory.root_ids` from the response of GET /info."""
     options = info.get("SecurityOptions") or []
     if "name=rootless" in options:
@@ -51,7 +51,7 @@ def root_ids_of(info: Json) -> str:
     return str(info["DockerRootDir"]).rpartition("/")[2] if "name=userns" in options else ""
 
 
-def name_of(resource: Json) -> str:
+def get_name(resource: Json) -> str:
     """Return the name of a container, network or volume."""
     return str(resource["Name"]).lstrip("/")
 
@@ -61,31 +61,35 @@ def is_running(container: Json) -> bool:
     return bool(container["State"]["Running"])
 
 
-def restart_policy_of(container: Json) -> dict[str, Any]:
+def get_restart_policy(container: Json) -> dict[str, Any]:
     """Return a container's restart policy, {} if it is never restarted."""
     policy = container["HostConfig"].get("RestartPolicy") or {}
     return {} if policy.get("Name") in {None, "", "no"} else policy
 
 
-def volumes_of(container: Json) -> list[str]:
+def get_volume_names(container: Json) -> list[str]:
     """Return the names of a container's volumes, anonymous ones included."""
     return [mount["Name"] for mount in container.get("Mounts") or [] if mount.get("Name")]
 
 
-def endpoints_of(container: Json) -> Mapping[str, Json]:
+def get_endpoints(container: Json) -> Mapping[str, Json]:
     """Return a container's endpoints by the names of their networks."""
     return (container.get("NetworkSettings") or {}).get("Networks") or {}
 
 
 def is_managed_volume(volume: Json) -> bool:
-    """Return whether the daemon stores a volume's files, unlike a device, NFS or bind mount."""
+    """Return whether a volume's files are in the daemon's data root.
+
+    This is false for a volume that is backed by a device, an NFS export or a bind mount.
+    """
     return "device" not in (volume.get("Options") or {})
 
 
 def _resolve_name(resources: Sequence[Json], ref: str) -> str:
     ref = ref.lstrip("/")
-    if not ref or any(name_of(resource) == ref for resource in resources):
+    if not ref or any(get_name(resource) == ref for resource in resources):
         return ref
     return next(
-        (name_of(resource) for resource in resources if resource.get("Id", "").startswith(ref)), ref
+        (get_name(resource) for resource in resources if resource.get("Id", "").startswith(ref)),
+        ref,
     )

@@ -1,4 +1,4 @@
-"""The journal from which an interrupted migration resumes."""
+"""The journal from which an interrupted `skep migrate` resumes."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ class MigrationJournal(msgspec.Struct, frozen=True, kw_only=True):
     """The accumulated progress of all migration runs from one daemon.
 
     `images` maps old image ids to new ids, which differ if Docker uses the containerd image store.
-    `volumes` maps each copied volume to its `last_start`, or to None if the copy is incomplete.
+    `volumes` maps each copied volume to the latest start time of its containers when it was copied,
+    or to None if the copy is incomplete.
     """
 
     images: dict[str, str] = {}
@@ -44,8 +45,15 @@ class MigrationJournal(msgspec.Struct, frozen=True, kw_only=True):
     switch: Switchover | None = None
 
 
-def last_start(old: Inventory, volume: str) -> str:
-    """Return the latest start time of a volume's containers; a later start makes a copy stale."""
+def get_last_start_time(docker_inventory: Inventory, volume: str) -> str:
+    """Return the latest start time of the containers that use a volume.
+
+    A copy of the volume is stale if one of them has started since the copy was made.
+    """
     return max(
-        (container["State"].get("StartedAt", "") for container in old.users_of(volume)), default=""
+        (
+            container["State"].get("StartedAt", "")
+            for container in docker_inventory.containers_using(volume)
+        ),
+        default="",
     )

@@ -1,4 +1,4 @@
-"""Plan a migration from another daemon: which objects to transfer, and which to skip."""
+"""Plan `skep migrate`: which objects to transfer from Docker to Skep, and which to skip."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from dataclasses import dataclass
 
 from agent.core.migration.groups import Group, group_containers
 from agent.core.migration.inventory import (
-    PREDEFINED,
+    PREDEFINED_NETWORKS,
     Inventory,
     Json,
-    endpoints_of,
+    get_endpoints,
+    get_name,
+    get_volume_names,
     is_managed_volume,
     is_running,
-    name_of,
-    volumes_of,
 )
-from agent.core.migration.journal import MigrationJournal, last_start
+from agent.core.migration.journal import MigrationJournal, get_last_start_time
 from agent.core.migration.requests import list_differences
 from api.errors import InvalidArgument
 
@@ -25,7 +25,7 @@ _TASK_LABEL = "com.docker.swarm.task.id"
 
 
 @dataclass(frozen=True, slots=True)
-class ImageMove:
+class ImageTransfer:
     """An image to transfer: its id, its tags, and its size in bytes."""
 
     image_id: str
@@ -37,7 +37,7 @@ class ImageMove:
 class MigrationPlan:
     """The objects to transfer, in order. `notes` describe every skipped or altered object."""
 
-    images: tuple[ImageMove, ...] = ()
+    images: tuple[ImageTransfer, ...] = ()
     networks: tuple[Json, ...] = ()
     volumes: tuple[Json, ...] = ()
     groups: tuple[Group, ...] = ()
@@ -54,9 +54,9 @@ class MigrationPlan:
         return not (self.images or self.networks or self.volumes or self.groups)
 
 
-def plan(
-    old: Inventory,
-    new: Inventory,
+def plan_migration(
+    docker_inventory: Inventory,
+    skep_inventory: Inventory,
     kinds: Collection[str] = KINDS,
     journal: MigrationJournal | None = None,
 ) -> MigrationPlan:
@@ -66,40 +66,52 @@ def plan(
 
     Errors:  InvalidArgument if files would get wrong owners.
     """
-    if old.root_ids != new.root_ids and {"volumes", "containers"} & set(kinds):
+    if docker_inventory.root_ids != skep_inventory.root_ids and {"volumes", "containers"} & set(
+        kinds
+    ):
         raise InvalidArgument(
             "the daemons map users differently, so files of volumes would have wrong owners: "
             "give both the same userns-remap, or use --only images,networks"
         )
     journal = journal or MigrationJournal()
     notes: list[str] = []
-    blocked = {
-        name_of(volume): reason
-        for volume in old.volumes
-        if (reason := _volume_blocker(volume, old, new, journal))
+    blocked_volumes = {
+        get_name(volume): reason
+        for volume in docker_inventory.volumes
+        if (reason := _find_volume_blocker(volume, docker_inventory, skep_inventory, journal))
     }
-    groups = _plan_groups(old, new, blocked, notes) if "containers" in kinds else ()
-    mounted = {name for group in groups for container in group for name in volumes_of(container)}
+    groups = (
+        _plan_groups(docker_inventory, skep_inventory, blocked_volumes, notes)
+        if "containers" in kinds
+        else ()
+    )
+    mounted = {
+        name for group in groups for container in group for name in get_volume_names(container)
+    }
     volumes = []
-    for volume in old.volumes:
-        name = name_of(volume)
+    for volume in docker_inventory.volumes:
+        name = get_name(volume)
         if name not in mounted and "volumes" not in kinds:
             continue
-        if name in blocked:
-            notes.append(f"volume {name}: {blocked[name]}")
-        elif not _needs_copy(name, new, journal):
+        if name in blocked_volumes:
+            notes.append(f"volume {name}: {blocked_volumes[name]}")
+        elif not _needs_copy(name, skep_inventory, journal):
             continue
-        elif name not in mounted and any(map(is_running, old.users_of(name))):
+        elif name not in mounted and any(map(is_running, docker_inventory.containers_using(name))):
             notes.append(
                 f"volume {name} stays: it is in use by a running container that is not migrated"
             )
         else:
             volumes.append(volume)
-            if _has_volume(new, name):
+            if _has_volume(skep_inventory, name):
                 notes.append(f"volume {name}: the copy of an unfinished run is replaced")
     return MigrationPlan(
-        images=_plan_images(old, new, journal, notes) if "images" in kinds else (),
-        networks=_plan_networks(old, new, notes) if "networks" in kinds else (),
+        images=_plan_images(docker_inventory, skep_inventory, journal, notes)
+        if "images" in kinds
+        else (),
+        networks=_plan_networks(docker_inventory, skep_inventory, notes)
+        if "networks" in kinds
+        else (),
         volumes=tuple(volumes),
         groups=groups,
         notes=tuple(notes),
@@ -107,34 +119,43 @@ def plan(
 
 
 def _plan_images(
-    old: Inventory, new: Inventory, journal: MigrationJournal, notes: list[str]
-) -> tuple[ImageMove, ...]:
-    existing = {name: image["Id"] for image in new.images for name in image.get("RepoTags") or []}
-    ids = {image["Id"] for image in new.images}
-    used = {container["Image"] for container in old.containers}
-    moves = []
-    for image in old.images:
+    docker_inventory: Inventory,
+    skep_inventory: Inventory,
+    journal: MigrationJournal,
+    notes: list[str],
+) -> tuple[ImageTransfer, ...]:
+    existing_tags = {
+        name: image["Id"] for image in skep_inventory.images for name in image.get("RepoTags") or []
+    }
+    existing_ids = {image["Id"] for image in skep_inventory.images}
+    used_ids = {container["Image"] for container in docker_inventory.containers}
+    transfers = []
+    for image in docker_inventory.images:
         names = tuple(name for name in image.get("RepoTags") or [] if name != "<none>:<none>")
         new_id = journal.images.get(image["Id"], image["Id"])
         if image["Id"] in journal.images:
             # Keep tags that were moved to another image on Skep since the transfer.
-            names = tuple(name for name in names if name not in existing)
-        if new_id in ids and all(existing.get(name) == new_id for name in names):
+            names = tuple(name for name in names if name not in existing_tags)
+        if new_id in existing_ids and all(existing_tags.get(name) == new_id for name in names):
             continue
-        if not names and image["Id"] not in used:
+        if not names and image["Id"] not in used_ids:
             continue
-        conflicting = [name for name in names if name in existing and existing[name] != new_id]
+        conflicting = [
+            name for name in names if name in existing_tags and existing_tags[name] != new_id
+        ]
         notes += [f"image {name}: the name will refer to Docker's image" for name in conflicting]
-        moves.append(ImageMove(image["Id"], names, int(image.get("Size", 0))))
-    return tuple(moves)
+        transfers.append(ImageTransfer(image["Id"], names, int(image.get("Size", 0))))
+    return tuple(transfers)
 
 
-def _plan_networks(old: Inventory, new: Inventory, notes: list[str]) -> tuple[Json, ...]:
-    existing = {network["Name"] for network in new.networks}
+def _plan_networks(
+    docker_inventory: Inventory, skep_inventory: Inventory, notes: list[str]
+) -> tuple[Json, ...]:
+    existing = {network["Name"] for network in skep_inventory.networks}
     networks = []
-    for network in old.networks:
+    for network in docker_inventory.networks:
         name = network["Name"]
-        if name in PREDEFINED or name in existing:
+        if name in PREDEFINED_NETWORKS or name in existing:
             continue
         if network.get("Scope") == "swarm":
             notes.append(f"network {name}: it is swarm-scoped; see --save-swarm")
@@ -144,62 +165,71 @@ def _plan_networks(old: Inventory, new: Inventory, notes: list[str]) -> tuple[Js
 
 
 def _has_volume(inventory: Inventory, name: str) -> bool:
-    return any(name_of(volume) == name for volume in inventory.volumes)
+    return any(get_name(volume) == name for volume in inventory.volumes)
 
 
-def _needs_copy(name: str, new: Inventory, journal: MigrationJournal) -> bool:
+def _needs_copy(name: str, skep_inventory: Inventory, journal: MigrationJournal) -> bool:
     """Return whether the new daemon lacks a volume, or has an unused and unfinished copy."""
     is_unfinished = name in journal.volumes and journal.volumes[name] is None
-    return not _has_volume(new, name) or (is_unfinished and not new.users_of(name))
+    return not _has_volume(skep_inventory, name) or (
+        is_unfinished and not skep_inventory.containers_using(name)
+    )
 
 
-def _volume_blocker(volume: Json, old: Inventory, new: Inventory, journal: MigrationJournal) -> str:
+def _find_volume_blocker(
+    volume: Json, docker_inventory: Inventory, skep_inventory: Inventory, journal: MigrationJournal
+) -> str:
     """Return why a volume cannot be migrated; "" if it can."""
-    name = name_of(volume)
+    name = get_name(volume)
     if volume.get("Driver", "local") != "local":
         return f"the driver {volume['Driver']} is not available"
     copied_at = journal.volumes.get(name)
-    is_current = copied_at is not None and last_start(old, name) <= copied_at
-    if is_current or _needs_copy(name, new, journal) or not is_managed_volume(volume):
+    is_current = copied_at is not None and get_last_start_time(docker_inventory, name) <= copied_at
+    if is_current or _needs_copy(name, skep_inventory, journal) or not is_managed_volume(volume):
         return ""
     return "Skep has other data under this name; remove that volume to get Docker's"
 
 
 def _plan_groups(
-    old: Inventory, new: Inventory, blocked: Mapping[str, str], notes: list[str]
+    docker_inventory: Inventory,
+    skep_inventory: Inventory,
+    blocked_volumes: Mapping[str, str],
+    notes: list[str],
 ) -> tuple[Group, ...]:
-    existing_names = {name_of(container) for container in new.containers}
+    existing_names = {get_name(container) for container in skep_inventory.containers}
     # A running container that cannot be migrated blocks its whole group; a stopped one does not.
     candidates = [
         container
-        for container in old.containers
+        for container in docker_inventory.containers
         if is_running(container)
-        or not (name_of(container) in existing_names or _is_task(container))
+        or not (get_name(container) in existing_names or _is_task(container))
     ]
     groups = []
-    for group in group_containers(candidates, old):
+    for group in group_containers(candidates, docker_inventory):
         reasons = {
-            name_of(container): _container_blocker(container, old, existing_names, blocked)
+            get_name(container): _find_container_blocker(
+                container, docker_inventory, existing_names, blocked_volumes
+            )
             for container in group
         }
         blockers = [
-            name_of(container)
+            get_name(container)
             for container in group
-            if reasons[name_of(container)] and is_running(container)
+            if reasons[get_name(container)] and is_running(container)
         ]
         group_reason = f"it works together with {blockers[0]}" if blockers else ""
-        moving = []
+        migratable = []
         for container in group:
-            if reason := reasons[name_of(container)] or group_reason:
-                notes.append(f"container {name_of(container)} stays: {reason}")
+            if reason := reasons[get_name(container)] or group_reason:
+                notes.append(f"container {get_name(container)} stays: {reason}")
             else:
                 notes += [
-                    f"container {name_of(container)}: {line}"
-                    for line in list_differences(container, old)
+                    f"container {get_name(container)}: {line}"
+                    for line in list_differences(container, docker_inventory)
                 ]
-                moving.append(container)
-        if moving:
-            groups.append(tuple(moving))
+                migratable.append(container)
+        if migratable:
+            groups.append(tuple(migratable))
     return tuple(groups)
 
 
@@ -207,19 +237,24 @@ def _is_task(container: Json) -> bool:
     return _TASK_LABEL in (container["Config"].get("Labels") or {})
 
 
-def _container_blocker(
-    container: Json, old: Inventory, existing_names: Collection[str], blocked: Mapping[str, str]
+def _find_container_blocker(
+    container: Json,
+    docker_inventory: Inventory,
+    existing_names: Collection[str],
+    blocked_volumes: Mapping[str, str],
 ) -> str:
     """Return why a container cannot be migrated; "" if it can."""
     if _is_task(container):
         return "it is a task of the swarm; see --save-swarm"
-    if name_of(container) in existing_names:
+    if get_name(container) in existing_names:
         return "Skep has a container of this name"
     if container["HostConfig"].get("AutoRemove") and is_running(container):
         return "it runs with --rm, so stopping it would delete it"
-    if volumes := [name for name in volumes_of(container) if name in blocked]:
+    if volumes := [name for name in get_volume_names(container) if name in blocked_volumes]:
         return f"its volume {volumes[0]} stays"
-    local = {network["Name"] for network in old.networks if network.get("Scope") != "swarm"}
-    if networks := sorted(endpoints_of(container).keys() - local - PREDEFINED):
+    local_networks = {
+        network["Name"] for network in docker_inventory.networks if network.get("Scope") != "swarm"
+    }
+    if networks := sorted(get_endpoints(container).keys() - local_networks - PREDEFINED_NETWORKS):
         return f"its network {networks[0]} no longer exists, or is swarm-scoped"
     return ""

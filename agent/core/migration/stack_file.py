@@ -13,12 +13,12 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from agent.core.migration.inventory import Json
-from agent.core.migration.stack_service import service_entry, user_labels, without_unset
-from agent.core.migration.swarm import SavedSwarm, attachments_of
+from agent.core.migration.stack_service import build_service_entry, omit_unset, strip_stack_labels
+from agent.core.migration.swarm import SavedSwarm, get_network_attachments
 
-_NAMESPACE = "com.docker.stack.namespace"
+_NAMESPACE_LABEL = "com.docker.stack.namespace"
 # Characters that JSON allows unescaped, but that YAML 1.1 rejects or treats as line breaks.
-_NOT_YAML = re.compile(r"[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
+_YAML_UNSAFE = re.compile(r"[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
 
 
 def build_stack(
@@ -26,24 +26,26 @@ def build_stack(
 ) -> tuple[dict[str, Any], dict[str, bytes], list[str]]:
     """Return the stack definition, the files that it expects in `directory`, and notes."""
     specs, networks = [service["Spec"] for service in saved.services], saved.networks
-    stacks = {(spec.get("Labels") or {}).get(_NAMESPACE, "") for spec in specs}
+    stacks = {(spec.get("Labels") or {}).get(_NAMESPACE_LABEL, "") for spec in specs}
     stack_name = stacks.pop() if len(stacks) == 1 else ""
     prefix = f"{stack_name}_" if stack_name else ""
-    by_id = {network["Id"]: network["Name"] for network in networks}
+    network_names = {network["Id"]: network["Name"] for network in networks}
     entries = {
-        spec["Name"].removeprefix(prefix): service_entry(spec, _attachments(spec, by_id))
+        spec["Name"].removeprefix(prefix): build_service_entry(
+            spec, _build_service_networks(spec, network_names)
+        )
         for spec in specs
     }
-    used = {name for entry in entries.values() for name in entry.get("networks", {})}
+    used_networks = {name for entry in entries.values() for name in entry.get("networks", {})}
     stack: dict[str, Any] = {
         "version": "3.9",
         "services": entries,
         "networks": {
-            network["Name"]: _network_entry(network)
+            network["Name"]: _build_network_entry(network)
             for network in networks
-            if network["Name"] in used
+            if network["Name"] in used_networks
         },
-        "volumes": _volume_entries(specs),
+        "volumes": _build_volume_entries(specs),
         "configs": {},
         "secrets": {},
     }
@@ -51,17 +53,17 @@ def build_stack(
     for spec in (config["Spec"] for config in saved.configs):
         file = f"config-{spec['Name']}"
         files[file] = base64.b64decode(spec.get("Data") or "")
-        stack["configs"][spec["Name"]] = _config_entry(spec, f"./{directory}/{file}")
-    mounted = {
+        stack["configs"][spec["Name"]] = _build_config_entry(spec, f"./{directory}/{file}")
+    mounted_secrets = {
         secret["source"] for entry in entries.values() for secret in entry.get("secrets", ())
     }
     for spec in (secret["Spec"] for secret in saved.secrets):
         name = spec["Name"]
         if name in saved.secret_data:
             files[f"secret-{name}"] = base64.b64decode(saved.secret_data[name])
-            stack["secrets"][name] = _config_entry(spec, f"./{directory}/secret-{name}")
+            stack["secrets"][name] = _build_config_entry(spec, f"./{directory}/secret-{name}")
             continue
-        if name in mounted:
+        if name in mounted_secrets:
             stack["secrets"][name] = {"external": True}
         notes.append(f"secret {name} cannot be read here: docker secret create {name} FILE")
     if saved.secret_data:
@@ -70,59 +72,59 @@ def build_stack(
         notes.append(f"the services keep their names when the stack is called {stack_name}")
     elif specs:
         notes.append("the services' names get the stack's name as a prefix")
-    return _escape_variables(without_unset(stack)), files, notes
+    return _escape_variables(omit_unset(stack)), files, notes
 
 
 def render_stack(stack: Json) -> str:
     """Serialize the stack as JSON that a YAML parser reads identically."""
     text = json.dumps(stack, indent=2, ensure_ascii=False)
-    return _NOT_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n"
+    return _YAML_UNSAFE.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n"
 
 
-def _attachments(spec: Json, names: Mapping[str, str]) -> dict[str, Any]:
+def _build_service_networks(spec: Json, names: Mapping[str, str]) -> dict[str, Any]:
     """Return a service's networks by name."""
     return {
-        names[attachment["Target"]]: without_unset({"aliases": attachment.get("Aliases")})
-        for attachment in attachments_of(spec)
+        names[attachment["Target"]]: omit_unset({"aliases": attachment.get("Aliases")})
+        for attachment in get_network_attachments(spec)
     }
 
 
-def _network_entry(network: Json) -> dict[str, Any]:
+def _build_network_entry(network: Json) -> dict[str, Any]:
     if network["Driver"] != "overlay":
         return {"external": True}
     options = network.get("Options") or {}
     pools = (network.get("IPAM") or {}).get("Config") or ()
     subnets = [{"subnet": pool["Subnet"]} for pool in pools if pool.get("Subnet")]
-    return without_unset(
+    return omit_unset(
         {
             "name": network["Name"],
             "driver": network["Driver"],
-            "ipam": without_unset({"config": subnets}),
+            "ipam": omit_unset({"config": subnets}),
             "attachable": network.get("Attachable"),
             "internal": network.get("Internal"),
-            "labels": user_labels(network.get("Labels")),
+            "labels": strip_stack_labels(network.get("Labels")),
             "driver_opts": {key: value for key, value in options.items() if "vxlanid" not in key},
         }
     )
 
 
-def _volume_entries(specs: Sequence[Json]) -> dict[str, Any]:
+def _build_volume_entries(specs: Sequence[Json]) -> dict[str, Any]:
     volumes: dict[str, Any] = {}
     for spec in specs:
         for mount in (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Mounts") or []:
             if mount.get("Type", "volume") == "volume" and (name := mount.get("Source")):
                 driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
                 entry = {"driver": driver.get("Name"), "driver_opts": driver.get("Options")}
-                volumes.setdefault(name, {"name": name}).update(without_unset(entry))
+                volumes.setdefault(name, {"name": name}).update(omit_unset(entry))
     return volumes
 
 
-def _config_entry(spec: Json, file: str) -> dict[str, Any]:
-    return without_unset(
+def _build_config_entry(spec: Json, file: str) -> dict[str, Any]:
+    return omit_unset(
         {
             "name": spec["Name"],
             "file": file,
-            "labels": user_labels(spec.get("Labels")),
+            "labels": strip_stack_labels(spec.get("Labels")),
             "template_driver": (spec.get("Templating") or {}).get("Name"),
         }
     )

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.core.migration.inventory import PREDEFINED, Json
+from agent.core.migration.inventory import PREDEFINED_NETWORKS, Json
 from agent.core.migration.swarm import (
     SavedSwarm,
-    attachments_of,
     flatten_settings,
+    get_hostname,
+    get_network_attachments,
     has_node_settings,
-    hostname_of,
 )
 
-_CONTAINER = "TaskTemplate.ContainerSpec."
-# The paths that `service_entry` writes, including their children. Any other setting is lost, even
-# one that a later Docker adds.
+_CONTAINER_PREFIX = "TaskTemplate.ContainerSpec."
+# The spec fields that `build_service_entry` exports, including their children. Any other setting is
+# lost, including fields that later versions of Docker add.
 _EXPORTED = (
     "Name", "Labels", "UpdateConfig", "RollbackConfig", "Networks.Target", "Networks.Aliases",
     "Mode.Replicated", "Mode.ReplicatedJob.TotalCompletions", "EndpointSpec.Mode",
@@ -27,7 +27,7 @@ _EXPORTED = (
         "Placement.Constraints", "Placement.Preferences", "Placement.MaxReplicas",
         "Resources.Limits", "Resources.Reservations.NanoCPUs", "Resources.Reservations.MemoryBytes",
     )),
-    *(f"{_CONTAINER}{key}" for key in (
+    *(f"{_CONTAINER_PREFIX}{key}" for key in (
         "Image", "Command", "Args", "Env", "Hostname", "User", "Dir", "Labels", "TTY", "Init",
         "ReadOnly", "StopSignal", "StopGracePeriod", "Hosts", "OpenStdin", "Ulimits", "Sysctls",
         "CapabilityAdd", "CapabilityDrop", "Secrets", "Configs", "DNSConfig.Nameservers",
@@ -42,10 +42,10 @@ _EXPORTED = (
 _DERIVED = (
     "TaskTemplate.Placement.Platforms",
     "TaskTemplate.ForceUpdate",
-    f"{_CONTAINER}Mounts.VolumeOptions.Labels.com.docker.stack",
+    f"{_CONTAINER_PREFIX}Mounts.VolumeOptions.Labels.com.docker.stack",
 )
 _DEFAULTS = frozenset(
-    {("TaskTemplate.Runtime", "container"), (f"{_CONTAINER}Isolation", "default")}
+    {("TaskTemplate.Runtime", "container"), (f"{_CONTAINER_PREFIX}Isolation", "default")}
 )
 
 
@@ -53,26 +53,31 @@ def list_stack_losses(saved: SavedSwarm) -> Iterator[str]:
     """Yield a line for each difference between the swarm and a deployment of its stack file."""
     specs = [service["Spec"] for service in saved.services]
     for spec in specs:
-        yield from (f"service {spec['Name']} {line}" for line in _service_losses(spec))
+        yield from (f"service {spec['Name']} {line}" for line in _list_service_losses(spec))
         if spec["Name"] in saved.completed_jobs:
             yield f"service {spec['Name']} has completed, and will run again"
-    used = {attachment["Target"] for spec in specs for attachment in attachments_of(spec)}
+    used_network_ids = {
+        attachment["Target"] for spec in specs for attachment in get_network_attachments(spec)
+    }
     for network in saved.networks:
-        yield from (f"network {network['Name']} {line}" for line in _network_losses(network, used))
+        yield from (
+            f"network {network['Name']} {line}"
+            for line in _list_network_losses(network, used_network_ids)
+        )
     for node in filter(has_node_settings, saved.nodes):
         settings = [f"{key}={value}" for key, value in (node["Spec"].get("Labels") or {}).items()]
         settings.append(f"availability {node['Spec']['Availability']}")
-        yield f"node {hostname_of(node)} loses its settings: {', '.join(settings)}"
+        yield f"node {get_hostname(node)} loses its settings: {', '.join(settings)}"
 
 
-def _service_losses(spec: Json) -> Iterator[str]:
+def _list_service_losses(spec: Json) -> Iterator[str]:
     job = (spec.get("Mode") or {}).get("ReplicatedJob") or {}
     defaults = {*_DEFAULTS, ("Mode.ReplicatedJob.MaxConcurrent", job.get("TotalCompletions"))}
     prefixes = tuple(f"{path}." for path in (*_EXPORTED, *_DERIVED))
     for path, value in flatten_settings(spec):
         if not f"{path}.".startswith(prefixes) and (path, value) not in defaults:
             effect = ": its tasks will see the whole volume" if path.endswith("Subpath") else ""
-            yield f"loses {path.removeprefix(_CONTAINER)}={value}{effect}"
+            yield f"loses {path.removeprefix(_CONTAINER_PREFIX)}={value}{effect}"
         elif path.endswith("Constraints") and value.strip().startswith("node.id"):
             yield f"has the constraint {value}, but nodes get new ids"
     for mount in (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Mounts") or ():
@@ -81,10 +86,10 @@ def _service_losses(spec: Json) -> Iterator[str]:
             yield f"loses the driver's settings of its volume at {mount['Target']}"
 
 
-def _network_losses(network: Json, used: set[str]) -> Iterator[str]:
-    if network["Name"] in PREDEFINED or network.get("Ingress"):
+def _list_network_losses(network: Json, used_network_ids: set[str]) -> Iterator[str]:
+    if network["Name"] in PREDEFINED_NETWORKS or network.get("Ingress"):
         return
-    if network["Id"] not in used:
+    if network["Id"] not in used_network_ids:
         yield "is left out: no service uses it"
     elif network["Driver"] != "overlay":
         yield "is external: create it before the deployment"

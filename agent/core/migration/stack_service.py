@@ -1,4 +1,4 @@
-"""Write a service's spec as an entry of a stack file.
+"""Convert a service spec to an entry under `services` in a stack (Compose) file.
 
 Source:  Compose file version 3, as `docker stack deploy` reads it.
 """
@@ -10,16 +10,16 @@ from typing import Any
 
 from agent.core.migration.inventory import Json
 
-_NANO = 1_000_000_000
+_NANO_CPUS_PER_CPU = 1_000_000_000
 
 
-def service_entry(spec: Json, networks: Json) -> dict[str, Any]:
+def build_service_entry(spec: Json, networks: Json) -> dict[str, Any]:
     """Return a service's entry; `networks` becomes its `networks` key."""
     task = spec["TaskTemplate"]
     container = task.get("ContainerSpec") or {}
     dns = container.get("DNSConfig") or {}
     health = container.get("Healthcheck") or {}
-    return without_unset(
+    return omit_unset(
         {
             "image": container.get("Image"),
             "entrypoint": container.get("Command"),
@@ -28,14 +28,14 @@ def service_entry(spec: Json, networks: Json) -> dict[str, Any]:
             "hostname": container.get("Hostname"),
             "user": container.get("User"),
             "working_dir": container.get("Dir"),
-            "labels": user_labels(container.get("Labels")),
+            "labels": strip_stack_labels(container.get("Labels")),
             "tty": container.get("TTY"),
             "init": container.get("Init"),
             "read_only": container.get("ReadOnly"),
             "stop_signal": container.get("StopSignal"),
             "stop_grace_period": _format_duration(container.get("StopGracePeriod")),
             "extra_hosts": [
-                host for line in container.get("Hosts") or [] for host in _extra_hosts(line)
+                host for line in container.get("Hosts") or [] for host in _to_extra_hosts(line)
             ],
             "dns": dns.get("Nameservers"),
             "dns_search": dns.get("Search"),
@@ -47,7 +47,7 @@ def service_entry(spec: Json, networks: Json) -> dict[str, Any]:
             "cap_add": container.get("CapabilityAdd"),
             "cap_drop": container.get("CapabilityDrop"),
             "sysctls": container.get("Sysctls"),
-            "healthcheck": without_unset(
+            "healthcheck": omit_unset(
                 {
                     "test": health.get("Test"),
                     "interval": _format_duration(health.get("Interval")),
@@ -56,22 +56,24 @@ def service_entry(spec: Json, networks: Json) -> dict[str, Any]:
                     "retries": health.get("Retries"),
                 }
             ),
-            "logging": without_unset(
+            "logging": omit_unset(
                 {
                     "driver": (task.get("LogDriver") or {}).get("Name"),
                     "options": (task.get("LogDriver") or {}).get("Options"),
                 }
             ),
-            "volumes": [_mount_entry(mount) for mount in container.get("Mounts") or []],
-            "secrets": [_file_entry(secret, "Secret") for secret in container.get("Secrets") or []],
+            "volumes": [_build_mount_entry(mount) for mount in container.get("Mounts") or []],
+            "secrets": [
+                _build_file_entry(secret, "Secret") for secret in container.get("Secrets") or []
+            ],
             "configs": [
-                _file_entry(config, "Config")
+                _build_file_entry(config, "Config")
                 for config in container.get("Configs") or []
                 if config.get("File")
             ],
             "networks": networks,
             "ports": [
-                without_unset(
+                omit_unset(
                     {
                         "target": port["TargetPort"],
                         "published": port.get("PublishedPort"),
@@ -81,27 +83,27 @@ def service_entry(spec: Json, networks: Json) -> dict[str, Any]:
                 )
                 for port in (spec.get("EndpointSpec") or {}).get("Ports") or []
             ],
-            "deploy": _deploy_entry(spec),
+            "deploy": _build_deploy_entry(spec),
         }
     )
 
 
-def _deploy_entry(spec: Json) -> dict[str, Any]:
+def _build_deploy_entry(spec: Json) -> dict[str, Any]:
     task, mode = spec["TaskTemplate"], spec.get("Mode") or {}
     replicated = mode.get("Replicated") or {}
     job = mode.get("ReplicatedJob") or {}
     kind = next(iter(mode), "Replicated")
     restart = task.get("RestartPolicy") or {}
     placement = task.get("Placement") or {}
-    return without_unset(
+    return omit_unset(
         {
             "mode": {"ReplicatedJob": "replicated-job", "GlobalJob": "global-job"}.get(
                 kind, kind.lower()
             ),
             "replicas": replicated.get("Replicas", job.get("TotalCompletions")),
             "endpoint_mode": (spec.get("EndpointSpec") or {}).get("Mode"),
-            "labels": user_labels(spec.get("Labels")),
-            "placement": without_unset(
+            "labels": strip_stack_labels(spec.get("Labels")),
+            "placement": omit_unset(
                 {
                     "constraints": placement.get("Constraints"),
                     "preferences": [
@@ -111,15 +113,15 @@ def _deploy_entry(spec: Json) -> dict[str, Any]:
                     "max_replicas_per_node": placement.get("MaxReplicas"),
                 }
             ),
-            "resources": without_unset(
+            "resources": omit_unset(
                 {
-                    "limits": _resources_entry((task.get("Resources") or {}).get("Limits")),
-                    "reservations": _resources_entry(
+                    "limits": _build_resources_entry((task.get("Resources") or {}).get("Limits")),
+                    "reservations": _build_resources_entry(
                         (task.get("Resources") or {}).get("Reservations")
                     ),
                 }
             ),
-            "restart_policy": without_unset(
+            "restart_policy": omit_unset(
                 {
                     "condition": restart.get("Condition"),
                     "delay": _format_duration(restart.get("Delay")),
@@ -127,15 +129,15 @@ def _deploy_entry(spec: Json) -> dict[str, Any]:
                     "window": _format_duration(restart.get("Window")),
                 }
             ),
-            "update_config": _update_entry(spec.get("UpdateConfig")),
-            "rollback_config": _update_entry(spec.get("RollbackConfig")),
+            "update_config": _build_update_entry(spec.get("UpdateConfig")),
+            "rollback_config": _build_update_entry(spec.get("RollbackConfig")),
         }
     )
 
 
-def _update_entry(config: Json | None) -> dict[str, Any]:
+def _build_update_entry(config: Json | None) -> dict[str, Any]:
     update = config or {}
-    return without_unset(
+    return omit_unset(
         {
             "parallelism": update.get("Parallelism"),
             "delay": _format_duration(update.get("Delay")),
@@ -147,38 +149,38 @@ def _update_entry(config: Json | None) -> dict[str, Any]:
     )
 
 
-def _resources_entry(resources: Json | None) -> dict[str, Any]:
+def _build_resources_entry(resources: Json | None) -> dict[str, Any]:
     values = resources or {}
     cpus = values.get("NanoCPUs")
-    return without_unset(
+    return omit_unset(
         {
-            "cpus": f"{cpus / _NANO:g}" if cpus else None,
+            "cpus": f"{cpus / _NANO_CPUS_PER_CPU:g}" if cpus else None,
             "memory": str(values["MemoryBytes"]) if values.get("MemoryBytes") else None,
             "pids": values.get("Pids"),
         }
     )
 
 
-def _mount_entry(mount: Json) -> dict[str, Any]:
+def _build_mount_entry(mount: Json) -> dict[str, Any]:
     bind, volume, tmpfs = (
         mount.get(f"{kind}Options") or {} for kind in ("Bind", "Volume", "Tmpfs")
     )
-    return without_unset(
+    return omit_unset(
         {
             "type": mount.get("Type", "volume"),
             "source": mount.get("Source"),
             "target": mount["Target"],
             "read_only": mount.get("ReadOnly"),
-            "bind": without_unset({"propagation": bind.get("Propagation")}),
-            "volume": without_unset({"nocopy": volume.get("NoCopy")}),
-            "tmpfs": without_unset({"size": tmpfs.get("SizeBytes")}),
+            "bind": omit_unset({"propagation": bind.get("Propagation")}),
+            "volume": omit_unset({"nocopy": volume.get("NoCopy")}),
+            "tmpfs": omit_unset({"size": tmpfs.get("SizeBytes")}),
         }
     )
 
 
-def _file_entry(reference: Json, kind: str) -> dict[str, Any]:
+def _build_file_entry(reference: Json, kind: str) -> dict[str, Any]:
     file = reference.get("File") or {}
-    return without_unset(
+    return omit_unset(
         {
             "source": reference[f"{kind}Name"],
             "target": file.get("Name"),
@@ -189,13 +191,13 @@ def _file_entry(reference: Json, kind: str) -> dict[str, Any]:
     )
 
 
-def _extra_hosts(line: str) -> list[str]:
+def _to_extra_hosts(line: str) -> list[str]:
     """Convert a line of /etc/hosts to `name:address` for each name."""
     address, *names = line.split()
     return [f"{name}:{address}" for name in names]
 
 
-def user_labels(labels: Mapping[str, str] | None) -> dict[str, str]:
+def strip_stack_labels(labels: Mapping[str, str] | None) -> dict[str, str]:
     """Return labels without those that `docker stack deploy` adds."""
     return {
         key: value
@@ -208,6 +210,6 @@ def _format_duration(nanoseconds: int | None) -> str | None:
     return f"{nanoseconds}ns" if nanoseconds is not None else None
 
 
-def without_unset(entries: dict[str, Any]) -> dict[str, Any]:
+def omit_unset(entries: dict[str, Any]) -> dict[str, Any]:
     """Return the entries that are set; 0 counts as set."""
     return {key: value for key, value in entries.items() if value or type(value) is int}

@@ -11,7 +11,7 @@ import msgspec
 
 from agent.core.migration.inventory import Json
 
-_NODE_ID = re.compile(r"(\s*node\.id\s*[=!]=\s*)(\w+)\s*", re.IGNORECASE)
+_NODE_ID_CONSTRAINT = re.compile(r"(\s*node\.id\s*[=!]=\s*)(\w+)\s*", re.IGNORECASE)
 _NETWORK_KEYS = ("Name", "Driver", "Internal", "Attachable", "EnableIPv6", "Labels", "IPAM")
 
 
@@ -45,7 +45,7 @@ class MissingObject(LookupError):
     """The new swarm lacks an object that a service needs; the message names it."""
 
 
-def attachments_of(spec: Json) -> Sequence[dict[str, Any]]:
+def get_network_attachments(spec: Json) -> Sequence[dict[str, Any]]:
     """Return a service's network attachments, from the current or the deprecated field."""
     return spec["TaskTemplate"].get("Networks") or spec.get("Networks") or []
 
@@ -60,8 +60,8 @@ def completed_jobs(services: Sequence[Json], tasks: Sequence[Json]) -> list[str]
     )
 
 
-def hostname_of(node: Json) -> str:
-    """Return a node's host name, by which the swarms' nodes are matched."""
+def get_hostname(node: Json) -> str:
+    """Return a node's hostname, which matches a node of the old swarm to one of the new swarm."""
     return str((node.get("Description") or {}).get("Hostname", ""))
 
 
@@ -70,13 +70,13 @@ def has_node_settings(node: Json) -> bool:
     return bool(node["Spec"].get("Labels")) or node["Spec"].get("Availability") != "active"
 
 
-def node_spec(old: Json, new: Json) -> dict[str, Any]:
+def build_node_spec(old_node: Json, new_node: Json) -> dict[str, Any]:
     """Return a new node's spec with the labels and availability of the old one."""
-    labels = {**(old["Spec"].get("Labels") or {}), **(new["Spec"].get("Labels") or {})}
-    return {**new["Spec"], "Labels": labels, "Availability": old["Spec"]["Availability"]}
+    labels = {**(old_node["Spec"].get("Labels") or {}), **(new_node["Spec"].get("Labels") or {})}
+    return {**new_node["Spec"], "Labels": labels, "Availability": old_node["Spec"]["Availability"]}
 
 
-def overlay_request(network: Json) -> dict[str, Any]:
+def build_overlay_request(network: Json) -> dict[str, Any]:
     """Return the request that creates a swarm's network with its subnets, but new VXLAN ids."""
     options = {k: v for k, v in (network.get("Options") or {}).items() if "vxlanid" not in k}
     request = {key: network[key] for key in _NETWORK_KEYS if network.get(key)}
@@ -86,7 +86,7 @@ def overlay_request(network: Json) -> dict[str, Any]:
     return {**request, "Options": options, "Scope": "swarm"}
 
 
-def service_spec(
+def build_service_spec(
     spec: Json, saved: SavedSwarm, ids: Mapping[str, Mapping[str, str]]
 ) -> dict[str, Any]:
     """Return a spec that refers to the new swarm's objects, and is otherwise unchanged.
@@ -100,21 +100,21 @@ def service_spec(
             raise MissingObject(f"the swarm has no {kind} {name}")
         return ids[kind][name]
 
-    new = copy.deepcopy(dict(spec))
-    task = new["TaskTemplate"]
+    new_spec = copy.deepcopy(dict(spec))
+    task = new_spec["TaskTemplate"]
     container = task.get("ContainerSpec") or {}
     networks = {network["Id"]: network["Name"] for network in saved.networks}
-    for attachment in (*(task.get("Networks") or ()), *(new.get("Networks") or ())):
+    for attachment in (*(task.get("Networks") or ()), *(new_spec.get("Networks") or ())):
         attachment["Target"] = new_id("network", networks.get(attachment["Target"], ""))
     for kind in ("Secret", "Config"):
         for reference in container.get(f"{kind}s") or ():
             reference[f"{kind}ID"] = new_id(kind.lower(), reference[f"{kind}Name"])
-    hostnames = {node["ID"]: hostname_of(node) for node in saved.nodes}
+    hostnames = {node["ID"]: get_hostname(node) for node in saved.nodes}
     constraints = (task.get("Placement") or {}).get("Constraints") or []
     for index, constraint in enumerate(constraints):
-        if (match := _NODE_ID.fullmatch(constraint)) and match[2] in hostnames:
+        if (match := _NODE_ID_CONSTRAINT.fullmatch(constraint)) and match[2] in hostnames:
             constraints[index] = match[1] + new_id("node", hostnames[match[2]])
-    return new
+    return new_spec
 
 
 def flatten_settings(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:

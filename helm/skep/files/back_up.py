@@ -15,7 +15,7 @@ from pathlib import Path
 
 from cluster_api import Cluster
 
-from agent.cli.backup_folder import name_at, surplus
+from agent.cli.backup_folder import format_backup_name, select_backups_to_prune
 from agent.cli.main import main as skep
 
 
@@ -35,10 +35,10 @@ def main() -> int:
             os.fsync(file.fileno())
         if skep(["cluster", "verify", str(temporary), "--key-file", key_file]):
             return 1
-        temporary.replace(directory / name_at(datetime.now(UTC)))
+        temporary.replace(directory / format_backup_name(datetime.now(UTC)))
     finally:
         temporary.unlink(missing_ok=True)
-    for name in surplus((path.name for path in directory.iterdir()), int(keep)):
+    for name in select_backups_to_prune((path.name for path in directory.iterdir()), int(keep)):
         (directory / name).unlink()
     return 0
 

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from agent.cli.daemon_flags import FILE_ONLY_KEYS, add_flags, flags_as_keys
+from agent.cli.daemon_flags import FILE_ONLY_KEYS, add_flags, flags_to_config
 from agent.startup.options import KEYS
 
 
 def _parse(*argv: str) -> dict[str, Any]:
     parser = argparse.ArgumentParser()
     add_flags(parser)
-    return flags_as_keys(parser.parse_args(argv))
+    return flags_to_config(parser.parse_args(argv))
 
 
 def test_no_flags_set_no_keys() -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.check_command import find_former_distribution, find_shadowed_packages
+from agent.cli.check_command import find_legacy_distribution, find_shadowed_packages
 from agent.cli.completion_command import render_script
 from agent.cli.main import COMMANDS, main
 from agent.core.requirements import PROGRAMS
@@ -52,7 +52,7 @@ def test_package_installs_without_another_unit(
     system: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The Debian package has the unit only in systemd's directory."""
-    monkeypatch.setattr("agent.cli.install_command._UNIT", system / "none")
+    monkeypatch.setattr("agent.cli.install_command._SOURCE_TREE_UNIT", system / "none")
     unit = system / "lib/systemd/system/skep.service"
     unit.parent.mkdir(parents=True)
     unit.touch()
@@ -93,6 +93,6 @@ def test_wheel_of_the_former_distribution_is_found(
     (about / "RECORD").write_text("agent/daemon.py,,\n")
     monkeypatch.syspath_prepend(tmp_path)
 
-    (line,) = find_former_distribution()
+    (line,) = find_legacy_distribution()
 
     assert "uninstall both" in line

@@ -27,4 +27,4 @@ def test_running_version_is_skeps_own(
 
     monkeypatch.setattr(upgrade_command, "send_request", send_request)
 
-    assert upgrade_command._running_version(Path("skep.sock")) == running
+    assert upgrade_command._fetch_running_version(Path("skep.sock")) == running

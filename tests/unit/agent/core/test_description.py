@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from agent.core.description import describe
+from agent.core.description import build_node_description
 from engine.system.info import info
 from tests.unit.engine.system.environments import environment
 
 
 async def test_engine_version_is_skeps_own_and_not_dockers_release() -> None:
-    description = describe(await info(environment()), "0.7.0")
+    description = build_node_description(await info(environment()), "0.7.0")
 
     assert description.Engine.EngineVersion == "0.7.0"

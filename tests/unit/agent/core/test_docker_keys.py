@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.daemon_flags import FILE_ONLY_KEYS, add_flags, flags_as_keys
+from agent.cli.daemon_flags import FILE_ONLY_KEYS, add_flags, flags_to_config
 from agent.cli.daemon_help import HELP
 from agent.core.docker_keys import (
     SELINUX,
@@ -166,7 +166,7 @@ def test_dockerd_flags_are_accepted() -> None:
     add_flags(parser)
     line = "--storage-opt overlay2.override_kernel_check=1 -s overlay2 --userland-proxy=false"
 
-    options = flags_as_keys(
+    options = flags_to_config(
         parser.parse_args(
             [*line.split(), "--https-proxy", "http://p", "--feature", "cdi=false", "-r"]
         )
@@ -184,16 +184,16 @@ def test_dockerd_flags_are_accepted() -> None:
 
 def describe(key: UnsupportedKey) -> str:
     """Return the second column of the key's row in the manual."""
-    if key.harmless is None:
+    if key.accepted_values is None:
         return f"ignored: {key.explanation}"
-    texts = dict.fromkeys(format_value(value) for value in key.harmless if value != "")
+    texts = dict.fromkeys(format_value(value) for value in key.accepted_values if value != "")
     values = ", ".join(f"`{text}`" for text in texts)
     if not values:
-        return f"refused: {key.refusal}"
+        return f"refused: {key.rejection_reason}"
     if key.kernel_feature:
         values += f", and any value where the kernel has no {key.kernel_feature},"
     accepted = f"{values} accepted" + (f": {key.explanation}" if key.explanation else "")
-    return f"{accepted}; else refused: {key.refusal}"
+    return f"{accepted}; else refused: {key.rejection_reason}"
 
 
 def test_manual_table_matches_unsupported_keys() -> None:

@@ -10,8 +10,8 @@ from agent.core.installation import (
     InstallState,
     Systemctl,
     WriteFile,
-    configuration_notes,
-    describe,
+    describe_step,
+    list_skipped_settings,
     plan_install,
     plan_restore,
     render_unit,
@@ -28,7 +28,9 @@ def test_service_is_written_and_started() -> None:
         "write /etc/systemd/system/skep.service",
         "systemctl daemon-reload",
         "systemctl enable --now skep.service",
-    ] == [describe(step) for step in plan_install(InstallState(), "[Unit]", replace_docker=False)]
+    ] == [
+        describe_step(step) for step in plan_install(InstallState(), "[Unit]", replace_docker=False)
+    ]
 
 
 def test_packaged_unit_is_not_overwritten() -> None:
@@ -40,7 +42,7 @@ def test_packaged_unit_is_not_overwritten() -> None:
 def test_docker_is_disabled_before_its_socket_is_replaced() -> None:
     steps = plan_install(DOCKER, "[Unit]", replace_docker=True)
 
-    lines = [describe(step) for step in steps]
+    lines = [describe_step(step) for step in steps]
     assert lines.index("systemctl disable --now docker.socket docker.service") < lines.index(
         "link /run/docker.sock to /run/skep.sock"
     )
@@ -64,7 +66,10 @@ def test_restore_enables_docker_again() -> None:
 
 def test_dockers_own_socket_is_left_alone() -> None:
     removed = [
-        [describe(step) for step in plan_restore(replace(DOCKER, has_taken_socket=taken))]
+        [
+            describe_step(step)
+            for step in plan_restore(replace(DOCKER, is_docker_socket_linked=taken))
+        ]
         for taken in (False, True)
     ]
 
@@ -74,8 +79,8 @@ def test_dockers_own_socket_is_left_alone() -> None:
 def test_settings_that_stay_with_docker_are_named() -> None:
     state = replace(DOCKER, docker_configuration={"bip": "10.9.0.1/24", "icc": False})
 
-    (note,) = configuration_notes(state)
-    (file_note,) = configuration_notes(replace(state, configuration={"debug": True}))
+    (note,) = list_skipped_settings(state)
+    (file_note,) = list_skipped_settings(replace(state, configuration={"debug": True}))
 
     assert note.startswith('"bip": "10.9.0.1/24" is not taken over')
     assert file_note.startswith("/etc/docker/daemon.json is not taken over")

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from agent.core.migration.changed_files import changed_paths
+from agent.core.migration.changed_files import select_changed_paths
 from agent.core.migration.inventory import Inventory
 from agent.core.migration.journal import MigrationJournal
-from agent.core.migration.plan import plan
-from agent.core.migration.requests import container_request, list_differences
+from agent.core.migration.plan import plan_migration
+from agent.core.migration.requests import build_container_request, list_differences
 from api.errors import InvalidArgument
 
 DATABASE: dict[str, Any] = {
@@ -45,7 +45,7 @@ OLD = Inventory(
 
 
 def test_plan_lists_transfers_and_remarks() -> None:
-    result = plan(OLD, Inventory())
+    result = plan_migration(OLD, Inventory())
 
     assert ["sha256:1"] == [image.image_id for image in result.images]
     assert ["app"] == [network["Name"] for network in result.networks]
@@ -66,17 +66,17 @@ def test_existing_objects_are_not_transferred_again() -> None:
         containers=[{"Name": "/db", "Mounts": [{"Name": "f" * 64}]}],
     )
 
-    assert plan(OLD, existing).is_empty
+    assert plan_migration(OLD, existing).is_empty
 
 
 def test_only_selected_kinds_are_transferred() -> None:
-    result = plan(OLD, Inventory(), {"images"})
+    result = plan_migration(OLD, Inventory(), {"images"})
 
     assert (1, 0, 0) == (len(result.images), len(result.volumes), len(result.containers))
 
 
 def test_container_request_reproduces_settings() -> None:
-    request = container_request(DATABASE, OLD)
+    request = build_container_request(DATABASE, OLD)
 
     host = request["HostConfig"]
     assert [f"{'f' * 64}:/data"] == host["Binds"]
@@ -96,13 +96,13 @@ def test_changed_paths_are_topmost_new_paths() -> None:
         {"Path": "/gone", "Kind": 2},
     ]
 
-    assert ["/etc/motd", "/srv/new"] == changed_paths(changes)
+    assert ["/etc/motd", "/srv/new"] == select_changed_paths(changes)
 
 
 def test_mount_points_are_not_changed_paths() -> None:
     added = ["/app", "/app/data", "/app/data/hidden", "/app/data.log", "/app/own", "/app/own/a"]
 
-    result = changed_paths([{"Path": path, "Kind": 1} for path in added], ["/app/data"])
+    result = select_changed_paths([{"Path": path, "Kind": 1} for path in added], ["/app/data"])
 
     assert ["/app/data.log", "/app/own"] == result
 
@@ -138,13 +138,13 @@ def test_containers_that_work_together_move_together_and_in_order() -> None:
         container("f", network="app", running=False),
     )
 
-    assert ["adbc", "e", "f"] == names(plan(old, Inventory()))
+    assert ["adbc", "e", "f"] == names(plan_migration(old, Inventory()))
 
 
 def test_container_that_a_stop_would_delete_stays_with_its_group_and_volume() -> None:
     old = inventory(container("a", volume="v", AutoRemove=True), container("b", volume="v"))
 
-    result = plan(old, Inventory())
+    result = plan_migration(old, Inventory())
 
     assert ((), ()) == (result.groups, result.volumes)
     assert "container b stays: it works together with a" in result.notes
@@ -158,7 +158,7 @@ def test_container_that_a_stop_would_delete_stays_with_its_group_and_volume() ->
 def test_only_an_unfinished_copy_of_a_volume_is_replaced(copies, groups, volumes) -> None:
     old = inventory(container("a", volume="v", started="2"))
 
-    result = plan(old, inventory(), journal=MigrationJournal(volumes=copies))
+    result = plan_migration(old, inventory(), journal=MigrationJournal(volumes=copies))
 
     assert (groups, volumes) == (names(result), len(result.volumes))
 
@@ -166,12 +166,14 @@ def test_only_an_unfinished_copy_of_a_volume_is_replaced(copies, groups, volumes
 def test_repeated_run_keeps_tag_that_was_rebuilt_since() -> None:
     new = Inventory(images=[{"Id": "sha256:7"}, {"Id": "sha256:8", "RepoTags": ["db:1"]}])
 
-    assert plan(OLD, new, {"images"}, MigrationJournal(images={"sha256:1": "sha256:7"})).is_empty
+    assert plan_migration(
+        OLD, new, {"images"}, MigrationJournal(images={"sha256:1": "sha256:7"})
+    ).is_empty
 
 
 def test_daemons_that_map_users_differently_are_refused() -> None:
     with pytest.raises(InvalidArgument, match="userns-remap"):
-        plan(OLD, Inventory(root_ids="100000.100000"))
+        plan_migration(OLD, Inventory(root_ids="100000.100000"))
 
 
 def test_exit_code_and_extra_hosts_that_change_are_named() -> None:

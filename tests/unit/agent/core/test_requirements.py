@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.core.requirements import PROGRAMS, find_missing, install_command
+from agent.core.requirements import PROGRAMS, find_missing, format_install_command
 
 
 def test_one_of_several_programs_is_enough() -> None:
@@ -23,9 +23,9 @@ def test_one_of_several_programs_is_enough() -> None:
 def test_command_names_the_packages_of_this_system() -> None:
     missing = find_missing(PROGRAMS, {"setpriv", "ps", "tini-static", "docker", "git"})
 
-    assert "apt-get install runc conmon libnftables1" == install_command(missing, "apt-get")
-    assert "apk add runc conmon nftables" == install_command(missing, "apk")
-    assert "" == install_command(missing, "")
+    assert "apt-get install runc conmon libnftables1" == format_install_command(missing, "apt-get")
+    assert "apk add runc conmon nftables" == format_install_command(missing, "apk")
+    assert "" == format_install_command(missing, "")
 
 
 def test_dynamically_linked_tini_is_no_init_program() -> None:

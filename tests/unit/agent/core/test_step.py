@@ -6,7 +6,14 @@ from itertools import product
 
 import pytest
 
-from agent.core.step import ControllerCall, Intent, failure_state, intent_of, is_terminal, next_step
+from agent.core.step import (
+    ControllerCall,
+    Intent,
+    get_failure_state,
+    is_terminal,
+    next_step,
+    to_intent,
+)
 from api.types.tasks import TaskState
 
 HAPPY_PATH = [
@@ -60,15 +67,15 @@ def test_every_step_goes_forward(state: TaskState, desired: TaskState) -> None:
     step = next_step(state, desired)
 
     assert step is None or step.state > state
-    assert failure_state(state) > state or is_terminal(state)
+    assert get_failure_state(state) > state or is_terminal(state)
 
 
 def test_failure_before_start_is_rejection() -> None:
     """`docker service ps` thus shows whether the spec or the process is at fault."""
-    assert TaskState.REJECTED is failure_state(TaskState.PREPARING)
-    assert TaskState.FAILED is failure_state(TaskState.STARTING)
-    assert TaskState.FAILED is failure_state(TaskState.RUNNING)
+    assert TaskState.REJECTED is get_failure_state(TaskState.PREPARING)
+    assert TaskState.FAILED is get_failure_state(TaskState.STARTING)
+    assert TaskState.FAILED is get_failure_state(TaskState.RUNNING)
 
 
 def test_jobs_run_until_they_complete() -> None:
-    assert Intent.RUN is intent_of(TaskState.COMPLETE)
+    assert Intent.RUN is to_intent(TaskState.COMPLETE)

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from agent.core.swarm_status import ManagerPhase, SwarmStatus, has_control, local_state, ping_header
+from agent.core.swarm_status import (
+    ManagerPhase,
+    SwarmStatus,
+    format_ping_header,
+    get_local_node_state,
+    is_control_available,
+)
 from api.types.nodes import NodeRole
 
 WORKER = SwarmStatus(in_swarm=True, role=NodeRole.WORKER, has_session=True)
@@ -34,6 +40,6 @@ def test_state_control_and_header(
     status: SwarmStatus, state: str, control: bool, header: str
 ) -> None:
     """`docker info` and the CLI's ping read these values."""
-    assert state == local_state(status)
-    assert control is has_control(status)
-    assert header == ping_header(status)
+    assert state == get_local_node_state(status)
+    assert control is is_control_available(status)
+    assert header == format_ping_header(status)

@@ -10,7 +10,7 @@ import pytest
 
 from agent.core.addresses import NodeAddresses
 from agent.core.node_state import PendingJoin, SavedNodeState, initial_state
-from agent.core.swarm_status import ManagerPhase, has_control, local_state
+from agent.core.swarm_status import ManagerPhase, get_local_node_state, is_control_available
 from agent.ports.manager_process import ManagerFailed, ManagerReady
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
 from agent.swarm.node import NodeEnv, SwarmNode
@@ -90,7 +90,7 @@ async def test_a_worker_joins_and_forgets_the_token() -> None:
         assert [((REMOTE,), "SWMTKN", "")] == harness.certificates.requests
         assert harness.file.state is not None
         assert harness.file.state.pending is None
-        assert "active" == local_state(node.status)
+        assert "active" == get_local_node_state(node.status)
         assert not harness.launcher.launched
 
 
@@ -101,7 +101,7 @@ async def test_manager_joins_through_remote_address() -> None:
     async with harness.running(JoinSwarm()) as node:
         await node.wait_ready()
 
-        assert has_control(node.status)
+        assert is_control_available(node.status)
         assert [(REMOTE,)] == [arguments.join for arguments, _ in harness.launcher.launched]
     assert 1 == harness.launcher.launched[0][1].stops
 
@@ -244,14 +244,14 @@ async def test_locked_manager_opens_session_after_unlock() -> None:
 
     async with harness.running(ResumeSwarm()) as node:
         await node.wait_ready()
-        assert "locked" == local_state(node.status)
+        assert "locked" == get_local_node_state(node.status)
         assert not harness.leader.registrations
 
         await node.on_unlocked("right")
         harness.leader.messages.put_nowait(session_message(role=MANAGER))
 
         await node.wait_ready()
-        assert has_control(node.status)
+        assert is_control_available(node.status)
 
 
 @pytest.mark.parametrize("locked", [False, True])
@@ -308,7 +308,7 @@ async def test_removed_node_reports_error_state() -> None:
     harness.leader.messages.put_nowait(NotFound("node self not found"))
 
     async with harness.running(ResumeSwarm()) as node:
-        await until(lambda: local_state(node.status) == "error")
+        await until(lambda: get_local_node_state(node.status) == "error")
 
         assert "if it was removed from the swarm" in node.status.error
 
