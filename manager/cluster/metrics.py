@@ -12,7 +12,7 @@ from manager.cluster.services.render import compute_service_status
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.gateway.core.monitor import RolloutMonitor
-from manager.gateway.core.status import served_certificates
+from manager.gateway.core.status import get_served_certificates
 from manager.ports.metrics import Gauge
 
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
@@ -29,8 +29,8 @@ async def render_metrics(env: ManagerEnv, monitor: RolloutMonitor | None) -> byt
 def certificate_gauge(view: View) -> Gauge:
     """Return the expiry of each host name's certificate."""
     values = [
-        ((host, served.origin), served.content.not_after_ns / 1e9)
-        for host, served in served_certificates(view).items()
+        ((host, served.location), served.bundle.not_after_ns / 1e9)
+        for host, served in get_served_certificates(view).items()
     ]
     help_text = "Expiry of a host name's certificate, in seconds since the epoch."
     return Gauge(

@@ -28,7 +28,10 @@ from manager.core.specs_in_use import task_specs_in_use
 from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.acme_settings import check_acme_ca
-from manager.gateway.core.certificate_admission import certificate_users, check_certificate_secret
+from manager.gateway.core.certificate_admission import (
+    check_certificate_secret,
+    list_services_using_certificate,
+)
 
 T = TypeVar("T", Secret, Config)
 
@@ -144,7 +147,7 @@ def _find_label_references(tx: Transaction, stored: Secret | Config) -> set[str]
     """Return the names of the objects that refer to a secret in a label."""
     if isinstance(stored, Config):
         return set()
-    return {*find_label_referrers(tx, stored), *certificate_users(tx, stored)}
+    return {*find_label_referrers(tx, stored), *list_services_using_certificate(tx, stored)}
 
 
 def _is_needed_by(tx: Transaction, service: Service, ids: set[str]) -> bool:

@@ -16,14 +16,14 @@ from manager.core.label_values import unquote
 from manager.core.objects.secret import Secret
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
-from manager.notifications.core.labels import parse_receiver_secret
+from manager.notifications.core.labels import parse_webhook_secret
 
 Labels: TypeAlias = Mapping[str, str]
 Validator: TypeAlias = Callable[[bytes, Labels], object]
 """Validates secret data, given the referrer's labels. Its ValueError never quotes the data."""
 
 SECRET_LABELS: Final[Mapping[str, Validator]] = {
-    "skep.rollout.notify.secret": parse_receiver_secret,
+    "skep.rollout.notify.secret": parse_webhook_secret,
     "skep.rollout.prometheus.secret": lambda data, _: parse_credentials(data),
     "skep.rollout.webhook.secret": lambda data, _: parse_credentials(data),
 }

@@ -33,9 +33,9 @@ class AcmeClient:
             JWKEC.load(account_key), alg=ES256, user_agent="skep", timeout=_TIMEOUT_S
         )
         self._network.session.mount("https://", _ExtraRootsAdapter(settings.ca))
-        # The library's errors lack the status and the headers of their response.
+        # Record each response, since the library's exceptions omit its status and headers.
         self._network.session.hooks["response"].append(self._record_response)
-        self._response: requests.Response | None = None
+        self._last_response: requests.Response | None = None
         self._client: client.ClientV2 | None = None
 
     def place_order(self, host: str) -> str:
@@ -54,7 +54,7 @@ class AcmeClient:
             if order.status == messages.STATUS_READY:
                 return OrderProgress(OrderStatus.READY, order.finalize)
             if order.status == messages.STATUS_PROCESSING:
-                return OrderProgress(OrderStatus.WAITING, retry_after_s=self._retry_after_s())
+                return OrderProgress(OrderStatus.WAITING, retry_after_s=self._parse_retry_after_s())
             return self._read_challenge(order)
 
     def answer_challenge(self, url: str) -> None:
@@ -79,7 +79,7 @@ class AcmeClient:
             renew_at, _ = self._get_client().renewal_time(pem)
             if renew_at is None:
                 return RenewalInfo()
-            retry_after_s = self._retry_after_s() or RenewalInfo().retry_after_s
+            retry_after_s = self._parse_retry_after_s() or RenewalInfo().retry_after_s
             return RenewalInfo(int(renew_at.timestamp()) * 10**9, retry_after_s)
 
     def _read_challenge(self, order: messages.Order) -> OrderProgress:
@@ -92,14 +92,14 @@ class AcmeClient:
             error = next(
                 (challenge.error for challenge in http_challenges if challenge.error), order.error
             )
-            reason = _describe(error) if error else "the CA has invalidated the order"
+            reason = _describe_error(error) if error else "the CA has invalidated the order"
             raise AcmeError(reason, is_refusal=True)
         if authorization.status == messages.STATUS_PENDING:
             if not http_challenges:
                 raise AcmeError("the CA offers no HTTP-01 challenge", is_refusal=True)
             if http_challenges[0].status == messages.STATUS_PENDING:
                 return OrderProgress(OrderStatus.CHALLENGED, http_challenges[0].uri)
-        return OrderProgress(OrderStatus.WAITING, retry_after_s=self._retry_after_s())
+        return OrderProgress(OrderStatus.WAITING, retry_after_s=self._parse_retry_after_s())
 
     def _get_client(self) -> client.ClientV2:
         if self._client is None:
@@ -129,10 +129,14 @@ class AcmeClient:
                 self._post(account.uri, messages.UpdateRegistration(contact=registration.contact))
 
     def _record_response(self, response: requests.Response, **_: object) -> None:
-        self._response = response
+        self._last_response = response
 
-    def _retry_after_s(self) -> float:
-        header = "" if self._response is None else self._response.headers.get("Retry-After", "")
+    def _parse_retry_after_s(self) -> float:
+        header = (
+            ""
+            if self._last_response is None
+            else self._last_response.headers.get("Retry-After", "")
+        )
         try:
             if header.isdecimal():
                 return float(header[:12])
@@ -142,7 +146,7 @@ class AcmeClient:
 
     @contextmanager
     def _translate_errors(self) -> Iterator[None]:
-        self._response = None
+        self._last_response = None
         try:
             yield
         except AcmeError:
@@ -155,15 +159,20 @@ class AcmeClient:
         directory = self._settings.directory
         if isinstance(error, requests.exceptions.SSLError):
             return AcmeError(
-                f"TLS to {directory} failed ({_root_cause(error)}): see the label {CA}"
+                f"TLS to {directory} failed ({_describe_root_cause(error)}): see the label {CA}"
             )
         if isinstance(error, OSError) and not isinstance(error, requests.JSONDecodeError):
-            return AcmeError(f"cannot reach {directory}: {_root_cause(error)}")
-        status = 0 if self._response is None else self._response.status_code
-        is_refusal, retry_after_s = 400 <= status < 500 and status != 429, self._retry_after_s()
+            return AcmeError(f"cannot reach {directory}: {_describe_root_cause(error)}")
+        status = 0 if self._last_response is None else self._last_response.status_code
+        is_refusal, retry_after_s = (
+            400 <= status < 500 and status != 429,
+            self._parse_retry_after_s(),
+        )
         if isinstance(error, messages.Error):
             is_refusal = is_refusal and error.code not in _TRANSIENT_ERRORS
-            return AcmeError(_describe(error), is_refusal=is_refusal, retry_after_s=retry_after_s)
+            return AcmeError(
+                _describe_error(error), is_refusal=is_refusal, retry_after_s=retry_after_s
+            )
         reason = f"{directory} gave no ACME response (status {status}, {type(error).__name__})"
         return AcmeError(reason, is_refusal=is_refusal, retry_after_s=retry_after_s)
 
@@ -182,12 +191,12 @@ class _ExtraRootsAdapter(HTTPAdapter):
         return host, {**pool, "ssl_context": self._context}
 
 
-def _describe(error: messages.Error) -> str:
+def _describe_error(error: messages.Error) -> str:
     kind = error.typ.rpartition(":")[2]
     return f"the CA returned an error: {error.detail or error.description or 'no reason'} ({kind})"
 
 
-def _root_cause(error: BaseException) -> str:
+def _describe_root_cause(error: BaseException) -> str:
     while (cause := error.__cause__ or error.__context__) is not None:
         error = cause
     message = getattr(error, "verify_message", None) or getattr(error, "strerror", None)

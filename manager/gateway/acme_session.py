@@ -32,12 +32,12 @@ def connect_acme(settings: AcmeSettings, account_key: bytes) -> AcmeServer:
     return AcmeClient(settings, account_key)
 
 
-def new_key() -> bytes:
+def generate_key() -> bytes:
     """Generate a P-256 private key for a certificate, in PEM."""
     return _to_pem(ec.generate_private_key(ec.SECP256R1()))
 
 
-def new_account() -> AcmeAccount:
+def generate_account() -> AcmeAccount:
     """Generate an account key, and compute its JWK thumbprint (RFC 7638)."""
     key = ec.generate_private_key(ec.SECP256R1())
     point = key.public_key().public_numbers()
@@ -53,32 +53,33 @@ class AcmeSession:
     def __init__(self, connect: ConnectAcme) -> None:
         self._connect = connect
         self._lock = asyncio.Lock()
-        self._idle: dict[tuple[AcmeSettings, bytes], AcmeServer] = {}
+        self._cached_servers: dict[tuple[AcmeSettings, bytes], AcmeServer] = {}
 
     async def call(
         self, settings: AcmeSettings, account_key: bytes, request: Callable[[AcmeServer], T]
     ) -> T:
         """Run a request and return its result. Errors: AcmeError."""
         async with self._lock:
-            # After an error the next call connects again: the server may have lost the account,
-            # and an abandoned thread may still use the connection.
-            key = settings, account_key
-            server, self._idle = self._idle.get(key), {}
+            # The connection is removed from the cache during the call, so that the next call
+            # reconnects after an error. The server may have lost the account, and a thread that
+            # timed out may still be using the connection.
+            cache_key = settings, account_key
+            server, self._cached_servers = self._cached_servers.get(cache_key), {}
             if server is None:
                 server = await _run_in_thread(partial(self._connect, settings, account_key))
             result = await _run_in_thread(partial(request, server))
-            self._idle = {key: server}
+            self._cached_servers = {cache_key: server}
             return result
 
 
-async def _run_in_thread(work: Callable[[], T]) -> T:
-    """Run work in a daemon thread: a hanging server must not delay the manager's exit."""
+async def _run_in_thread(function: Callable[[], T]) -> T:
+    """Call a function in a daemon thread, so that a hung server cannot delay shutdown."""
     future: Future[T] = Future()
 
     def run() -> None:
         if future.set_running_or_notify_cancel():
             try:
-                future.set_result(work())
+                future.set_result(function())
             except Exception as error:
                 future.set_exception(error)
 

@@ -26,14 +26,14 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_SCHEMA = FIELDS[Node]["gateway_networks"]
+_MIN_SCHEMA_VERSION = FIELDS[Node]["gateway_networks"]
 # How long a gateway stays on a network after its last route there is removed, so that in-flight
 # requests can finish.
 _LINGER_S = 30.0
 
 
 class GatewayAllocator:
-    """Allocates gateway addresses within the allocator loop, from the same IPAM pools."""
+    """Allocates gateway addresses as part of the allocator loop, from the tasks' IPAM pools."""
 
     def __init__(self, view: View, allocation: Allocation, clock: Clock) -> None:
         self._clock = clock
@@ -48,16 +48,20 @@ class GatewayAllocator:
         is_deleted = event.action is Action.REMOVE
         match event.object:
             case Task() as task if task.networks:
-                is_new = is_member(task) and (event.old is None or not is_member(event.old))
-                if is_new and self._networks.is_client(task):
+                has_joined = is_member(task) and (event.old is None or not is_member(event.old))
+                if has_joined and self._networks.is_client(task):
                     self._dirty_nodes.add(task.node_id)
             case Service() as service:
-                before = self._networks.service_networks(service.id)
+                previous_networks = self._networks.service_networks(service.id)
                 if self._networks.record_service(view, service, is_deleted=is_deleted):
                     self._dirty_nodes.update(node.id for node in view.nodes)
                 if not is_deleted:
-                    unneeded = before - self._networks.service_networks(service.id)
-                    self._linger_until_s |= dict.fromkeys(unneeded, self._clock.now_s() + _LINGER_S)
+                    released_networks = previous_networks - self._networks.service_networks(
+                        service.id
+                    )
+                    self._linger_until_s |= dict.fromkeys(
+                        released_networks, self._clock.now_s() + _LINGER_S
+                    )
             case Network() as network:
                 if network.spec.Ingress:
                     self._networks = GatewayNetworks(view, self._allocation.ingress_id)
@@ -68,14 +72,18 @@ class GatewayAllocator:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether an allocation or a delayed release is pending, which `changes` retries."""
+        """Whether `allocate_pending` must run again for a retry or a delayed release."""
         return bool(self._retry_nodes)
 
-    def changes(self, view: View) -> list[Callable[[Transaction], None]]:
+    def allocate_pending(self, view: View) -> list[Callable[[Transaction], None]]:
         """Allocate addresses for the enqueued nodes, and return the store updates."""
         node_ids, self._dirty_nodes = self._dirty_nodes | self._retry_nodes, set()
         now_s = self._clock.now_s()
-        self._linger_until_s = {id_: s for id_, s in self._linger_until_s.items() if s > now_s}
+        self._linger_until_s = {
+            network_id: until_s
+            for network_id, until_s in self._linger_until_s.items()
+            if until_s > now_s
+        }
         retried, self._retry_nodes = self._retry_nodes, set()
         changes: list[Callable[[Transaction], None]] = []
         for node in filter(None, map(view.nodes.get, sorted(node_ids))):
@@ -88,14 +96,14 @@ class GatewayAllocator:
         self, view: View, node: Node, *, is_retry: bool
     ) -> Iterator[TaskNetwork]:
         tasks = (task for task in view.tasks.by(node=node.id) if is_member(task))
-        needed = set(self._networks.node_networks(node, tasks))
+        required = set(self._networks.node_networks(node, tasks))
         attached = {attachment.network_id for attachment in node.gateway_networks}
-        if lingering := (attached & self._linger_until_s.keys()) - needed:
+        if lingering := (attached & self._linger_until_s.keys()) - required:
             self._retry_nodes.add(node.id)
-        for network_id in sorted(needed | lingering):
+        for network_id in sorted(required | lingering):
             if network_id not in view.networks:
                 continue
-            if view.schema < _SCHEMA:  # wait until all managers are upgraded
+            if view.schema < _MIN_SCHEMA_VERSION:  # wait until all managers are upgraded
                 self._retry_nodes.add(node.id)
                 continue
             try:

@@ -1,4 +1,8 @@
-"""The leader's canary analysis loop: evaluates HTTP request metrics on each gateway report."""
+"""The leader's canary analysis loop.
+
+The HTTP gateway on each node reports request counts and latencies for the canary and the stable
+tasks. This loop passes each report to the rollout's analyzer, and records any failed check.
+"""
 
 from __future__ import annotations
 
@@ -9,10 +13,9 @@ from functools import partial
 import structlog
 
 from api.errors import Unavailable
-from api.types.gateway import SideCount
 from manager.core.rollout.changes import apply_verdict
 from manager.core.rollout.machine import Verdict, counts_failed_checks
-from manager.gateway.core.reports import GatewayReports
+from manager.gateway.core.reports import GatewayReports, NodeCounts
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
@@ -29,30 +32,29 @@ class RequestAnalysisLoop:
 
     async def run(self) -> None:
         """Analyse rollouts until cancelled."""
-        has_report = asyncio.Event()
-        self._reports.on_report = has_report.set
+        report_received = asyncio.Event()
+        self._reports.on_report = report_received.set
         while True:
-            has_report.clear()
-            for service_id, counts in self._reports.take_unread().items():
+            report_received.clear()
+            for service_id, node_counts in self._reports.take_unread().items():
                 try:
-                    await self._judge(service_id, counts)
-                except Unavailable:
+                    await self._analyse_rollout(service_id, node_counts)
+                except Unavailable:  # this manager is no longer the leader
                     raise
-                except Exception:  # one rollout must not stop the others
+                except Exception:  # an error in one rollout must not affect the others
                     log.exception("rollout.judging_failed", service_id=service_id)
-            await has_report.wait()
+            await report_received.wait()
 
-    async def _judge(
-        self, service_id: str, counts: Iterable[tuple[str, str, list[SideCount]]]
-    ) -> None:
+    async def _analyse_rollout(self, service_id: str, node_counts: Iterable[NodeCounts]) -> None:
+        """Add new request counts to a service's analyzer, and fail the rollout if a check fails."""
         view = self._store.view()
         rollout = view.rollouts.get(service_id)
-        judge = None if rollout is None else self._reports.get_judge(view, rollout)
-        if rollout is None or judge is None:
+        analyzer = None if rollout is None else self._reports.ensure_analyzer(view, rollout)
+        if rollout is None or analyzer is None:
             return
-        for node_id, instance, entries in counts:
-            judge.add(node_id, instance, entries, int(self._clock.now_s() * 1e9))
-        if counts_failed_checks(rollout) and (failure := judge.failure()):
+        for node_id, instance, counts in node_counts:
+            analyzer.add(node_id, instance, counts, int(self._clock.now_s() * 1e9))
+        if counts_failed_checks(rollout) and (failure := analyzer.describe_failure()):
             log.warning("rollout.requests_failed", service_id=service_id, why=failure)
             verdict = Verdict(failure=failure)
             await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))

@@ -22,11 +22,11 @@ from manager.core.store.tables import CERTIFICATES, CLUSTERS, CONFIGS, SECRETS, 
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.gateway.acme_server import AcmeServer, ConnectAcme
-from manager.gateway.acme_session import AcmeSession, new_account, new_key
+from manager.gateway.acme_session import AcmeSession, generate_account, generate_key
 from manager.gateway.core import orders
-from manager.gateway.core.acme_settings import AcmeSettings, acme_settings
-from manager.gateway.core.certificate_label import CERTIFICATE, host_names
-from manager.gateway.core.certificates import has_gateways, last_change_ns
+from manager.gateway.core.acme_settings import AcmeSettings, load_acme_settings
+from manager.gateway.core.certificate_label import CERTIFICATE, list_host_names
+from manager.gateway.core.certificates import are_gateways_attached, get_acme_service_update_ns
 from manager.gateway.core.orders import AcmeError, OrderStatus, OrderStep, RenewalInfo
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
@@ -86,7 +86,10 @@ class CertificateLoop:
             self._schedule_hosts(service)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Schedule the host names of a changed service, or all if the settings may have changed."""
+        """Schedule the host names of a changed service.
+
+        Any other event may have changed the ACME settings, so it schedules all host names.
+        """
         if isinstance(event.object, Service):
             self._schedule_hosts(event.object)
             self._schedule_hosts(event.old)
@@ -108,18 +111,19 @@ class CertificateLoop:
                 self._check_host(view, host, now_ns)
         if self._workers:
             return _TICK_S
-        first_ns = min(self._due_ns.values(), default=None)
-        return NEVER if first_ns is None else min((first_ns - now_ns) / 1e9, _MAX_SLEEP_S)
+        next_due_ns = min(self._due_ns.values(), default=None)
+        return NEVER if next_due_ns is None else min((next_due_ns - now_ns) / 1e9, _MAX_SLEEP_S)
 
     def _schedule_hosts(self, service: Service | None) -> None:
         if service is not None and CERTIFICATE in service.spec.Labels:
-            self._due_ns.update(dict.fromkeys(host_names(service.spec.Labels), 0))
+            self._due_ns.update(dict.fromkeys(list_host_names(service.spec.Labels), 0))
 
     def _check_host(self, view: View, host: str, now_ns: int) -> None:
+        """Compute the next step for a host name, and start a worker if the step is due."""
         stored = view.certificates.get(certificate_id(host))
-        changed_ns = last_change_ns(view, host)
+        changed_ns = get_acme_service_update_ns(view, host)
         try:
-            settings = acme_settings(view)
+            settings = load_acme_settings(view)
         except InvalidSpec:  # stored by an older release; the gateway status reports the error
             self._due_ns[host] = now_ns + int(_MAX_SLEEP_S * 1e9)
             return
@@ -127,7 +131,7 @@ class CertificateLoop:
             del self._due_ns[host]
             return
         certificate = stored or Certificate(id=certificate_id(host), host=host)
-        step, self._due_ns[host] = orders.next_step(certificate, settings, changed_ns)
+        step, self._due_ns[host] = orders.plan_next_step(certificate, settings, changed_ns)
         if self._due_ns[host] <= now_ns:
             self._workers[host] = asyncio.create_task(self._run_worker(step, certificate, settings))
 
@@ -136,7 +140,7 @@ class CertificateLoop:
     ) -> None:
         try:
             try:
-                await self._take_step(step, certificate, settings)
+                await self._run_step(step, certificate, settings)
             except AcmeError as error:
                 log.warning("certificate.order_failed", host=certificate.host, reason=str(error))
                 await self._save(orders.with_failure(certificate, error, settings, self._now_ns()))
@@ -146,7 +150,7 @@ class CertificateLoop:
             log.exception("loop.object_failed", kind="certificate", object_id=certificate.host)
             await self._clock.sleep(_MAX_POLL_S)
 
-    async def _take_step(
+    async def _run_step(
         self, step: OrderStep, certificate: Certificate, settings: AcmeSettings
     ) -> None:
         match step:
@@ -163,13 +167,13 @@ class CertificateLoop:
     async def _place_order(self, certificate: Certificate, settings: AcmeSettings) -> None:
         url = await self._call(settings, lambda acme: acme.place_order(certificate.host))
         order = PendingOrder(
-            url=url, directory=settings.directory, key=new_key(), placed_ns=self._now_ns()
+            url=url, directory=settings.directory, key=generate_key(), placed_ns=self._now_ns()
         )
         await self._save(replace(certificate, order=order))
         log.info("certificate.ordered", host=certificate.host)
 
     async def _continue_order(self, certificate: Certificate, settings: AcmeSettings) -> None:
-        """Poll the order and send its next request. Only the CA tracks the order's status."""
+        """Fetch the order's status from the CA, and send the request that this status calls for."""
         host, order = certificate.host, certificate.order
         assert order is not None
         progress = await self._call(settings, lambda acme: acme.read_order(order.url))
@@ -200,7 +204,7 @@ class CertificateLoop:
         """Wait until every node can answer HTTP-01 challenges: the CA may connect to any node."""
 
         async def wait_ready() -> None:
-            while not has_gateways(self._store.view(), host):
+            while not are_gateways_attached(self._store.view(), host):
                 await self._clock.sleep(_TICK_S)
             await self._wait_confirmed()
 
@@ -211,9 +215,10 @@ class CertificateLoop:
                 log.warning("certificate.nodes_not_ready", host=host)
 
     async def _call(self, settings: AcmeSettings, request: Callable[[AcmeServer], T]) -> T:
+        """Send a request to the ACME server, creating the cluster's account key on first use."""
         account = self._store.view().acme_accounts.get(ACCOUNT_ID)
         if account is None:
-            generated = new_account()
+            generated = generate_account()
             account = await self._store.update(
                 lambda tx: tx.acme_accounts.get(ACCOUNT_ID) or tx.acme_accounts.create(generated)
             )

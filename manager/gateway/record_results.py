@@ -28,6 +28,7 @@ class RolloutResultLoop:
         self._store = store
         self._clock = clock
         self._monitor = monitor
+        # The last known state of each rollout in progress, by (service id, canary revision).
         self._running: dict[tuple[str, int], Rollout] = {}
 
     async def run(self) -> None:
@@ -64,7 +65,7 @@ class RolloutResultLoop:
                     )
             except Unavailable:
                 raise
-            except Exception:  # one rollout must not stop the others
+            except Exception:  # an error in one rollout must not affect the others
                 log.exception("rollout.recording_failed", service_id=rollout.id)
             del self._running[key]
             self._monitor.forget(rollout)

@@ -101,7 +101,7 @@ class AllocateLoop:
         if self._pending_services:
             services, self._pending_services = self._pending_services, {}
             await self._store.batch(self._service_changes(services))
-        if gateways := self._gateways.changes(self._store.view()):
+        if gateways := self._gateways.allocate_pending(self._store.view()):
             await self._store.batch(gateways)
         if self._pending_tasks:
             tasks, self._pending_tasks = [*self._pending_tasks], {}

@@ -42,7 +42,7 @@ from manager.core.store.tables import (
     TASKS,
 )
 from manager.core.store.watch import WatchFilter
-from manager.gateway.core.certificates import affected_services
+from manager.gateway.core.certificates import find_affected_services
 from manager.gateway.drain import DrainTracker
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.controller import NEVER, run_controller
@@ -84,7 +84,7 @@ class OverlayLoop:
     def on_event(self, event: StoreEvent) -> None:
         """Queue a change for the nodes that need it."""
         if not isinstance(event.object, Task):
-            for affected in affected_services(self._store.view(), event):
+            for affected in find_affected_services(self._store.view(), event):
                 self._enqueue(dirty_sets_for_service(affected, self._ingress_id))
         match event.object:
             case Task() as task:

@@ -90,7 +90,7 @@ class RolloutLoop:
         if rollout is None or rollout.is_over or service_id not in view.services:
             return NEVER
         now_ns = self._now_ns()
-        requests = self._reports.judge_step(view, rollout, now_ns)
+        requests = self._reports.evaluate_step(view, rollout, now_ns)
         after, due_ns = advance(
             rollout, replace(count_tasks(view, rollout), requests=requests), now_ns
         )

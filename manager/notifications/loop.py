@@ -1,4 +1,7 @@
-"""Send rollout notifications, with one task per service so that a slow webhook blocks no others."""
+"""The leader's loop that sends rollout notifications to webhooks.
+
+Each service has its own asyncio task, so that a slow webhook does not delay other services.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +73,7 @@ class NotificationLoop:
                 await NotificationSender(self._store, self._clock, self._http, service_id).run()
             except Unavailable:
                 await self._clock.sleep(_RETRY_S)
-            except Exception:  # one rollout must not stop the others
+            except Exception:  # an error in one rollout must not affect the others
                 log.exception("rollout.notification_failed", service_id=service_id)
                 await self._clock.sleep(_RETRY_S)
         self._sending.discard(service_id)

@@ -39,8 +39,8 @@ class NotificationSender:
         self._service_id = service_id
 
     async def run(self) -> None:
-        """Return once the queue is empty. Errors: Unavailable, after the loss of leadership."""
-        while queue := self._queue():
+        """Send until the queue is empty. Errors: Unavailable if leadership is lost."""
+        while queue := self._read_queue():
             await self._wait_for_metrics(queue[0])
             error = await self._deliver(queue[0])
             await self._store.update(
@@ -49,7 +49,7 @@ class NotificationSender:
                 )
             )
 
-    def _queue(self) -> list[Notification]:
+    def _read_queue(self) -> list[Notification]:
         rollout = self._store.view().rollouts.get(self._service_id)
         return [] if rollout is None else rollout.notifications
 
@@ -92,14 +92,14 @@ class NotificationSender:
         """Make one attempt. Labels are read each time, so that retries pick up corrections."""
         view = self._store.view()
         service = view.services.get(self._service_id)
-        notify_labels = None if service is None else labels.receiver_labels(view, service)
+        notify_labels = None if service is None else labels.find_webhook_labels(view, service)
         if service is None or notify_labels is None:
             return
         labels.check_notify_labels(notify_labels)  # older releases did not validate them
         address, secret, format_name = (
-            labels.label_value(notify_labels, name) for name in labels.LABELS
+            labels.get_label(notify_labels, name) for name in labels.LABELS
         )
-        parse = partial(labels.parse_receiver_secret, labels=notify_labels)
+        parse = partial(labels.parse_webhook_secret, labels=notify_labels)
         credentials = read_credentials(view, notify_labels, secret, parse)
         address = credentials.url or address
         body = render(

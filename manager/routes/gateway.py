@@ -7,7 +7,7 @@ import asyncio
 from fastapi import APIRouter
 
 from api.http.bodies import JsonResponse
-from manager.gateway.core.status import gateway_status
+from manager.gateway.core.status import build_gateway_status
 from manager.routes.envs import Cluster, Manager
 
 router = APIRouter()
@@ -19,4 +19,4 @@ async def get_gateway(env: Cluster, manager: Manager) -> JsonResponse:
     monitor = env.rollout_monitor()
     latest = None if monitor is None else dict(monitor.reports.latest)
     view, now_ns = env.store.view(), manager.clock.now_ns()
-    return JsonResponse(await asyncio.to_thread(gateway_status, view, latest, now_ns))
+    return JsonResponse(await asyncio.to_thread(build_gateway_status, view, latest, now_ns))

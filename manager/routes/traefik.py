@@ -6,7 +6,7 @@ from fastapi import APIRouter
 
 from api.http.bodies import JsonResponse
 from api.http.query import Query
-from manager.gateway.core.traefik_provider import traefik_configuration
+from manager.gateway.core.traefik_provider import build_traefik_configuration
 from manager.routes.envs import Cluster
 
 router = APIRouter()
@@ -15,4 +15,4 @@ router = APIRouter()
 @router.get("/cluster/traefik")
 async def get_traefik(env: Cluster, query: Query) -> JsonResponse:
     """Show the configuration for Traefik's HTTP provider."""
-    return JsonResponse(traefik_configuration(env.store.view(), query.text("network")))
+    return JsonResponse(build_traefik_configuration(env.store.view(), query.text("network")))

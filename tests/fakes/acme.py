@@ -22,7 +22,7 @@ from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalInfo
 from manager.gateway.core.routes import build_route
-from manager.gateway.core.status import gateway_status
+from manager.gateway.core.status import build_gateway_status
 from process.tasks import cancel
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.fakes.web_certificates import make_certificate
@@ -161,7 +161,7 @@ class HttpsCluster:
 
     def problems(self) -> list[str]:
         """Return the problems that `skep doctor` would print."""
-        return gateway_status(self.services.store.view(), {}, self.services.now_ns()).Problems
+        return build_gateway_status(self.services.store.view(), {}, self.services.now_ns()).Problems
 
 
 @asynccontextmanager

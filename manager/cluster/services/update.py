@@ -38,7 +38,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.validate.services import check_service_spec
 from manager.gateway.core.admission import admit_route_change
 from manager.gateway.core.certificate_admission import check_certificate
-from manager.gateway.core.warnings import gateway_warnings, outage_warnings
+from manager.gateway.core.warnings import iter_gateway_warnings, iter_outage_warnings
 from process.times import to_api_time
 
 
@@ -89,8 +89,8 @@ async def update_service(
             *certificate_warnings,
             *admit_route_change(tx, service.spec, stored),
             *admit_rollout(tx, stored, previous),
-            *outage_warnings(service.spec, new_spec),
-            *gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
+            *iter_outage_warnings(service.spec, new_spec),
+            *iter_gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
         ]
 
     warnings += await env.store.update(change)

@@ -8,7 +8,7 @@ from manager.cluster.env import ClusterEnv
 from manager.cluster.tasks.filters import TaskFilters
 from manager.cluster.tasks.refs import resolve_task
 from manager.cluster.tasks.render import to_api
-from manager.gateway.core.serving import serving_tasks
+from manager.gateway.core.serving import list_serving_tasks
 
 
 async def list_tasks(
@@ -22,7 +22,7 @@ async def list_tasks(
     tasks = list(TaskFilters(filters, view).tasks())
     if only_serving:
         services = filter(None, map(view.services.get, {task.service_id for task in tasks}))
-        serving = {task.id for service in services for task in serving_tasks(view, service)}
+        serving = {task.id for service in services for task in list_serving_tasks(view, service)}
         tasks = [task for task in tasks if task.id in serving]
     return [to_api(task, view) for task in tasks]
 

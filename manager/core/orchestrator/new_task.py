@@ -8,7 +8,7 @@ from manager.core.objects.meta import Meta
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.view import ServiceView
-from manager.gateway.core.traefik_labels import direct_task_port
+from manager.gateway.core.traefik_labels import get_direct_task_port
 from process.times import to_api_time
 
 NO_ENDPOINT = EndpointSpec()
@@ -30,7 +30,7 @@ def new_task(
     """
     service = source or view.service
     spec = service.spec
-    port = direct_task_port(spec.Labels) if service.job is None else 0
+    port = get_direct_task_port(spec.Labels) if service.job is None else 0
     return Task(
         id=task_id,
         meta=Meta(created_ns=now_ns, updated_ns=now_ns),

@@ -15,7 +15,7 @@ from manager.core.orchestrator.replicated import replicas_of
 from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.transaction import Transaction
-from manager.gateway.core.warnings import share_warnings
+from manager.gateway.core.warnings import iter_canary_weight_warnings
 
 
 def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -> list[str]:
@@ -45,7 +45,7 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
             f"this version was aborted as revision {previous.canary}, and is tried again: "
             f"{previous.reason}"
         )
-    return [*warnings, *share_warnings(tx, service, stable, rollout)]
+    return [*warnings, *iter_canary_weight_warnings(tx, service, stable, rollout)]
 
 
 def _repeats_aborted(tx: Transaction, service: Service, previous: Rollout) -> bool:

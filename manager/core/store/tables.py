@@ -41,7 +41,7 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task, intern_status
 from manager.core.objects.volume import Volume
 from manager.core.store.errors import NoSuchObject
-from manager.gateway.core.certificate_label import certificate_source, host_names
+from manager.gateway.core.certificate_label import get_certificate_settings, list_host_names
 
 T = TypeVar("T", bound=StoredObject)
 
@@ -185,11 +185,11 @@ def _service_names(service: Service) -> tuple[str, ...]:
 
 
 def _hosts(service: Service) -> tuple[str, ...]:
-    return () if service.is_removed else host_names(service.spec.Labels)
+    return () if service.is_removed else list_host_names(service.spec.Labels)
 
 
 def _https_hosts(service: Service) -> tuple[str, ...]:
-    return _hosts(service) if certificate_source(service.spec.Labels) else ()
+    return _hosts(service) if get_certificate_settings(service.spec.Labels) else ()
 
 
 def _networks_of_task(task: Task) -> list[str]:

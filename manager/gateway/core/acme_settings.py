@@ -15,7 +15,7 @@ from api.errors import InvalidArgument
 from manager.core.label_values import unquote
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
-from manager.gateway.core.certificate_label import CONTENT_NAME
+from manager.gateway.core.certificate_label import SECRET_OR_CONFIG_NAME
 from manager.gateway.core.labels import label_error
 from manager.gateway.core.pem import UnusablePem, read_certificates
 
@@ -24,6 +24,7 @@ EMAIL: Final = "skep.acme.email"
 CA: Final = "skep.acme.ca"
 LETS_ENCRYPT: Final = "https://acme-v02.api.letsencrypt.org/directory"
 
+# Maps each label to the pattern of its value and to the hint for an invalid value.
 # Error messages never quote the value, which may contain a password.
 _PATTERNS: Final = {
     DIRECTORY: (
@@ -34,12 +35,15 @@ _PATTERNS: Final = {
         re.compile(r"[A-Za-z0-9._+'=-]{1,64}@[A-Za-z0-9.-]{1,253}"),
         "write one address, such as admin@example.com",
     ),
-    CA: (CONTENT_NAME, "write the name of a secret or config"),
+    CA: (SECRET_OR_CONFIG_NAME, "write the name of a secret or config"),
 }
 
 
 class AcmeSettings(Struct, frozen=True, kw_only=True):
-    """The parsed labels. ca: extra root CAs in PEM, to verify the ACME server's certificate."""
+    """The parsed labels.
+
+    ca: additional root CAs in PEM, used to verify the TLS certificate of the ACME server.
+    """
 
     directory: str = LETS_ENCRYPT
     email: str = ""
@@ -51,24 +55,24 @@ class AcmeSettings(Struct, frozen=True, kw_only=True):
         return sha256(f"{self.directory} {self.email} {self.ca}".encode()).hexdigest()[:16]
 
 
-def acme_settings(view: View) -> AcmeSettings:
+def load_acme_settings(view: View) -> AcmeSettings:
     """Return the cluster's settings. Errors: InvalidSpec."""
-    labels = _swarm_labels(view)
+    labels = _get_swarm_labels(view)
     return AcmeSettings(
         directory=_parse_value(labels, DIRECTORY) or LETS_ENCRYPT,
         email=_parse_value(labels, EMAIL),
-        ca=_load_roots(view, _parse_value(labels, CA)),
+        ca=_load_root_cas(view, _parse_value(labels, CA)),
     )
 
 
 def check_acme_labels(view: View, labels: Mapping[str, str]) -> None:
     """Validate the swarm's ACME labels that have changed. Errors: InvalidSpec."""
-    stored = _swarm_labels(view)
+    stored = _get_swarm_labels(view)
     for label in _PATTERNS:
         if labels.get(label) != stored.get(label):
             value = _parse_value(labels, label)
             if label == CA:
-                _load_roots(view, value)
+                _load_root_cas(view, value)
 
 
 def check_acme_ca(tx: Transaction, name: str) -> None:
@@ -76,9 +80,9 @@ def check_acme_ca(tx: Transaction, name: str) -> None:
 
     Errors:  InvalidArgument.
     """
-    if unquote(_swarm_labels(tx).get(CA, "")).lower() == name.lower():
+    if unquote(_get_swarm_labels(tx).get(CA, "")).lower() == name.lower():
         try:
-            _load_roots(tx, name)
+            _load_root_cas(tx, name)
         except InvalidSpec:
             raise InvalidArgument(
                 f"the swarm's label {CA} needs certificates in PEM form in {name}: change the "
@@ -86,7 +90,7 @@ def check_acme_ca(tx: Transaction, name: str) -> None:
             ) from None
 
 
-def _swarm_labels(state: View | Transaction) -> Mapping[str, str]:
+def _get_swarm_labels(state: View | Transaction) -> Mapping[str, str]:
     return next((cluster.spec.Labels for cluster in state.clusters), {})
 
 
@@ -98,14 +102,14 @@ def _parse_value(labels: Mapping[str, str], label: str) -> str:
     return value
 
 
-def _load_roots(state: View | Transaction, name: str) -> str:
+def _load_root_cas(state: View | Transaction, name: str) -> str:
     if not name:
         return ""
-    content = state.secrets.find(name=name) or state.configs.find(name=name)
-    if content is None:
+    secret_or_config = state.secrets.find(name=name) or state.configs.find(name=name)
+    if secret_or_config is None:
         raise label_error(CA, f"there is no secret or config {name}")
     try:
-        roots = read_certificates(content.spec.Data)
+        roots = read_certificates(secret_or_config.spec.Data)
     except UnusablePem as error:
         raise label_error(CA, f"{name} {error}") from None
     return "".join(root.public_bytes(Encoding.PEM).decode() for root in roots)

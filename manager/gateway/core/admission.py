@@ -60,34 +60,43 @@ def check_split_labels(spec: ServiceSpec) -> None:
             raise label_error(label, f"it needs {PORT}, so that the gateway sees the requests")
 
 
-def admit_route_change(tx: Transaction, before: ServiceSpec, after: Service) -> list[str]:
+def admit_route_change(tx: Transaction, previous_spec: ServiceSpec, service: Service) -> list[str]:
     """Reject a route change that makes a rollout's stable tasks unreachable; return warnings.
 
     Errors:  InvalidSpec.
     """
-    old, new = http_settings(before.Labels), http_settings(after.spec.Labels)
-    if new is None:
+    previous, current = (
+        http_settings(previous_spec.Labels),
+        http_settings(service.spec.Labels),
+    )
+    if current is None:
         return []
-    rollout = active_rollout(tx, after.id)
-    if rollout is not None and new.hosts:
-        _check_host_network(before, stable_service(tx, after, rollout).spec, after.spec)
-    if old is None or old.port == new.port or before.TaskTemplate == after.spec.TaskTemplate:
+    rollout = active_rollout(tx, service.id)
+    if rollout is not None and current.hosts:
+        _check_host_network(previous_spec, stable_service(tx, service, rollout).spec, service.spec)
+    if (
+        previous is None
+        or previous.port == current.port
+        or previous_spec.TaskTemplate == service.spec.TaskTemplate
+    ):
         return []
     if rollout is not None:
         raise label_error(
             PORT,
-            f"a canary or blue-green rollout cannot change it from {old.port} to {new.port}, "
-            f"because the old tasks still need it: {_ROLLING_UPDATE_HINT}",
+            f"a canary or blue-green rollout cannot change it from {previous.port} to "
+            f"{current.port}, because the old tasks still need it: {_ROLLING_UPDATE_HINT}",
         )
     return [
-        f"label {PORT}: requests go to port {new.port} at once; "
+        f"label {PORT}: requests go to port {current.port} at once; "
         "they can fail at old tasks that do not listen there, until these are replaced"
     ]
 
 
-def _check_host_network(before: ServiceSpec, stable: ServiceSpec, canary: ServiceSpec) -> None:
+def _check_host_network(
+    previous_spec: ServiceSpec, stable: ServiceSpec, canary: ServiceSpec
+) -> None:
     """Reject host names if a rollout's stable and canary tasks have no network in common."""
-    if not attachments_of(stable) and (attachments_of(canary) or not is_on_ingress(before)):
+    if not attachments_of(stable) and (attachments_of(canary) or not is_on_ingress(previous_spec)):
         raise label_error(
             HOST,
             "the old tasks of a canary or blue-green rollout would not be on the network over "
@@ -97,18 +106,18 @@ def _check_host_network(before: ServiceSpec, stable: ServiceSpec, canary: Servic
 
 def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
     """Reject a spec that conflicts over a host name, or over port 80 or 443. Errors: Conflict."""
-    hosts, ports = _hosts(spec), _gateway_ports(spec)
+    hosts, ports = _get_host_paths(spec), _find_conflicting_ports(spec)
     if hosts and ports:
         raise GatewayPortTaken(ports[0], spec.Name, spec.Name)
     if not hosts and not ports:
         return
     for other, other_spec in _iter_other_specs(tx, service_id):
-        other_hosts = _hosts(other_spec)
+        other_hosts = _get_host_paths(other_spec)
         if taken := hosts & other_hosts:
             raise HostTaken(min(taken), other.spec.Name)
         if ports and other_hosts:
             raise GatewayPortTaken(ports[0], spec.Name, other.spec.Name)
-        if hosts and (other_ports := _gateway_ports(other_spec)):
+        if hosts and (other_ports := _find_conflicting_ports(other_spec)):
             raise GatewayPortTaken(other_ports[0], other.spec.Name, spec.Name)
 
 
@@ -120,12 +129,14 @@ def _iter_other_specs(tx: Transaction, service_id: str) -> Iterator[tuple[Servic
                 yield other, spec
 
 
-def _hosts(spec: ServiceSpec) -> set[str]:
+def _get_host_paths(spec: ServiceSpec) -> set[str]:
+    """Return each of a spec's host rules as `NAME/PATH`."""
     settings = http_settings(spec.Labels)
     return set() if settings is None else {rule.name + rule.path for rule in settings.hosts}
 
 
-def _gateway_ports(spec: ServiceSpec) -> list[int]:
+def _find_conflicting_ports(spec: ServiceSpec) -> list[int]:
+    """Return the published TCP ports that the gateway needs for host names (80 and 443)."""
     ports = [*(spec.EndpointSpec.Ports if spec.EndpointSpec else ()), *health_ports(spec)]
     return [
         port.PublishedPort

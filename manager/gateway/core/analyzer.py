@@ -1,9 +1,9 @@
 """Canary analysis: evaluate one rollout from the request counts that the gateways report.
 
-The judge compares the canary (new) tasks with the stable (old) tasks, and enforces absolute limits.
-Requests are counted by period: a new period starts whenever the canary weight (`share`) changes or
-the rollout is resumed. `chosen_*` requests were routed by a header, cookie or preview host instead
-of by weight.
+The analyzer compares the canary (new) tasks with the stable (old) tasks, and enforces absolute
+limits. Requests are counted by period: a new period starts whenever the canary weight
+(`Rollout.share`) changes or the rollout is resumed. The `chosen_*` counts are requests that were
+routed by a header, cookie or preview host instead of by weight.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from manager.gateway.core.comparison import ErrorComparison, LatencyComparison
 from manager.gateway.core.criteria import ERRORS, LATENCY, read_criteria
 from manager.gateway.core.histogram import count_responses
 from manager.gateway.core.limits import RequestLimit, build_limits
-from manager.gateway.core.request_counts import RequestBatch, RequestTally
+from manager.gateway.core.request_counts import RequestBatch, RequestCounter
 from manager.gateway.core.split import current_period, is_period_of, is_sticky
 
-_FULL_SHARE: Final = 100
+_FULL_WEIGHT: Final = 100
 _LATENCY_BATCH_NS: Final = 10**9
 
 
-class RequestJudge:
+class RequestAnalyzer:
     """Runs the checks of one rollout. Call `sync` before any other method.
 
     Only requests of the current period are evaluated, so an earlier failure does not count again
@@ -34,65 +34,70 @@ class RequestJudge:
     """
 
     def __init__(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
-        self.tally = RequestTally()
+        self.counter = RequestCounter()
         self.rollout = rollout
         self._labels = labels
         self._criteria = read_criteria(labels)
         self._first_request_ns: int | None = None
-        self._start_comparisons()
+        self._reset_comparisons()
         self._start_period()
 
     def sync(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
-        """Update the judge with the rollout's current state and its service's current labels."""
-        before, self.rollout = self.rollout, rollout
+        """Update the analyzer with the current rollout state and service labels."""
+        previous, self.rollout = self.rollout, rollout
         if labels != self._labels:
             self._apply_labels(labels)
-        is_resumed = rollout.attempt_started_ns != before.attempt_started_ns
-        if self._failures():
+        is_resumed = rollout.attempt_started_ns != previous.attempt_started_ns
+        if self._list_failing_checks():
             if not is_resumed:
                 return  # keep the failure's metrics for inspection
-            self._start_comparisons()
-        if current_period(rollout) != current_period(before) or is_resumed:
+            self._reset_comparisons()
+        if current_period(rollout) != current_period(previous) or is_resumed:
             self._start_period()
 
     def add(self, node_id: str, instance: str, counts: Iterable[SideCount], now_ns: int) -> None:
-        """Record a node's cumulative counts for the service."""
+        """Record the cumulative counts that a node reported for the service.
+
+        `instance` identifies one run of the node's proxy, whose counters start at zero.
+        """
         rollout_counts = [entry for entry in counts if is_period_of(self.rollout, entry.period)]
-        batch = self.tally.add(node_id, instance, rollout_counts).get(current_period(self.rollout))
-        if batch is None or self._failures():
+        batch = self.counter.add(node_id, instance, rollout_counts).get(
+            current_period(self.rollout)
+        )
+        if batch is None or self._list_failing_checks():
             return
         canary = batch.canary + batch.chosen_canary
         if canary.requests and self._first_request_ns is None:
             self._first_request_ns = now_ns
         first_ns = self._first_request_ns
-        is_warm = first_ns is not None and now_ns >= first_ns + self._criteria.warm_up_ns
+        is_warmed_up = first_ns is not None and now_ns >= first_ns + self._criteria.warm_up_ns
         for limit in self._limits:
-            if is_warm or not limit.latency_ms:
+            if is_warmed_up or not limit.latency_ms:
                 limit.add(canary)
         self._compare_errors(node_id, batch)
-        if is_warm:
+        if is_warmed_up:
             self._compare_latency(batch, now_ns)
 
-    def failure(self) -> str:
+    def describe_failure(self) -> str:
         """Return the reason why the canary has failed; "" if it has not."""
-        results = (check.result() for check in self._failures())
+        results = (check.result() for check in self._list_failing_checks())
         return next((f"{result.name}: {result.message}" for result in results), "")
 
     def end_step(self) -> Verdict:
         """Return the verdict for a step whose duration has elapsed."""
-        if not self.failure() and self._count_requests() < self._min_requests():
+        if not self.describe_failure() and self._count_requests() < self._min_requests():
             return Verdict(inconclusive=f"{self._min_requests()} requests to the new tasks")
         # With sticky sessions or a high canary weight, a node may never see stable requests.
-        while self._error_batches:
-            _, unmatched = self._error_batches.popitem()
-            self._errors.add_canary_only(unmatched.canary, self.tally.total.stable)
+        while self._unpaired_batches:
+            _, unpaired = self._unpaired_batches.popitem()
+            self._errors.add_canary_only(unpaired.canary, self.counter.total.stable)
         for limit in self._limits:
             limit.end_step()
-        return Verdict(failure=self.failure())
+        return Verdict(failure=self.describe_failure())
 
     def results(self) -> list[CheckResult]:
         """Return the state and the metrics of each check."""
-        results = [check.result() for check in self._checks()]
+        results = [check.result() for check in self._iter_checks()]
         if minimum := self._min_requests():
             count = self._count_requests()
             results.append(
@@ -105,13 +110,14 @@ class RequestJudge:
             )
         return results
 
-    def _start_comparisons(self) -> None:
+    def _reset_comparisons(self) -> None:
         self._errors = ErrorComparison(is_sticky=is_sticky(self._labels))
         self._latency = LatencyComparison()
 
     def _start_period(self) -> None:
         self._limits = build_limits(self._criteria)
-        self._error_batches: dict[str, RequestBatch] = {}
+        # Each node's requests accumulate here until it has seen both canary and stable requests.
+        self._unpaired_batches: dict[str, RequestBatch] = {}
         self._latency_batch = RequestBatch()
         self._latency_due_ns = 0
         self._first_request_ns = None
@@ -122,7 +128,7 @@ class RequestJudge:
         is_sticky_changed = is_sticky(labels) != is_sticky(self._labels)
         self._labels, self._criteria = labels, read_criteria(labels)
         if is_sticky_changed or previously_compared != self._criteria.compared:
-            self._start_comparisons()
+            self._reset_comparisons()
         existing = {(old.name, old.percent, old.latency_ms): old for old in self._limits}
         self._limits = [
             existing.get((new.name, new.percent, new.latency_ms), new)
@@ -132,13 +138,13 @@ class RequestJudge:
     def _compare_errors(self, node_id: str, batch: RequestBatch) -> None:
         """Compare errors per node, so that a faulty node affects both sides equally."""
         if self._is_canary_only(batch):
-            self._errors.add_canary_only(batch.canary, self.tally.total.stable)
+            self._errors.add_canary_only(batch.canary, self.counter.total.stable)
             return
-        pending = self._error_batches.setdefault(node_id, RequestBatch())
+        pending = self._unpaired_batches.setdefault(node_id, RequestBatch())
         pending.add(batch)
         if all(side.requests or side.abandoned for side in (pending.canary, pending.stable)):
             self._errors.add(pending.canary, pending.stable)
-            del self._error_batches[node_id]
+            del self._unpaired_batches[node_id]
 
     def _compare_latency(self, batch: RequestBatch, now_ns: int) -> None:
         """Compare latency across all nodes, in at most one batch per second."""
@@ -147,7 +153,7 @@ class RequestJudge:
         if now_ns < self._latency_due_ns or not count_responses(pending.canary):
             return
         if self._is_canary_only(pending):
-            self._latency.add_canary_only(pending.canary, self.tally.total.stable)
+            self._latency.add_canary_only(pending.canary, self.counter.total.stable)
         elif count_responses(pending.stable):
             self._latency.add(pending.canary, pending.stable)
         else:
@@ -156,24 +162,31 @@ class RequestJudge:
 
     def _is_canary_only(self, batch: RequestBatch) -> bool:
         """Return whether the canary gets all traffic: at 100 %, or in a single-node rollout."""
-        is_replaced = self.rollout.is_single_node and not batch.stable.requests
-        return is_replaced or self.rollout.share == _FULL_SHARE
+        has_replaced_stable = self.rollout.is_single_node and not batch.stable.requests
+        return has_replaced_stable or self.rollout.share == _FULL_WEIGHT
 
-    def _checks(self) -> Iterator[ErrorComparison | LatencyComparison | RequestLimit]:
+    def _iter_checks(self) -> Iterator[ErrorComparison | LatencyComparison | RequestLimit]:
         if ERRORS in self._criteria.compared:
             yield self._errors
         if LATENCY in self._criteria.compared:
             yield self._latency
         yield from self._limits
 
-    def _failures(self) -> list[ErrorComparison | LatencyComparison | RequestLimit]:
-        return [check for check in self._checks() if check.is_failing]
+    def _list_failing_checks(self) -> list[ErrorComparison | LatencyComparison | RequestLimit]:
+        return [check for check in self._iter_checks() if check.is_failing]
 
     def _min_requests(self) -> int:
         return self._criteria.min_requests if self.rollout.share else 0
 
     def _count_requests(self) -> int:
         """Return the number of canary requests in this step that every check has evaluated."""
-        step = self.tally.periods[current_period(self.rollout)]
-        chosen = step.chosen_canary.requests if self.rollout.share == _FULL_SHARE else 0
-        return min([step.canary.requests + chosen, *(limit.requests for limit in self._limits)])
+        step_counts = self.counter.periods[current_period(self.rollout)]
+        matched_requests = (
+            step_counts.chosen_canary.requests if self.rollout.share == _FULL_WEIGHT else 0
+        )
+        return min(
+            [
+                step_counts.canary.requests + matched_requests,
+                *(limit.requests for limit in self._limits),
+            ]
+        )

@@ -1,4 +1,8 @@
-"""Reject changes of services and secrets that would leave a host name without its certificate."""
+"""Admission checks for the label `skep.http.certificate` and the secrets that it names.
+
+A change to a service or a secret is rejected if it would leave a host name without a usable TLS
+certificate.
+"""
 
 from __future__ import annotations
 
@@ -10,93 +14,111 @@ from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.specs_in_use import specs_in_use
 from manager.core.store.transaction import Transaction
-from manager.gateway.core.certificate_label import CERTIFICATE, certificate_source
+from manager.gateway.core.certificate_label import CERTIFICATE, get_certificate_settings
 from manager.gateway.core.certificate_secrets import (
     SecretCertificate,
-    describe_invalidity,
-    load_certificate,
+    describe_validity_error,
+    load_secret_certificate,
 )
-from manager.gateway.core.certificates import https_services, may_refer_to
+from manager.gateway.core.certificates import list_https_services, may_refer_to
 from manager.gateway.core.labels import PORT, label_error
 
 
 def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> list[str]:
-    """Reject a spec whose secrets hold no valid certificate for its hosts; return warnings.
+    """Validate the certificate that a service spec refers to, and return any warnings.
 
-    Errors:  InvalidSpec.
+    `stored` is the service before the update, or None if it is being created.
+
+    Errors:  InvalidSpec if the secrets hold no valid certificate for the spec's host names.
     """
-    source = certificate_source(spec.Labels)
-    warnings = list(_describe_shared_hosts(tx, spec, stored))
-    if source is None or source.is_acme:
+    settings = get_certificate_settings(spec.Labels)
+    warnings = list(_iter_precedence_warnings(tx, spec, stored))
+    if settings is None or settings.is_acme:
         return warnings
-    certificate = load_certificate(tx, spec, source)
+    certificate = load_secret_certificate(tx, spec, settings)
     # Older releases did not validate the label. An unchanged label must not block updates.
-    is_new = stored is None or certificate_source(stored.spec.Labels) != source
-    if certificate.bundle is None and is_new:
+    is_label_changed = stored is None or get_certificate_settings(stored.spec.Labels) != settings
+    if certificate.bundle is None and is_label_changed:
         raise label_error(CERTIFICATE, certificate.problem)
-    return warnings + _describe_problems(certificate, tx.now_ns)
+    return warnings + _list_certificate_warnings(certificate, tx.now_ns)
 
 
 def check_certificate_secret(tx: Transaction, secret: Secret) -> tuple[list[str], list[str]]:
-    """Validate a newly stored secret; return the services that use it for HTTPS, and warnings.
+    """Validate a new or rotated secret against the services that use it as their certificate.
+
+    Returns the names of these services, and a list of warnings.
 
     Errors:  InvalidArgument if a service would lose its certificate.
     """
-    services, warnings = [], []
-    for service, certificate in _iter_uses(tx, tx.services.by(label=PORT), secret):
-        if secret.spec.Name not in certificate.names:
+    service_names, warnings = [], []
+    for service, certificate in _iter_service_certificates(tx, tx.services.by(label=PORT), secret):
+        if secret.spec.Name not in certificate.secret_names:
             continue
         if certificate.bundle is None:
             raise InvalidArgument(
                 f"service '{service.spec.Name}' cannot use this content for HTTPS: "
                 f"{certificate.problem}"
             )
-        services.append(service.spec.Name)
-        warnings += _describe_problems(certificate, tx.now_ns)
-    return services, list(dict.fromkeys(warnings))
+        service_names.append(service.spec.Name)
+        warnings += _list_certificate_warnings(certificate, tx.now_ns)
+    return service_names, list(dict.fromkeys(warnings))
 
 
-def certificate_users(tx: Transaction, secret: Secret) -> list[str]:
-    """Return the names of the services that need a secret for HTTPS."""
+def list_services_using_certificate(tx: Transaction, secret: Secret) -> list[str]:
+    """Return the names of the services whose TLS certificate or key is stored in `secret`."""
     return [
         service.spec.Name
-        for service, certificate in _iter_uses(tx, tx.services, secret)
-        if secret.id in certificate.secret_ids or secret.spec.Name in certificate.names
+        for service, certificate in _iter_service_certificates(tx, tx.services, secret)
+        if secret.id in certificate.secret_ids or secret.spec.Name in certificate.secret_names
     ]
 
 
-def _iter_uses(
+def _iter_service_certificates(
     tx: Transaction, services: Iterable[Service], secret: Secret
 ) -> Iterator[tuple[Service, SecretCertificate]]:
+    """Yield each service that may refer to `secret`, together with its loaded certificate.
+
+    A service is yielded once per spec in use, which includes its rollback spec.
+    """
     for service in services:
         for spec in specs_in_use(tx, service):
-            source = certificate_source(spec.Labels)
-            if source is not None and may_refer_to(source, secret):
-                yield service, load_certificate(tx, spec, source)
+            settings = get_certificate_settings(spec.Labels)
+            if settings is not None and may_refer_to(settings, secret):
+                yield service, load_secret_certificate(tx, spec, settings)
 
 
-def _describe_problems(certificate: SecretCertificate, now_ns: int) -> list[str]:
+def _list_certificate_warnings(certificate: SecretCertificate, now_ns: int) -> list[str]:
     if certificate.problem or certificate.bundle is None:
         return [certificate.describe_problem()]
-    invalidity = describe_invalidity(certificate.bundle, now_ns)
-    return [f"the certificate in {certificate.origin} {invalidity}"] if invalidity else []
+    validity_error = describe_validity_error(certificate.bundle, now_ns)
+    return [f"the certificate in {certificate.location} {validity_error}"] if validity_error else []
 
 
-def _describe_shared_hosts(
+def _iter_precedence_warnings(
     tx: Transaction, spec: ServiceSpec, stored: Service | None
 ) -> Iterator[str]:
-    """Yield a warning for each host name where an older service's certificate takes precedence."""
-    source = certificate_source(spec.Labels)
-    for host in () if source is None else source.hosts:
-        for other in https_services(tx, host)[:1]:
-            is_older = stored is None or other.meta.created_ns < stored.meta.created_ns
-            if is_older and _secret_names(tx, other.spec) != _secret_names(tx, spec):
+    """Yield a warning for each host name on which the spec's certificate is ignored.
+
+    If several services share a host name, the certificate of the oldest service is served.
+    """
+    settings = get_certificate_settings(spec.Labels)
+    for host in () if settings is None else settings.hosts:
+        for oldest in list_https_services(tx, host)[:1]:
+            has_precedence = stored is None or oldest.meta.created_ns < stored.meta.created_ns
+            if has_precedence and _resolve_secret_names(tx, oldest.spec) != _resolve_secret_names(
+                tx, spec
+            ):
                 yield (
                     f"label {CERTIFICATE} has no effect on {host}: a host name has one "
-                    f"certificate, and the older service '{other.spec.Name}' decides it"
+                    f"certificate, and the older service '{oldest.spec.Name}' decides it"
                 )
 
 
-def _secret_names(tx: Transaction, spec: ServiceSpec) -> tuple[str, ...]:
-    source = certificate_source(spec.Labels)
-    return () if source is None or source.is_acme else load_certificate(tx, spec, source).names
+def _resolve_secret_names(tx: Transaction, spec: ServiceSpec) -> tuple[str, ...]:
+    """Return the full names of the secrets that hold a spec's certificate; empty for ACME."""
+    settings = get_certificate_settings(spec.Labels)
+    return (
+        ()
+        if settings is None or settings.is_acme
+        else load_secret_certificate(tx, spec, settings).secret_names
+    )

@@ -14,11 +14,15 @@ from manager.gateway.core.labels import HOST, PREFIX, http_settings, label_error
 
 CERTIFICATE: Final = f"{PREFIX}certificate"
 ACME: Final = "acme"
-CONTENT_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+SECRET_OR_CONFIG_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 
 
-class CertificateSource(Struct, frozen=True):
-    """A service's host names, and the secrets that hold their certificate (empty for ACME)."""
+class CertificateSettings(Struct, frozen=True):
+    """A service's HTTPS settings.
+
+    hosts: the host names that the certificate must cover.
+    secrets: the names of the secrets that hold the certificate and its key; empty for ACME.
+    """
 
     hosts: tuple[str, ...]
     secrets: tuple[str, ...] = ()
@@ -29,38 +33,38 @@ class CertificateSource(Struct, frozen=True):
         return not self.secrets
 
 
-def host_names(labels: Mapping[str, str]) -> tuple[str, ...]:
+def list_host_names(labels: Mapping[str, str]) -> tuple[str, ...]:
     """Return a service's distinct host names, including preview hosts."""
     settings = http_settings(labels)
     return () if settings is None else tuple(dict.fromkeys(rule.name for rule in settings.hosts))
 
 
-def certificate_source(labels: Mapping[str, str]) -> CertificateSource | None:
-    """Return a stored service's certificate source; None if the label is absent or invalid."""
+def get_certificate_settings(labels: Mapping[str, str]) -> CertificateSettings | None:
+    """Return the HTTPS settings of a stored service; None if the label is absent or invalid."""
     try:
         return parse_certificate_label(labels)
     except InvalidSpec:
         return None
 
 
-def parse_certificate_label(labels: Mapping[str, str]) -> CertificateSource | None:
-    """Return a service's certificate source; None if the label is absent. Errors: InvalidSpec."""
+def parse_certificate_label(labels: Mapping[str, str]) -> CertificateSettings | None:
+    """Parse a service's HTTPS settings; None if the label is absent. Errors: InvalidSpec."""
     if CERTIFICATE not in labels:
         return None
-    hosts, value = host_names(labels), unquote(labels[CERTIFICATE])
+    hosts, value = list_host_names(labels), unquote(labels[CERTIFICATE])
     if not hosts:
         raise label_error(CERTIFICATE, f"it needs {HOST}, the names that the certificate is for")
     if value.lower() == ACME:
         for host in hosts:
             _check_acme_host(host)
-        return CertificateSource(hosts)
+        return CertificateSettings(hosts)
     secrets = tuple(dict.fromkeys(name.strip() for name in value.split(",")))
-    if len(secrets) > 2 or not all(map(CONTENT_NAME.fullmatch, secrets)):
+    if len(secrets) > 2 or not all(map(SECRET_OR_CONFIG_NAME.fullmatch, secrets)):
         # The message omits the value, which may be a private key pasted by mistake.
         raise label_error(
             CERTIFICATE, f"write {ACME}, the name of a secret, or two names as CERT,KEY"
         )
-    return CertificateSource(hosts, secrets)
+    return CertificateSettings(hosts, secrets)
 
 
 def _check_acme_host(host: str) -> None:

@@ -1,4 +1,8 @@
-"""Load TLS certificates from secrets. Labels refer to secrets by name, so rotations apply."""
+"""Load TLS certificates from swarm secrets.
+
+The label `skep.http.certificate` refers to secrets by name instead of by id, so a rotated secret
+takes effect without a service update.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ from manager.core.objects.secret import Secret
 from manager.core.secret_labels import find_secret
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
-from manager.gateway.core.certificate_label import CertificateSource
+from manager.gateway.core.certificate_label import CertificateSettings
 from manager.gateway.core.pem import Bundle, KeyMismatch, UnusablePem, read_bundle
 from process.times import to_api_time
 
@@ -23,20 +27,22 @@ _MAX_LISTED_NAMES: Final = 5
 
 
 class SecretCertificate(Struct, frozen=True, kw_only=True):
-    """A certificate loaded from a service's secrets, with the ids of the secret versions used.
+    """The result of loading a certificate from a service's secrets.
 
+    bundle: the certificate chain and its private key; None if the secrets are unusable.
+    secret_ids: the ids of the secret versions that `bundle` was loaded from.
     problem: why the newest versions are unusable. `bundle` may then come from earlier versions.
     """
 
-    names: tuple[str, ...]
+    secret_names: tuple[str, ...]
     bundle: Bundle | None = None
     secret_ids: tuple[str, ...] = ()
     problem: str = ""
 
     @property
-    def origin(self) -> str:
-        """The names of the secrets, formatted for messages."""
-        return f"secret {','.join(self.names)}"
+    def location(self) -> str:
+        """The secrets that hold the certificate, as `secret NAME`, for use in messages."""
+        return f"secret {','.join(self.secret_names)}"
 
     def describe_problem(self) -> str:
         """Describe the problem, and mention if the previous certificate is still served."""
@@ -50,8 +56,8 @@ def format_time(time_ns: int) -> str:
     return to_api_time(time_ns - time_ns % 10**9)
 
 
-def describe_invalidity(bundle: Bundle, now_ns: int) -> str:
-    """Describe an expired or not yet valid certificate ("expired at …"); "" if it is valid."""
+def describe_validity_error(bundle: Bundle, now_ns: int) -> str:
+    """Return a message if the certificate has expired or is not yet valid, and "" otherwise."""
     if now_ns >= bundle.not_after_ns:
         return f"expired at {format_time(bundle.not_after_ns)}"
     if now_ns < bundle.not_before_ns:
@@ -59,46 +65,56 @@ def describe_invalidity(bundle: Bundle, now_ns: int) -> str:
     return ""
 
 
-def load_certificate(
-    state: View | Transaction, spec: ServiceSpec, source: CertificateSource
+def load_secret_certificate(
+    state: View | Transaction, spec: ServiceSpec, settings: CertificateSettings
 ) -> SecretCertificate:
-    """Load the certificate from the secrets that `source` names.
+    """Load the certificate from the secrets that `settings` names.
 
     A certificate and a key in separate secrets cannot be rotated atomically. While their newest
     versions do not match, the previous version of either secret stays in use.
     """
-    newest = []
-    for name in source.secrets:
+    latest_versions = []
+    for name in settings.secrets:
         secret = find_secret(state, spec.Labels, name)
         if secret is None:
-            return SecretCertificate(names=source.secrets, problem=f"secret not found: {name}")
-        newest.append(secret)
-    names = tuple(secret.spec.Name for secret in newest)
-    result = _read_bundle(newest, source.hosts)
+            return SecretCertificate(
+                secret_names=settings.secrets, problem=f"secret not found: {name}"
+            )
+        latest_versions.append(secret)
+    names = tuple(secret.spec.Name for secret in latest_versions)
+    result = _read_bundle(latest_versions, settings.hosts)
     if isinstance(result, Bundle):
-        return SecretCertificate(names=names, bundle=result, secret_ids=_ids(newest))
+        return SecretCertificate(
+            secret_names=names, bundle=result, secret_ids=_list_ids(latest_versions)
+        )
     problem = f"secret {','.join(names)} {result}"
-    if isinstance(result, KeyMismatch) and len(newest) > 1:
-        for pair in product(*(_last_two_versions(state, secret) for secret in newest)):
-            if isinstance(previous_bundle := _read_bundle(pair, source.hosts), Bundle):
+    if isinstance(result, KeyMismatch) and len(latest_versions) > 1:
+        for pair in product(
+            *(_find_last_two_versions(state, secret) for secret in latest_versions)
+        ):
+            if isinstance(previous_bundle := _read_bundle(pair, settings.hosts), Bundle):
                 return SecretCertificate(
-                    names=names, bundle=previous_bundle, secret_ids=_ids(pair), problem=problem
+                    secret_names=names,
+                    bundle=previous_bundle,
+                    secret_ids=_list_ids(pair),
+                    problem=problem,
                 )
-    return SecretCertificate(names=names, problem=problem)
+    return SecretCertificate(secret_names=names, problem=problem)
 
 
-def _ids(secrets: Sequence[Secret]) -> tuple[str, ...]:
+def _list_ids(secrets: Sequence[Secret]) -> tuple[str, ...]:
     return tuple(secret.id for secret in secrets)
 
 
-def _last_two_versions(state: View | Transaction, newest: Secret) -> list[Secret]:
+def _find_last_two_versions(state: View | Transaction, newest: Secret) -> list[Secret]:
     older = state.secrets.by(label=f"{VERSION_OF}={newest.spec.Name}")
     older.sort(key=lambda secret: secret.meta.created_ns)
     return [newest, *older[-1:]]
 
 
 def _read_bundle(secrets: Sequence[Secret], hosts: Sequence[str]) -> Bundle | UnusablePem:
-    result = _parse(*(secret.spec.Data for secret in secrets))
+    """Parse the secrets and verify that the certificate covers `hosts`. Errors are returned."""
+    result = _parse_pem(*(secret.spec.Data for secret in secrets))
     if isinstance(result, Bundle) and (missing := [h for h in hosts if not result.covers(h)]):
         names = (
             ", ".join(ascii(name)[1:-1] for name in result.names[:_MAX_LISTED_NAMES]) or "no name"
@@ -109,7 +125,7 @@ def _read_bundle(secrets: Sequence[Secret], hosts: Sequence[str]) -> Bundle | Un
 
 
 @lru_cache(maxsize=1024)
-def _parse(*texts: bytes) -> Bundle | UnusablePem:
+def _parse_pem(*texts: bytes) -> Bundle | UnusablePem:
     """Parse PEM data. Cached, because routes are recomputed for every node on every change."""
     try:
         return read_bundle(*texts)

@@ -32,73 +32,90 @@ from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import (
     ACME,
     CERTIFICATE,
-    CertificateSource,
-    certificate_source,
-    host_names,
+    CertificateSettings,
+    get_certificate_settings,
+    list_host_names,
 )
-from manager.gateway.core.certificate_secrets import load_certificate
-from manager.gateway.core.networks import host_network
+from manager.gateway.core.certificate_secrets import load_secret_certificate
+from manager.gateway.core.networks import select_host_route_network
 from manager.gateway.core.pem import Bundle
 
 
 class ServedCertificate(Struct, frozen=True):
-    """The certificate that nodes present for a host name. origin: `acme` or `secret NAME`."""
+    """The certificate that the nodes present for a host name.
 
-    origin: str
-    content: Bundle | IssuedCertificate
+    location: where the certificate comes from, as shown to users: `acme` or `secret NAME`.
+    bundle: the certificate chain and its private key.
+    """
+
+    location: str
+    bundle: Bundle | IssuedCertificate
 
 
-def https_services(state: View | Transaction, host: str) -> list[Service]:
+def list_https_services(state: View | Transaction, host: str) -> list[Service]:
     """Return the services that configure a certificate for a host name, oldest first."""
     return sorted(state.services.by(https_host=host), key=lambda service: service.meta.created_ns)
 
 
 def uses_acme(view: View, host: str) -> bool:
     """Return whether the certificate of a host name must come from the ACME CA."""
-    services = https_services(view, host)
-    source = certificate_source(services[0].spec.Labels) if services else None
-    return source is not None and source.is_acme
+    services = list_https_services(view, host)
+    settings = get_certificate_settings(services[0].spec.Labels) if services else None
+    return settings is not None and settings.is_acme
 
 
-def last_change_ns(view: View, host: str) -> int | None:
-    """Return when a service with this ACME host name last changed; None if there is none."""
+def get_acme_service_update_ns(view: View, host: str) -> int | None:
+    """Return the latest update time of the services that use an ACME certificate for `host`.
+
+    Returns None if the host name does not use ACME.
+    """
     if not uses_acme(view, host):
         return None
-    return max(service.meta.updated_ns for service in https_services(view, host))
+    return max(service.meta.updated_ns for service in list_https_services(view, host))
 
 
-def has_gateways(view: View, host: str) -> bool:
-    """Return whether the gateway of each live node is on the networks of a host name's routes."""
+def are_gateways_attached(view: View, host: str) -> bool:
+    """Return whether every live node's HTTP gateway can reach the services behind `host`.
+
+    This requires the gateway to be attached to the overlay network of each of these services.
+    """
     ingress_id = next((network.id for network in view.networks if network.spec.Ingress), "")
-    needed = {host_network(view, service, ingress_id) for service in view.services.by(host=host)}
+    required_networks = {
+        select_host_route_network(view, service, ingress_id)
+        for service in view.services.by(host=host)
+    }
     return all(
-        needed <= {network.network_id for network in node.gateway_networks}
+        required_networks <= {network.network_id for network in node.gateway_networks}
         for node in view.nodes
         if is_live(node) and has_engine(node.description)
     )
 
 
-def served_certificate(view: View, host: str) -> ServedCertificate | None:
+def select_certificate(view: View, host: str) -> ServedCertificate | None:
     """Return the certificate of a host name; None if the host is served over plain HTTP."""
-    for spec, source in _iter_sources(https_services(view, host)):
-        if source.is_acme:
-            stored = view.certificates.get(certificate_id(host))
-            if stored is not None and stored.issued is not None:
-                return ServedCertificate(ACME, stored.issued)
-        elif host in source.hosts:
-            secret = load_certificate(view, spec, source)
-            if secret.bundle is not None:
-                return ServedCertificate(secret.origin, secret.bundle)
+    for spec, settings in _iter_certificate_settings(list_https_services(view, host)):
+        if settings.is_acme:
+            acme_certificate = view.certificates.get(certificate_id(host))
+            if acme_certificate is not None and acme_certificate.issued is not None:
+                return ServedCertificate(ACME, acme_certificate.issued)
+        elif host in settings.hosts:
+            certificate = load_secret_certificate(view, spec, settings)
+            if certificate.bundle is not None:
+                return ServedCertificate(certificate.location, certificate.bundle)
     return None
 
 
 def with_certificates(view: View, route: HttpRoute) -> HttpRoute:
-    """Return a route with the certificates of its hosts, and the thumbprint for ACME challenges."""
+    """Return a copy of the route with the certificates of its host names.
+
+    If any host name uses ACME, the copy also has the thumbprint of the ACME account key, which the
+    gateway needs to respond to HTTP-01 challenges.
+    """
     hosts = dict.fromkeys(rule.name for rule in route.hosts)
     names_by_pem: dict[bytes, list[str]] = {}
     for host in hosts:
-        if (served := served_certificate(view, host)) is not None:
-            names_by_pem.setdefault(served.content.pem, []).append(host)
+        if (served := select_certificate(view, host)) is not None:
+            names_by_pem.setdefault(served.bundle.pem, []).append(host)
     account = view.acme_accounts.get(ACCOUNT_ID)
     needs_acme = any(uses_acme(view, host) for host in hosts)
     return replace(
@@ -110,43 +127,60 @@ def with_certificates(view: View, route: HttpRoute) -> HttpRoute:
     )
 
 
-def affected_services(view: View, event: StoreEvent) -> Iterable[Service]:
+def find_affected_services(view: View, event: StoreEvent) -> Iterable[Service]:
     """Return the services whose certificates or ACME thumbprint a store event may affect."""
-    hosts = set(_affected_hosts(view, event))
+    hosts = set(_iter_affected_hosts(view, event))
     return {
         service.id: service for host in hosts for service in view.services.by(host=host)
     }.values()
 
 
-def _affected_hosts(view: View, event: StoreEvent) -> Iterator[str]:
-    old = None if event.action is Action.REMOVE else event.old
+def _iter_affected_hosts(view: View, event: StoreEvent) -> Iterator[str]:
+    previous = None if event.action is Action.REMOVE else event.old
     match event.object:
-        case Certificate() as certificate if old is None or old.issued != certificate.issued:
+        case Certificate() as certificate if (
+            previous is None or previous.issued != certificate.issued
+        ):
             yield certificate.host
         case AcmeAccount():
             for service in view.services.by(label=CERTIFICATE):
-                yield from host_names(service.spec.Labels)
+                yield from list_host_names(service.spec.Labels)
         case Secret() as secret:
-            for _, source in _iter_sources(view.services.by(label=CERTIFICATE)):
-                if may_refer_to(source, secret):
-                    yield from source.hosts
+            for _, settings in _iter_certificate_settings(view.services.by(label=CERTIFICATE)):
+                if may_refer_to(settings, secret):
+                    yield from settings.hosts
         case Service() as service:
-            if old is None or old.spec != service.spec or old.is_removed != service.is_removed:
-                for _, source in _iter_sources([service] if old is None else [old, service]):
-                    yield from source.hosts
+            if (
+                previous is None
+                or previous.spec != service.spec
+                or previous.is_removed != service.is_removed
+            ):
+                for _, settings in _iter_certificate_settings(
+                    [service] if previous is None else [previous, service]
+                ):
+                    yield from settings.hosts
 
 
-def may_refer_to(source: CertificateSource, secret: Secret) -> bool:
-    """Return whether a source may refer to a secret's version, with or without a stack prefix."""
-    suffixes = tuple(name.lower() for name in source.secrets)
+def may_refer_to(settings: CertificateSettings, secret: Secret) -> bool:
+    """Return whether the settings may refer to `secret`, which can be a rotated version.
+
+    Names are compared by suffix, because a stack prefixes the names of its secrets.
+    """
+    suffixes = tuple(name.lower() for name in settings.secrets)
     return any(n.lower().endswith(suffixes) for n in (secret.spec.Name, name_in_references(secret)))
 
 
-def _iter_sources(services: list[Service]) -> Iterator[tuple[ServiceSpec, CertificateSource]]:
-    """Yield the current sources, then the previous specs' (used until ACME first issues)."""
+def _iter_certificate_settings(
+    services: list[Service],
+) -> Iterator[tuple[ServiceSpec, CertificateSettings]]:
+    """Yield the certificate settings of each current spec, then of each previous spec.
+
+    Previous specs are included so that the previous certificate is served until ACME issues a new
+    one.
+    """
     for spec in (
         *(service.spec for service in services),
         *(service.previous_spec for service in services),
     ):
-        if spec is not None and (source := certificate_source(spec.Labels)) is not None:
-            yield spec, source
+        if spec is not None and (settings := get_certificate_settings(spec.Labels)) is not None:
+            yield spec, settings

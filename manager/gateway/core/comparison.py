@@ -1,10 +1,13 @@
 """Canary analysis: compare the error rate and latency of the canary and the stable tasks.
 
-Requests arrive in batches. Under the null hypothesis that both sides are equally good, the
-probability that a failed or slow request belongs to the canary equals the canary's fraction of the
-batch. A minimum effect size is modelled by adding assumed failures (a margin) to the stable side.
-At a canary weight of 100 %, the canary is compared with the stable side's earlier requests (the
-baseline), with a wider margin.
+The canary and the stable tasks are the two sides of a rollout. Requests arrive in batches. Under
+the null hypothesis that both sides are equally good, the probability that a failed or slow request
+belongs to the canary equals the canary's fraction of the batch. A minimum effect size is modelled
+by adding assumed failures (a margin) to the stable side. At a canary weight of 100 %, the canary is
+compared with the stable side's earlier requests (the baseline), with a wider margin.
+
+Each comparison is a sequential test (`Evidence`). A `*_MAX_GAIN` constant limits how much a single
+batch can contribute to its test.
 """
 
 from __future__ import annotations
@@ -49,21 +52,21 @@ class ErrorComparison:
 
     def __init__(self, *, is_sticky: bool) -> None:
         self._margin = _STICKY_ERROR_MARGIN if is_sticky else _ERROR_MARGIN
-        self._paired = Evidence(_STICKY_MAX_GAIN if is_sticky else inf)
-        self._canary_only = Evidence()
+        self._paired_test = Evidence(_STICKY_MAX_GAIN if is_sticky else inf)
+        self._baseline_test = Evidence()
         self._canary = self._stable = self._baseline = _ZERO_COUNT
 
     @property
     def is_failing(self) -> bool:
         """Whether the canary's error rate is significantly higher."""
-        is_conclusive = self._paired.is_conclusive or self._canary_only.is_conclusive
+        is_conclusive = self._paired_test.is_conclusive or self._baseline_test.is_conclusive
         return is_conclusive and self._canary.errors >= _MIN_ERRORS
 
     def add(self, canary: RequestCount, stable: RequestCount) -> None:
         """Add a batch in which both sides have requests."""
-        canary, stable = _with_abandoned(canary), _with_abandoned(stable)
+        canary, stable = _count_abandoned_as_errors(canary), _count_abandoned_as_errors(stable)
         errors = canary.errors + stable.errors + self._margin * stable.requests
-        self._paired.add(
+        self._paired_test.add(
             canary.errors, errors, canary.requests / (canary.requests + stable.requests)
         )
         self._canary += RequestCount(canary.requests, canary.errors)
@@ -71,18 +74,18 @@ class ErrorComparison:
         self._baseline = _ZERO_COUNT
 
     def add_canary_only(self, canary: RequestCount, baseline: RequestCount) -> None:
-        """Add a batch without stable requests; `baseline` holds all of that side's earlier ones."""
-        canary, baseline = _with_abandoned(canary), _with_abandoned(baseline)
+        """Add a batch without stable requests. `baseline` counts all earlier stable requests."""
+        canary, baseline = _count_abandoned_as_errors(canary), _count_abandoned_as_errors(baseline)
         if not canary.requests:
             return
-        self._canary_only.add(canary.errors, canary.requests, _tolerated_error_ratio(baseline))
+        self._baseline_test.add(canary.errors, canary.requests, _compute_max_error_ratio(baseline))
         self._canary += RequestCount(canary.requests, canary.errors)
         self._baseline = baseline
 
     def result(self) -> CheckResult:
         """Return the state and the metrics of the comparison."""
         canary, stable = self._canary, self._baseline if self._baseline.requests else self._stable
-        evidence = max(self._paired.value, self._canary_only.value)
+        evidence = max(self._paired_test.value, self._baseline_test.value)
         message = f"{describe_errors(canary)} to the new tasks failed"
         if stable.requests:
             message += f", and {describe_errors(stable)} to the old tasks"
@@ -100,12 +103,15 @@ class ErrorComparison:
         )
 
 
-def _with_abandoned(count: RequestCount) -> RequestCount:
+def _count_abandoned_as_errors(count: RequestCount) -> RequestCount:
     return RequestCount(count.requests + count.abandoned, count.errors + count.abandoned)
 
 
-def _tolerated_error_ratio(baseline: RequestCount) -> float:
-    """Return the error ratio tolerated for the canary: well above the baseline's, or else 0.5."""
+def _compute_max_error_ratio(baseline: RequestCount) -> float:
+    """Return the highest error ratio that the canary may have, given the baseline.
+
+    The result is well above the baseline's own ratio, or 0.5 if the baseline is empty.
+    """
     if not baseline.requests:
         return 0.5
     ratio, spread = baseline.errors / baseline.requests, _Z_SCORE**2 / baseline.requests
@@ -122,20 +128,22 @@ class LatencyComparison:
     """
 
     def __init__(self) -> None:
-        self._paired = {quantile: Evidence(_SLOW_MAX_GAIN) for quantile in _QUANTILES}
-        self._canary_only = Evidence(_SLOW_MAX_GAIN)
+        self._paired_test = {quantile: Evidence(_SLOW_MAX_GAIN) for quantile in _QUANTILES}
+        self._baseline_test = Evidence(_SLOW_MAX_GAIN)
         self._canary = self._stable = _ZERO_COUNT
 
     @property
     def is_failing(self) -> bool:
         """Whether the canary is significantly slower."""
-        return any(test.is_conclusive for test in (*self._paired.values(), self._canary_only))
+        return any(
+            test.is_conclusive for test in (*self._paired_test.values(), self._baseline_test)
+        )
 
     def add(self, canary: RequestCount, stable: RequestCount) -> None:
         """Add a batch in which both sides have responses."""
         responses, stable_responses = count_responses(canary), count_responses(stable)
         # Thresholds come from earlier batches: the test is valid only if they are fixed in advance.
-        for quantile, evidence in self._paired.items() if self._stable.requests else ():
+        for quantile, evidence in self._paired_test.items() if self._stable.requests else ():
             limit_ms = quantile_bound_ms(self._stable, quantile)
             slow = count_slower(canary, _slow_threshold_ms(limit_ms))
             stable_slow = count_slower(stable, limit_ms) + _SLOW_MARGIN * stable_responses
@@ -147,7 +155,7 @@ class LatencyComparison:
         """Add a batch without stable requests. The test fails only if most responses are slow."""
         if count_responses(baseline) >= _MIN_BASELINE_RESPONSES:
             limit_ms = _slow_threshold_ms(quantile_bound_ms(baseline, _QUANTILES[-1]))
-            self._canary_only.add(count_slower(canary, limit_ms), count_responses(canary), 0.5)
+            self._baseline_test.add(count_slower(canary, limit_ms), count_responses(canary), 0.5)
             self._canary += canary
             self._stable = baseline
 
@@ -161,7 +169,7 @@ class LatencyComparison:
             for side, count in (("canary", self._canary), ("stable", self._stable))
             for quantile in _QUANTILES
         }
-        evidence = max(test.value for test in (*self._paired.values(), self._canary_only))
+        evidence = max(test.value for test in (*self._paired_test.values(), self._baseline_test))
         return CheckResult(
             name=LATENCY,
             state=to_check_state(is_failing=self.is_failing, has_data=True),

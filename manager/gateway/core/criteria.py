@@ -29,7 +29,7 @@ _OFF: Final = frozenset({"off", "false", "no", "none"})
 _ON: Final = frozenset({"on", "true", "yes"})
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_PERCENT: Final = 100
-_MS_NS: Final = 10**6
+_NS_PER_MS: Final = 10**6
 _PERCENT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,4})?)\s*+%|(0)")
 _LATENCY = re.compile(r"(?:p([0-9]{1,2}(?:\.[0-9]{1,3})?)\s*+[:=<]\s*+)?(.+)")
 
@@ -42,7 +42,11 @@ class LatencyLimit(Struct, frozen=True):
 
 
 class Criteria(Struct, frozen=True, kw_only=True):
-    """The parsed labels. warm_up_ns: how long latencies are ignored at the start of each step."""
+    """The parsed labels.
+
+    compared: the metrics on which the canary is compared with the stable tasks.
+    warm_up_ns: how long latencies are ignored at the start of each step.
+    """
 
     compared: frozenset[str] = frozenset({ERRORS, LATENCY})
     max_error_percent: float | None = None
@@ -107,11 +111,11 @@ def _parse_latency_limit(text: str) -> LatencyLimit:
     match = _LATENCY.fullmatch(text)
     limit_ns = None if match is None else parse_duration(match[2])
     percentile = 0.0 if match is None else float(match[1] or 99)
-    if not limit_ns or not percentile or limit_ns > LATENCY_BOUNDS_MS[-1] * _MS_NS:
+    if not limit_ns or not percentile or limit_ns > LATENCY_BOUNDS_MS[-1] * _NS_PER_MS:
         raise _invalid_value_error(
             MAX_LATENCY, text, "a percentile and up to 30s, such as p99:500ms, or off"
         )
-    bucket = bisect_left(LATENCY_BOUNDS_MS, limit_ns / _MS_NS)
+    bucket = bisect_left(LATENCY_BOUNDS_MS, limit_ns / _NS_PER_MS)
     return LatencyLimit(percentile, LATENCY_BOUNDS_MS[bucket])
 
 
@@ -134,6 +138,7 @@ def _invalid_value_error(label: str, text: str, expected: str) -> InvalidSpec:
     return label_error(label, f"expected {expected}, not {text[:_MAX_QUOTED_LENGTH]!r}")
 
 
+# Maps each label to its field in `Criteria` and to its parser.
 _PARSERS: Final[Mapping[str, tuple[str, Callable[[str], object]]]] = {
     COMPARE: ("compared", _parse_compared),
     MAX_ERRORS: ("max_error_percent", _parse_error_percent),

@@ -8,9 +8,9 @@ from api.types.tasks import TaskState
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.gateway.core.labels import http_settings
-from manager.gateway.core.stop_delay import stop_delay_ns
+from manager.gateway.core.stop_delay import get_stop_delay_ns
 
-_NS = 1e9
+_NS_PER_S = 1e9
 
 
 class DrainPolicy(Struct, frozen=True):
@@ -29,20 +29,27 @@ class DrainPolicy(Struct, frozen=True):
 
 
 def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
-    """Return a task's drain policy. An unhealthy task, which its node stops, is not drained."""
+    """Return a task's drain policy.
+
+    A task whose desired state is still RUNNING is not drained: its node is stopping it because it
+    is unhealthy.
+    """
     task = view.tasks.get(task_id)
     service = None if task is None else view.services.get(task.service_id)
     if task is None or service is None or task.desired_state <= TaskState.RUNNING:
         return DrainPolicy()
     settings = http_settings(service.spec.Labels)
-    delay_ns = 0 if service.is_removed else stop_delay_ns(service.spec)
+    delay_ns = 0 if service.is_removed else get_stop_delay_ns(service.spec)
     return DrainPolicy(
-        delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / _NS,
-        limit_s=0 if settings is None else settings.drain_ns / _NS,
+        delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / _NS_PER_S,
+        limit_s=0 if settings is None else settings.drain_ns / _NS_PER_S,
     )
 
 
 def _is_outage(view: View, service: Service) -> bool:
-    """Return whether no task is running and a replacement is waiting, so a delay adds downtime."""
+    """Return whether no task is running while a replacement task is waiting to start.
+
+    In that case a stop delay would only prolong the downtime.
+    """
     states = {task.desired_state for task in view.tasks.by(service=service.id)}
     return TaskState.READY in states and TaskState.RUNNING not in states

@@ -49,10 +49,11 @@ class Evidence:
         self.value = sum(map(exp, self._log_values)) / len(_ODDS_RATIOS)
 
     def _restake(self, index: int) -> float:
-        """Return the log e-value of one odds ratio, after adding a new stake if it has decayed.
+        """Return the log e-value of one odds ratio, after topping it up if it has decayed.
 
-        This restarts the test: otherwise a long healthy period would mask a later regression. The
-        stakes 1/2, 1/6, 1/12, ... sum to 1, so the false positive bound still holds.
+        In the betting interpretation of e-values, this places a new stake and so restarts the test.
+        Otherwise a long healthy period would mask a later regression. The stakes 1/2, 1/6, 1/12,
+        ... sum to 1, so the false positive bound still holds.
         """
         number = self._stake_counts[index] + 1
         stake, current = 1 / (number * (number + 1)), exp(self._log_values[index])

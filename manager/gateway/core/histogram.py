@@ -8,15 +8,15 @@ from itertools import accumulate, zip_longest
 from api.types.gateway import LATENCY_BOUNDS_MS, RequestCount
 
 
-def increase(count: RequestCount, before: RequestCount) -> RequestCount:
+def compute_increase(count: RequestCount, earlier: RequestCount) -> RequestCount:
     """Return the difference between two readings of a cumulative count, clamped at zero."""
-    requests = max(count.requests - before.requests, 0)
-    buckets = zip_longest(count.latencies, before.latencies, fillvalue=0)
+    requests = max(count.requests - earlier.requests, 0)
+    buckets = zip_longest(count.latencies, earlier.latencies, fillvalue=0)
     return RequestCount(
         requests,
-        min(max(count.errors - before.errors, 0), requests),
+        min(max(count.errors - earlier.errors, 0), requests),
         tuple([current - previous if current > previous else 0 for current, previous in buckets]),
-        max(count.abandoned - before.abandoned, 0),
+        max(count.abandoned - earlier.abandoned, 0),
     )
 
 

@@ -20,7 +20,10 @@ _MIN_BAD_REQUESTS: Final = 3
 
 
 class RequestLimit:
-    """A limit on the percentage of a step's requests that fail or take longer than `latency_ms`."""
+    """A limit on the percentage of bad requests in one rollout step.
+
+    A request is bad if it takes longer than `latency_ms` or, if `latency_ms` is 0, if it fails.
+    """
 
     def __init__(self, name: str, percent: float, latency_ms: int = 0) -> None:
         self.name = name
@@ -39,11 +42,11 @@ class RequestLimit:
 
     def add(self, batch: RequestCount) -> None:
         """Add a batch of canary requests."""
-        bad, requests = batch.errors, batch.requests
+        bad_requests, requests = batch.errors, batch.requests
         if self.latency_ms:
-            bad, requests = count_slower(batch, self.latency_ms), count_responses(batch)
-        self._evidence.add(bad, requests, self.percent / _PERCENT)
-        self._bad_requests += bad
+            bad_requests, requests = count_slower(batch, self.latency_ms), count_responses(batch)
+        self._evidence.add(bad_requests, requests, self.percent / _PERCENT)
+        self._bad_requests += bad_requests
         self.requests += requests
 
     def end_step(self) -> None:
@@ -54,13 +57,13 @@ class RequestLimit:
     def result(self) -> CheckResult:
         """Return the state and the metrics of the limit."""
         percent = _PERCENT * self._bad_requests / max(self.requests, 1)
-        fault = f"took over {self.latency_ms} ms" if self.latency_ms else "failed"
+        violation = f"took over {self.latency_ms} ms" if self.latency_ms else "failed"
         return CheckResult(
             name=self.name,
             state=to_check_state(is_failing=self.is_failing, has_data=bool(self.requests)),
             message=(
                 f"{self._bad_requests} of {self.requests} requests ({percent:.3g} %) "
-                f"to the new tasks {fault}: at most {self.percent:g} % may"
+                f"to the new tasks {violation}: at most {self.percent:g} % may"
             ),
             values={
                 "requests": self.requests,

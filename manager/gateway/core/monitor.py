@@ -1,4 +1,7 @@
-"""Build the rollout metrics that the API returns: stable and canary traffic, and check results."""
+"""Build the rollout metrics that the API returns: stable and canary traffic, and check results.
+
+A side is either the stable or the canary tasks. Its share is its percentage of the traffic.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from manager.core.rollout.machine import Verdict, needs_smoke_test
 from manager.core.rollout.outcomes import result_names, smoke_result
 from manager.core.rollout.results import CheckResult, CheckResultCache, CheckState
 from manager.core.store.query import View
-from manager.gateway.core.analyzer import RequestJudge
+from manager.gateway.core.analyzer import RequestAnalyzer
 from manager.gateway.core.histogram import quantile_ms
 from manager.gateway.core.reports import GatewayReports
 from manager.gateway.core.split import current_period
@@ -24,7 +27,7 @@ _PERCENT: Final = 100
 
 
 class RolloutMetrics(NamedTuple):
-    """A rollout's traffic per side (stable, canary) and its checks; both empty if unknown."""
+    """The traffic metrics of each side, and the check results. Both are empty if unknown."""
 
     sides: list[RolloutSide]
     checks: list[RolloutCheck]
@@ -42,59 +45,65 @@ class RolloutMonitor:
         """Return a rollout's current metrics, or its final metrics if it has just ended."""
         if rollout.is_over:
             return self.measure_ended(rollout)
-        return self._build_metrics(rollout, self.reports.get_judge(view, rollout))
+        return self._build_metrics(rollout, self.reports.ensure_analyzer(view, rollout))
 
     def measure_ended(self, rollout: Rollout) -> RolloutMetrics:
         """Return a rollout's final metrics; empty if it ended before this leader's term."""
         key = rollout.id, rollout.canary
-        judge = self.reports.judges.get(key)
+        analyzer = self.reports.analyzers.get(key)
         if (
-            judge is None
+            analyzer is None
             and key not in self.connections.tallies
             and not self.check_results.results(rollout)
         ):
             return RolloutMetrics([], [])
-        return self._build_metrics(rollout, judge)
+        return self._build_metrics(rollout, analyzer)
 
     def forget(self, rollout: Rollout) -> None:
         """Free the counters of a rollout that has ended."""
-        self.reports.judges.pop((rollout.id, rollout.canary), None)
+        self.reports.analyzers.pop((rollout.id, rollout.canary), None)
         self.connections.tallies.pop((rollout.id, rollout.canary), None)
         for result in self.check_results.results(rollout):
             self.check_results.discard(rollout, result.name)
 
-    def _build_metrics(self, rollout: Rollout, judge: RequestJudge | None) -> RolloutMetrics:
-        results = {result.name: result for result in _placeholder_results(rollout)}
+    def _build_metrics(self, rollout: Rollout, analyzer: RequestAnalyzer | None) -> RolloutMetrics:
+        results = {result.name: result for result in _iter_placeholder_results(rollout)}
         results |= {result.name: result for result in self.check_results.results(rollout)}
-        tally = self.connections.tallies.get((rollout.id, rollout.canary))
-        if judge is None:
-            sides = [] if tally is None else _connection_sides(tally)
+        connection_counts = self.connections.tallies.get((rollout.id, rollout.canary))
+        if analyzer is None:
+            sides = (
+                [] if connection_counts is None else _build_connection_metrics(connection_counts)
+            )
             return RolloutMetrics(sides, [*map(_to_api, results.values())])
-        limit = None if rollout.analysis is None else rollout.analysis.connections
-        connections = results.get(CONNECTIONS)
+        connection_check = None if rollout.analysis is None else rollout.analysis.connections
+        connection_result = results.get(CONNECTIONS)
         if (
-            connections
-            and connections.state is CheckState.PENDING
-            and limit
-            and not limit.is_required
+            connection_result
+            and connection_result.state is CheckState.PENDING
+            and connection_check
+            and not connection_check.is_required
         ):
             del results[CONNECTIONS]  # gateways reuse connections, so there are few to count
         return RolloutMetrics(
-            _request_sides(judge), [*map(_to_api, [*judge.results(), *results.values()])]
+            _build_request_metrics(analyzer),
+            [*map(_to_api, [*analyzer.results(), *results.values()])],
         )
 
 
 def get_rollout_metrics(
     view: View, rollout: Rollout, monitor: RolloutMonitor | None
 ) -> RolloutMetrics:
-    """Return a rollout's stored final metrics, else its live metrics. Followers have no monitor."""
+    """Return a rollout's stored final metrics, or else its live metrics.
+
+    `monitor` is None on a follower, which has no live metrics.
+    """
     result = result_of(rollout)
     if result is not None and (result.Sides or result.Checks):
         return RolloutMetrics(result.Sides, result.Checks)
     return RolloutMetrics([], []) if monitor is None else monitor.measure(view, rollout)
 
 
-def _placeholder_results(rollout: Rollout) -> Iterator[CheckResult]:
+def _iter_placeholder_results(rollout: Rollout) -> Iterator[CheckResult]:
     """Yield a placeholder result for each configured check, shown until this leader runs it."""
     analysis = rollout.analysis
     if analysis is None:
@@ -108,19 +117,25 @@ def _placeholder_results(rollout: Rollout) -> Iterator[CheckResult]:
         yield CheckResult(name=name, state=CheckState.PENDING, message="has not run yet")
 
 
-def _request_sides(judge: RequestJudge) -> list[RolloutSide]:
-    total, step = judge.tally.total, judge.tally.periods[current_period(judge.rollout)]
-    stable_share, canary_share = _measure_shares(step.stable.requests, step.canary.requests)
-    target_share = judge.rollout.share
+def _build_request_metrics(analyzer: RequestAnalyzer) -> list[RolloutSide]:
+    """Return the HTTP request metrics of the stable and the canary tasks."""
+    total = analyzer.counter.total
+    step_counts = analyzer.counter.periods[current_period(analyzer.rollout)]
+    stable_share, canary_share = _compute_percentages(
+        step_counts.stable.requests, step_counts.canary.requests
+    )
+    target_share = analyzer.rollout.share
     return [
-        _request_side(
+        _build_side_metrics(
             Side.STABLE, _PERCENT - target_share, stable_share, total.stable, total.chosen_stable
         ),
-        _request_side(Side.CANARY, target_share, canary_share, total.canary, total.chosen_canary),
+        _build_side_metrics(
+            Side.CANARY, target_share, canary_share, total.canary, total.chosen_canary
+        ),
     ]
 
 
-def _request_side(
+def _build_side_metrics(
     side: Side,
     target_share: int,
     measured_share: float | None,
@@ -140,24 +155,26 @@ def _request_side(
     )
 
 
-def _connection_sides(tally: ConnectionTally) -> list[RolloutSide]:
-    stable_share, canary_share = _measure_shares(tally.step_stable, tally.step_canary)
+def _build_connection_metrics(counts: ConnectionTally) -> list[RolloutSide]:
+    """Return the TCP connection metrics of the stable and the canary tasks."""
+    stable_share, canary_share = _compute_percentages(counts.step_stable, counts.step_canary)
     return [
         RolloutSide(
             Side=side.value,
             WantedShare=target_share,
-            MeasuredShare=measured,
+            MeasuredShare=measured_share,
             Connections=count.begun,
             Errors=count.failed,
         )
-        for side, target_share, measured, count in (
-            (Side.STABLE, _PERCENT - tally.share, stable_share, tally.stable),
-            (Side.CANARY, tally.share, canary_share, tally.canary),
+        for side, target_share, measured_share, count in (
+            (Side.STABLE, _PERCENT - counts.share, stable_share, counts.stable),
+            (Side.CANARY, counts.share, canary_share, counts.canary),
         )
     ]
 
 
-def _measure_shares(stable: int, canary: int) -> tuple[float | None, float | None]:
+def _compute_percentages(stable: int, canary: int) -> tuple[float | None, float | None]:
+    """Return the stable and the canary percentage of the traffic; both None without traffic."""
     total = stable + canary
     if not total:
         return None, None

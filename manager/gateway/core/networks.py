@@ -33,7 +33,7 @@ def publishes_port(spec: ServiceSpec, target_port: int) -> bool:
     )
 
 
-def host_network(view: View, service: Service, ingress_id: str) -> str:
+def select_host_route_network(view: View, service: Service, ingress_id: str) -> str:
     """Return the network on which gateways forward requests for a service's host names.
 
     Prefers a network of the service that its previous spec also has, so that both old and new tasks
@@ -51,6 +51,8 @@ def host_network(view: View, service: Service, ingress_id: str) -> str:
 
 
 class _RequiredNetworks(Struct, frozen=True):
+    """The networks on which a service needs a gateway: on all nodes, or on nodes with clients."""
+
     all_nodes: frozenset[str] = frozenset()
     client_nodes: frozenset[str] = frozenset()
 
@@ -68,16 +70,16 @@ class GatewayNetworks:
 
     def record_service(self, view: View, service: Service, *, is_deleted: bool = False) -> bool:
         """Record a changed service; return whether its required networks have changed."""
-        before = self._required.pop(service.id, _RequiredNetworks())
-        after = _RequiredNetworks() if is_deleted else self._compute_required(view, service)
-        if after != _RequiredNetworks():
-            self._required[service.id] = after
-        if after == before:
+        previous = self._required.pop(service.id, _RequiredNetworks())
+        current = _RequiredNetworks() if is_deleted else self._compute_required(view, service)
+        if current != _RequiredNetworks():
+            self._required[service.id] = current
+        if current == previous:
             return False
-        self._all_nodes.update(after.all_nodes)
-        self._all_nodes -= Counter(before.all_nodes)
-        self._client_nodes.update(after.client_nodes)
-        self._client_nodes -= Counter(before.client_nodes)
+        self._all_nodes.update(current.all_nodes)
+        self._all_nodes -= Counter(previous.all_nodes)
+        self._client_nodes.update(current.client_nodes)
+        self._client_nodes -= Counter(previous.client_nodes)
         return True
 
     def service_networks(self, service_id: str) -> frozenset[str]:
@@ -105,7 +107,11 @@ class GatewayNetworks:
         settings = http_settings(service.spec.Labels)
         if settings is None:
             return _RequiredNetworks()
-        all_nodes = {host_network(view, service, self._ingress_id)} if settings.hosts else set()
+        all_nodes = (
+            {select_host_route_network(view, service, self._ingress_id)}
+            if settings.hosts
+            else set()
+        )
         if publishes_port(service.spec, settings.port):
             all_nodes.add(self._ingress_id)
         vip_networks = {vip.NetworkID for vip in service.endpoint.VirtualIPs} - {self._ingress_id}

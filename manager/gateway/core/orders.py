@@ -38,7 +38,7 @@ _MAX_REFUSAL_BACKOFF_NS: Final = 6 * _HOUR_NS
 _MIN_OUTAGE_BACKOFF_NS: Final = 5 * _SECOND_NS
 _MAX_OUTAGE_BACKOFF_NS: Final = _HOUR_NS // 2
 _MAX_RETRY_AFTER_NS: Final = 7 * 24 * _HOUR_NS
-_REASON_LIMIT: Final = 500
+_MAX_REASON_LENGTH: Final = 500
 
 
 class OrderStep(Enum):
@@ -51,7 +51,10 @@ class OrderStep(Enum):
 
 
 class OrderStatus(Enum):
-    """An order's status at the CA; `pending` is CHALLENGED until we respond, then WAITING."""
+    """The status of an order at the CA.
+
+    ACME's `pending` is split in two: CHALLENGED until the challenge is answered, then WAITING.
+    """
 
     CHALLENGED = auto()
     WAITING = auto()
@@ -68,43 +71,54 @@ class OrderProgress(Struct, frozen=True):
 
 
 class RenewalInfo(Struct, frozen=True):
-    """A time in the CA's suggested renewal window (None without one), and when to poll again."""
+    """The ACME Renewal Information (ARI) of a certificate.
+
+    renew_ns: a time within the CA's suggested renewal window; None if the CA suggests none.
+    retry_after_s: how long to wait before fetching the information again.
+    """
 
     renew_ns: int | None = None
     retry_after_s: float = 6 * 3600.0
 
 
 class AcmeError(Exception):
-    """An attempt failed. is_refusal: the CA rejected the request, which ends the order."""
+    """A request to the CA failed.
+
+    is_refusal: the CA rejected the request permanently, so the order must be discarded.
+    """
 
     def __init__(self, reason: str, *, is_refusal: bool = False, retry_after_s: float = 0) -> None:
-        printable = "".join(c if c.isprintable() else " " for c in reason[:_REASON_LIMIT])
+        printable = "".join(c if c.isprintable() else " " for c in reason[:_MAX_REASON_LENGTH])
         super().__init__(printable)
         self.is_refusal = is_refusal
         self.retry_after_s = retry_after_s
 
 
-def next_step(
+def plan_next_step(
     certificate: Certificate, settings: AcmeSettings, service_changed_ns: int | None
 ) -> tuple[OrderStep, int]:
     """Return the next step and its earliest time.
 
-    service_changed_ns: the last change of a service that uses the certificate; None without one.
+    service_changed_ns: when a service that uses the certificate was last updated; None if no
+    service uses it.
     """
     issued, order = certificate.issued, certificate.order
     if service_changed_ns is None:
-        return OrderStep.DELETE, _deletion_time_ns(certificate)
-    retry_ns = retry_time_ns(certificate.failure, settings, service_changed_ns)
+        return OrderStep.DELETE, _compute_deletion_time_ns(certificate)
+    retry_ns = compute_retry_time_ns(certificate.failure, settings, service_changed_ns)
     if order is not None and order.directory == settings.directory:
         return OrderStep.CONTINUE, retry_ns
     if issued is None or issued.directory != settings.directory:
         return OrderStep.PLACE, retry_ns
+    # `advice_ns` is the time at which to fetch the renewal information again.
     if issued.advice_ns < issued.renew_ns:
         return OrderStep.FETCH_RENEWAL_INFO, issued.advice_ns
     return OrderStep.PLACE, max(issued.renew_ns, retry_ns)
 
 
-def retry_time_ns(failure: OrderFailure | None, settings: AcmeSettings, changed_ns: int) -> int:
+def compute_retry_time_ns(
+    failure: OrderFailure | None, settings: AcmeSettings, changed_ns: int
+) -> int:
     """Return when the backoff ends. New ACME settings cancel it; a service update resets it."""
     if failure is None or failure.settings != settings.digest:
         return 0
@@ -189,13 +203,16 @@ def _lifetime_ns(issued: IssuedCertificate) -> int:
 
 
 def _with_renewal_time(issued: IssuedCertificate, renew_ns: int) -> IssuedCertificate:
-    """Clamp the renewal time, so bad ARI data or clock skew causes no expiry or renewal loop."""
+    """Set the renewal time, clamped to a safe range.
+
+    Bad ARI data or clock skew must neither let the certificate expire nor cause a renewal loop.
+    """
     earliest_ns = issued.received_ns + min(_HOUR_NS, max(_lifetime_ns(issued) // 3, _SECOND_NS))
     latest_ns = issued.not_after_ns - _lifetime_ns(issued) // 10
     return replace(issued, renew_ns=max(earliest_ns, min(renew_ns, latest_ns)))
 
 
-def _deletion_time_ns(certificate: Certificate) -> int:
+def _compute_deletion_time_ns(certificate: Certificate) -> int:
     """Return when an unused record may be deleted. Until then, a recreated service can reuse it."""
     issued, order, failure = certificate.issued, certificate.order, certificate.failure
     return max(

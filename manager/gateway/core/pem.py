@@ -38,7 +38,10 @@ _PARSE_ERRORS: Final = (
 
 
 class UnusablePem(ValueError):
-    """The PEM data is unusable. The message has no subject: callers prefix the data's origin."""
+    """The PEM data is unusable.
+
+    The message is a predicate ("has no private key"). Callers prepend the data's name.
+    """
 
 
 class KeyMismatch(UnusablePem):
@@ -46,7 +49,10 @@ class KeyMismatch(UnusablePem):
 
 
 class Bundle(Struct, frozen=True, kw_only=True):
-    """A PEM bundle of a chain (leaf first) and its key, with the leaf's names and validity."""
+    """A certificate chain (leaf first) and its private key in PEM.
+
+    The other fields are the subject names and the validity period of the leaf certificate.
+    """
 
     pem: bytes
     names: tuple[str, ...]
@@ -153,7 +159,7 @@ def _build_bundle(chain: Sequence[x509.Certificate], key: PrivateKeyTypes) -> Bu
     return Bundle(
         pem=b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
         + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
-        names=tuple(name.lower() for name in _subject_names(leaf)),
+        names=tuple(name.lower() for name in _read_subject_names(leaf)),
         not_before_ns=int(leaf.not_valid_before_utc.timestamp()) * 10**9,
         not_after_ns=int(leaf.not_valid_after_utc.timestamp()) * 10**9,
     )
@@ -176,7 +182,7 @@ def _check_strength(certificate: x509.Certificate) -> None:
         raise UnusablePem(f"has a certificate that is signed with {digest.name}, which is too weak")
 
 
-def _subject_names(leaf: x509.Certificate) -> list[str]:
+def _read_subject_names(leaf: x509.Certificate) -> list[str]:
     try:
         names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:

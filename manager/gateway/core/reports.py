@@ -1,30 +1,44 @@
-"""The leader's in-memory state for canary analysis: the gateways' reports and the judges.
+"""The leader's in-memory state for canary analysis.
 
-A judge (`RequestJudge`) evaluates the request counts of one rollout.
+It holds the latest report from each node's HTTP gateway, and one `RequestAnalyzer` per rollout.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable
+from typing import NamedTuple
 
 from api.types.gateway import GatewayReport, SideCount
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import Verdict, has_step_elapsed
 from manager.core.store.query import View
-from manager.gateway.core.analyzer import RequestJudge
+from manager.gateway.core.analyzer import RequestAnalyzer
 from manager.gateway.core.labels import PORT, http_settings
 
 
-class GatewayReports:
-    """Holds reports by node, and judges by service and canary revision, for one leader term.
+class NodeCounts(NamedTuple):
+    """One node's cumulative request counts for a service.
 
-    on_report: called after each report that has counts.
+    instance: identifies one run of the node's proxy, whose counters start at zero.
+    """
+
+    node_id: str
+    instance: str
+    counts: list[SideCount]
+
+
+class GatewayReports:
+    """The gateway reports and rollout analyzers of the current leader term.
+
+    latest: the most recent report, by node id.
+    analyzers: the analyzer of each rollout, by (service id, canary revision).
+    on_report: called after each report that contains request counts.
     """
 
     def __init__(self) -> None:
         self.latest: dict[str, GatewayReport] = {}
-        self.judges: dict[tuple[str, int], RequestJudge] = {}
+        self.analyzers: dict[tuple[str, int], RequestAnalyzer] = {}
         self.on_report: Callable[[], None] = lambda: None
         self._unread: dict[str, GatewayReport] = {}
 
@@ -35,34 +49,39 @@ class GatewayReports:
             self._unread[node_id] = report
             self.on_report()
 
-    def take_unread(self) -> dict[str, list[tuple[str, str, list[SideCount]]]]:
-        """Return the new reports as (node id, instance, counts) by service, and mark them read."""
+    def take_unread(self) -> dict[str, list[NodeCounts]]:
+        """Return the counts in the unread reports by service id, and mark the reports as read."""
         unread, self._unread = self._unread, {}
-        services = defaultdict(list)
+        by_service = defaultdict(list)
         for node_id, report in unread.items():
-            counts = defaultdict(list)
+            node_counts = defaultdict(list)
             for entry in report.counts:
-                counts[entry.service_id].append(entry)
-            for service_id, entries in counts.items():
-                services[service_id].append((node_id, report.instance, entries))
-        return services
+                node_counts[entry.service_id].append(entry)
+            for service_id, entries in node_counts.items():
+                by_service[service_id].append(NodeCounts(node_id, report.instance, entries))
+        return by_service
 
-    def get_judge(self, view: View, rollout: Rollout) -> RequestJudge | None:
-        """Get or create the judge of an active rollout; None if its service has no HTTP port."""
+    def ensure_analyzer(self, view: View, rollout: Rollout) -> RequestAnalyzer | None:
+        """Return the analyzer of an active rollout, after creating or updating it.
+
+        Returns None if the rollout has ended, or if its service has no valid HTTP port label.
+        """
         service = view.services.get(rollout.id)
         if service is None or rollout.is_over or PORT not in service.spec.Labels:
             return None
         key, labels = (rollout.id, rollout.canary), service.spec.Labels
-        if key not in self.judges:
+        if key not in self.analyzers:
             if http_settings(labels) is None:
                 return None
-            self.judges[key] = RequestJudge(rollout, labels)
-        self.judges[key].sync(rollout, labels)
-        return self.judges[key]
+            self.analyzers[key] = RequestAnalyzer(rollout, labels)
+        self.analyzers[key].sync(rollout, labels)
+        return self.analyzers[key]
 
-    def judge_step(self, view: View, rollout: Rollout, now_ns: int) -> Verdict:
-        """Return the verdict of the request checks on whether a rollout's step may end."""
-        judge = self.get_judge(view, rollout)
-        if judge is None:
+    def evaluate_step(self, view: View, rollout: Rollout, now_ns: int) -> Verdict:
+        """Decide from the request metrics whether the rollout's current step has passed."""
+        analyzer = self.ensure_analyzer(view, rollout)
+        if analyzer is None:
             return Verdict()
-        return judge.end_step() if has_step_elapsed(rollout, now_ns) else Verdict(is_pending=True)
+        return (
+            analyzer.end_step() if has_step_elapsed(rollout, now_ns) else Verdict(is_pending=True)
+        )

@@ -14,17 +14,22 @@ from typing import Final
 from msgspec import Struct
 
 from api.types.gateway import RequestCount, Side, SideCount
-from manager.gateway.core.histogram import increase
+from manager.gateway.core.histogram import compute_increase
 
 _ZERO_COUNT: Final = RequestCount()
 # Previous instances are remembered, so that a late report from before a restart is not recounted.
 _MAX_INSTANCES_PER_NODE: Final = 3
 
-_Counts = dict[tuple[str, Side, bool], RequestCount]
+# The last reported count, by (period, side, whether the request matched a routing rule).
+_ReportedCounts = dict[tuple[str, Side, bool], RequestCount]
 
 
 class RequestBatch(Struct):
-    """Requests per side, routed by weight or (`chosen_*`) by a header, cookie or preview host."""
+    """Request counts of the canary and the stable tasks.
+
+    `canary` and `stable` count the requests that were routed by weight. `chosen_canary` and
+    `chosen_stable` count the requests that matched a header, cookie or preview host.
+    """
 
     canary: RequestCount = _ZERO_COUNT
     stable: RequestCount = _ZERO_COUNT
@@ -39,13 +44,13 @@ class RequestBatch(Struct):
                 setattr(self, name, getattr(self, name) + count)
 
 
-class RequestTally:
-    """A rollout's request counts, in total and by period, across proxy and node restarts."""
+class RequestCounter:
+    """Sums a rollout's request counts, in total and by period, across proxy and node restarts."""
 
     def __init__(self) -> None:
         self.total = RequestBatch()
         self.periods: defaultdict[str, RequestBatch] = defaultdict(RequestBatch)
-        self._reported: defaultdict[str, dict[str, _Counts]] = defaultdict(dict)
+        self._reported: defaultdict[str, dict[str, _ReportedCounts]] = defaultdict(dict)
 
     def add(
         self, node_id: str, instance: str, counts: Iterable[SideCount]
@@ -58,13 +63,16 @@ class RequestTally:
         batches: defaultdict[str, RequestBatch] = defaultdict(RequestBatch)
         for entry in counts:
             key = entry.period, entry.side, entry.is_chosen
-            before = reported.get(key, _ZERO_COUNT)
-            if entry.count.requests > before.requests or entry.count.abandoned > before.abandoned:
-                delta = increase(entry.count, before)
+            previous = reported.get(key, _ZERO_COUNT)
+            if (
+                entry.count.requests > previous.requests
+                or entry.count.abandoned > previous.abandoned
+            ):
+                delta = compute_increase(entry.count, previous)
                 # Proxies do not read their counters atomically, so a value may briefly decrease.
-                reported[key] = before + delta
-                name = f"chosen_{entry.side}" if entry.is_chosen else entry.side
-                setattr(batches[entry.period], name, delta)
+                reported[key] = previous + delta
+                field_name = f"chosen_{entry.side}" if entry.is_chosen else entry.side
+                setattr(batches[entry.period], field_name, delta)
         for period, batch in batches.items():
             self.total.add(batch)
             self.periods[period].add(batch)

@@ -1,4 +1,4 @@
-"""Build a service's HTTP route, the gateway's configuration for it, on each of its networks."""
+"""Build the HTTP gateway's configuration (a route) for a service on one of its networks."""
 
 from __future__ import annotations
 
@@ -14,20 +14,25 @@ from manager.core.rollout.traffic import share_in_effect
 from manager.core.store.query import View
 from manager.gateway.core.certificates import with_certificates
 from manager.gateway.core.labels import http_settings
-from manager.gateway.core.networks import host_network, publishes_port
+from manager.gateway.core.networks import publishes_port, select_host_route_network
 from manager.gateway.core.split import build_split
 
 
 def build_route(
     view: View, service: Service, network: Network, targets: Collection[str]
 ) -> HttpRoute | None:
-    """Return a service's route on a network, or None. `targets` are its backend task ids there."""
+    """Return a service's route on a network; None if the gateway does not serve it there.
+
+    `targets` are the ids of the service's backend tasks on that network.
+    """
     settings = http_settings(service.spec.Labels)
     if settings is None:
         return None
     is_ingress = network.spec.Ingress
     ingress_id = network.id if is_ingress else ""
-    has_hosts = bool(settings.hosts) and host_network(view, service, ingress_id) == network.id
+    has_hosts = (
+        bool(settings.hosts) and select_host_route_network(view, service, ingress_id) == network.id
+    )
     if is_ingress and not has_hosts and not publishes_port(service.spec, settings.port):
         return None
     route = HttpRoute(
@@ -42,10 +47,11 @@ def build_route(
 
 
 def _build_split(view: View, service: Service, targets: Collection[str]) -> Split | None:
+    """Return the traffic split between canary and stable tasks; None outside a rollout."""
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return None
     canary_tasks, _ = split_sides(view, service)
-    canaries = [task.id for task in canary_tasks if task.id in targets]
-    share = share_in_effect(rollout, len(targets) - len(canaries))
-    return replace(build_split(rollout, service.spec.Labels, canaries), share=share)
+    canary_ids = [task.id for task in canary_tasks if task.id in targets]
+    canary_weight = share_in_effect(rollout, len(targets) - len(canary_ids))
+    return replace(build_split(rollout, service.spec.Labels, canary_ids), share=canary_weight)

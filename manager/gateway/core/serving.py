@@ -10,7 +10,7 @@ from manager.core.rollout.traffic import compute_target_weights
 from manager.core.store.query import View
 
 
-def serving_tasks(view: View, service: Service) -> list[Task]:
+def list_serving_tasks(view: View, service: Service) -> list[Task]:
     """Return the running, healthy tasks, except canary or stable tasks whose weight is 0."""
     targets = [
         task

@@ -1,4 +1,8 @@
-"""Split a rollout's traffic: by canary weight (`share`), header or cookie, with sticky sessions."""
+"""Split a rollout's traffic between the canary and the stable tasks.
+
+Requests are routed by canary weight (`share`, a percentage), or by a matching header or cookie.
+Sticky sessions keep each user on the same version.
+"""
 
 from __future__ import annotations
 
@@ -46,12 +50,15 @@ def parse_split_rules(labels: Mapping[str, str]) -> SplitRules:
 
 
 def current_period(rollout: Rollout) -> str:
-    """Return the key under which nodes count requests. It changes with each weight or resume."""
+    """Return the current period: the key under which the nodes count the rollout's requests.
+
+    A new period starts whenever the canary weight changes or the rollout is resumed.
+    """
     return f"{rollout.canary}-{rollout.share}-{rollout.attempt_started_ns:x}"
 
 
 def is_period_of(rollout: Rollout, period: str) -> bool:
-    """Return whether a period belongs to this rollout rather than another of the same service."""
+    """Return whether a period belongs to this rollout, and not to another one of its service."""
     return period.startswith(f"{rollout.canary}-")
 
 

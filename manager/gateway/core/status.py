@@ -12,41 +12,47 @@ from manager.core.dispatcher.node_status import is_live
 from manager.core.objects.certificate import certificate_id
 from manager.core.objects.service import Service
 from manager.core.store.query import View
-from manager.gateway.core.acme_settings import acme_settings
+from manager.gateway.core.acme_settings import load_acme_settings
 from manager.gateway.core.certificate_label import (
     ACME,
     CERTIFICATE,
-    host_names,
+    list_host_names,
     parse_certificate_label,
 )
 from manager.gateway.core.certificate_secrets import (
-    describe_invalidity,
+    describe_validity_error,
     format_time,
-    load_certificate,
+    load_secret_certificate,
 )
 from manager.gateway.core.certificates import (
     ServedCertificate,
-    last_change_ns,
-    served_certificate,
+    get_acme_service_update_ns,
+    select_certificate,
     uses_acme,
 )
 from manager.gateway.core.labels import PORT, http_settings
-from manager.gateway.core.orders import retry_time_ns
+from manager.gateway.core.orders import compute_retry_time_ns
 
 _EXPIRY_WARNING_NS: Final = 14 * 24 * 3600 * 10**9
 
 
-def gateway_status(
+def build_gateway_status(
     view: View, reports: Mapping[str, GatewayReport] | None, now_ns: int
 ) -> GatewayStatus:
     """Return the status. `reports` has each node's latest report, and is None on a follower."""
     services = [service for service in view.services.by(label=PORT) if not service.is_removed]
-    served = served_certificates(view)
-    routes = [route for service in services for route in _route_statuses(view, service, served)]
+    served = get_served_certificates(view)
+    routes = [
+        route for service in services for route in _iter_route_statuses(view, service, served)
+    ]
     problems = [
-        *(line for service in services for line in _secret_problems(view, service, now_ns)),
-        *(line for host in _hosts(view) for line in _acme_problems(view, host, now_ns)),
-        *_node_problems(view, reports or {}),
+        *(line for service in services for line in _iter_secret_problems(view, service, now_ns)),
+        *(
+            line
+            for host in _list_https_hosts(view)
+            for line in _iter_acme_problems(view, host, now_ns)
+        ),
+        *_iter_node_problems(view, reports or {}),
     ]
     if reports is None and routes:
         problems.append("the leader did not answer, so problems of nodes are unknown")
@@ -56,17 +62,21 @@ def gateway_status(
     )
 
 
-def served_certificates(view: View) -> dict[str, ServedCertificate]:
+def get_served_certificates(view: View) -> dict[str, ServedCertificate]:
     """Return the certificates that the nodes present, by host name."""
-    return {host: served for host in _hosts(view) if (served := served_certificate(view, host))}
+    return {
+        host: served
+        for host in _list_https_hosts(view)
+        if (served := select_certificate(view, host))
+    }
 
 
-def _hosts(view: View) -> list[str]:
+def _list_https_hosts(view: View) -> list[str]:
     services = view.services.by(label=CERTIFICATE)
-    return sorted({host for service in services for host in host_names(service.spec.Labels)})
+    return sorted({host for service in services for host in list_host_names(service.spec.Labels)})
 
 
-def _route_statuses(
+def _iter_route_statuses(
     view: View, service: Service, served: Mapping[str, ServedCertificate]
 ) -> Iterator[RouteStatus]:
     settings = http_settings(service.spec.Labels)
@@ -76,48 +86,50 @@ def _route_statuses(
         yield RouteStatus(Service=service.spec.Name, Port=settings.port)
     for rule in settings.hosts:
         certificate = served.get(rule.name)
-        pending_origin = ACME if uses_acme(view, rule.name) else ""
+        pending_location = ACME if uses_acme(view, rule.name) else ""
         yield RouteStatus(
             Service=service.spec.Name,
             Port=settings.port,
             Host=rule.name,
             Path=rule.path,
             IsPreview=rule.is_preview,
-            Certificate=certificate.origin if certificate else pending_origin,
-            ExpiresAt=format_time(certificate.content.not_after_ns) if certificate else "",
+            Certificate=certificate.location if certificate else pending_location,
+            ExpiresAt=format_time(certificate.bundle.not_after_ns) if certificate else "",
         )
 
 
-def _secret_problems(view: View, service: Service, now_ns: int) -> Iterator[str]:
+def _iter_secret_problems(view: View, service: Service, now_ns: int) -> Iterator[str]:
     try:
-        source = parse_certificate_label(service.spec.Labels)
+        settings = parse_certificate_label(service.spec.Labels)
     except InvalidSpec as error:  # older releases did not validate the label
         yield f"service {service.spec.Name}: {error.reason}"
         return
-    if source is None or source.is_acme:
+    if settings is None or settings.is_acme:
         return
-    certificate = load_certificate(view, service.spec, source)
+    certificate = load_secret_certificate(view, service.spec, settings)
     if certificate.problem:
         yield f"service {service.spec.Name}: {certificate.describe_problem()}"
     if (bundle := certificate.bundle) is None:
         return
     lifetime_ns = bundle.not_after_ns - bundle.not_before_ns
-    expiry_problem = describe_invalidity(bundle, now_ns)
+    expiry_problem = describe_validity_error(bundle, now_ns)
     if not expiry_problem and bundle.not_after_ns - now_ns < min(
         _EXPIRY_WARNING_NS, lifetime_ns // 4
     ):
         expiry_problem = f"expires at {format_time(bundle.not_after_ns)}"
     if expiry_problem:
-        origin = certificate.origin
-        yield f"the certificate in {origin} {expiry_problem}: replace it with `skep secret rotate`"
+        yield (
+            f"the certificate in {certificate.location} {expiry_problem}: "
+            "replace it with `skep secret rotate`"
+        )
 
 
-def _acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
-    changed_ns = last_change_ns(view, host)
+def _iter_acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
+    changed_ns = get_acme_service_update_ns(view, host)
     if changed_ns is None:
         return
     try:
-        settings = acme_settings(view)
+        settings = load_acme_settings(view)
     except InvalidSpec as error:
         yield f"no certificate can be ordered: {error.reason}"
         return
@@ -125,9 +137,9 @@ def _acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
     issued, failure = (stored.issued, stored.failure) if stored else (None, None)
     reason = "its order is in progress"
     if failure is not None:
-        retry_ns = retry_time_ns(failure, settings, changed_ns)
-        when = f"at {format_time(retry_ns)}" if retry_ns > now_ns else "in progress"
-        reason = f"{failure.reason}; the next attempt is {when}"
+        retry_ns = compute_retry_time_ns(failure, settings, changed_ns)
+        next_attempt = f"at {format_time(retry_ns)}" if retry_ns > now_ns else "in progress"
+        reason = f"{failure.reason}; the next attempt is {next_attempt}"
     if issued is None:
         yield f"{host} has no certificate from the CA yet: {reason}"
     elif issued.not_after_ns <= now_ns:
@@ -137,7 +149,7 @@ def _acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
         yield f"the certificate of {host} expires at {expiry}, and its renewal failed: {reason}"
 
 
-def _node_problems(view: View, reports: Mapping[str, GatewayReport]) -> Iterator[str]:
+def _iter_node_problems(view: View, reports: Mapping[str, GatewayReport]) -> Iterator[str]:
     for node in view.nodes:
         report = reports.get(node.id)
         # A node that no longer needs a gateway stops reporting, so ignore its last report.

@@ -1,4 +1,8 @@
-"""The label `skep.stop-delay`: keep a stopping task running until polling proxies drop it."""
+"""Parse the label `skep.stop-delay`.
+
+The delay keeps a stopping task running until external proxies that poll for tasks, such as Traefik,
+have removed it from their backends.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ _MAX_DELAY_NS: Final = 3600 * 10**9
 _MAX_LENGTH: Final = 100
 
 
-def stop_delay_ns(spec: ServiceSpec) -> int:
+def get_stop_delay_ns(spec: ServiceSpec) -> int:
     """Return a stored service's stop delay, or the default if the label is absent or invalid."""
     try:
         delay_ns = parse_stop_delay(spec)

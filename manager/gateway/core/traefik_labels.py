@@ -21,14 +21,14 @@ _MAX_PORT: Final = 65535
 
 
 class TraefikLabels(Struct, frozen=True):
-    """The labels of a service that Traefik routes to; keys in lower case, without `traefik.`."""
+    """The Traefik labels of a service. Keys are lowercased and stripped of `traefik.`."""
 
     values: Mapping[str, str]
 
     @property
     def has_lbswarm(self) -> bool:
         """Whether `lbswarm` is set, so that Traefik sends requests to the service's VIP."""
-        return is_true(self._setting("lbswarm"))
+        return is_true(self._get_provider_option("lbswarm"))
 
     @property
     def lbswarm_label(self) -> str:
@@ -39,17 +39,17 @@ class TraefikLabels(Struct, frozen=True):
     @property
     def network(self) -> str:
         """The name of the network on which Traefik reaches the service; "" for any."""
-        return self._setting("network")
+        return self._get_provider_option("network")
 
     @property
     def routers(self) -> dict[str, Options]:
         """The HTTP routers by name."""
-        return self._group("http.routers.")
+        return self._group_by_name("http.routers.")
 
     @property
     def services(self) -> dict[str, Options]:
         """The HTTP services by name."""
-        return self._group("http.services.")
+        return self._group_by_name("http.services.")
 
     @property
     def uses_http_provider(self) -> bool:
@@ -61,10 +61,10 @@ class TraefikLabels(Struct, frozen=True):
         """Whether Traefik polls for the tasks and sends requests directly to them."""
         return self.uses_http_provider or not self.has_lbswarm
 
-    def _setting(self, name: str) -> str:
+    def _get_provider_option(self, name: str) -> str:
         return self.values.get(f"swarm.{name}") or self.values.get(f"docker.{name}", "")
 
-    def _group(self, prefix: str) -> dict[str, Options]:
+    def _group_by_name(self, prefix: str) -> dict[str, Options]:
         groups: dict[str, dict[str, str]] = {}
         for key, value in self.values.items():
             if key.startswith(prefix):
@@ -89,18 +89,18 @@ def traefik_labels(labels: Mapping[str, str]) -> TraefikLabels | None:
     return None if is_dashboard else traefik
 
 
-def server_port(service: Options) -> int:
+def get_server_port(service: Options) -> int:
     """Return the server port of a Traefik service; 0 if it is absent or invalid."""
     text = service.get(PORT_OPTION, "")
     return int(text) if re.fullmatch("[0-9]{1,5}", text) and int(text) <= _MAX_PORT else 0
 
 
-def direct_task_port(labels: Mapping[str, str]) -> int:
+def get_direct_task_port(labels: Mapping[str, str]) -> int:
     """Return the first port on which Traefik connects directly to tasks; 0 if there is none."""
     traefik = traefik_labels(labels)
     if traefik is None or not traefik.routes_to_tasks:
         return 0
-    return next(filter(None, map(server_port, traefik.services.values())), 0)
+    return next(filter(None, map(get_server_port, traefik.services.values())), 0)
 
 
 def is_true(text: str) -> bool:

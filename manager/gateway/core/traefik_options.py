@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias
 from manager.gateway.core.traefik_labels import PORT_OPTION, Options, is_true
 
 Document: TypeAlias = dict[str, Any]
-_Table: TypeAlias = Mapping[str, tuple[str, Callable[[str], object]]]
+_OptionTable: TypeAlias = Mapping[str, tuple[str, Callable[[str], object]]]
 
 _MAX_LENGTH: Final = 4096
 _MAX_PRIORITY: Final = 2**62
@@ -47,13 +47,14 @@ def _parse_integer(value: str) -> int | None:
 
 
 def _parse_section(value: str) -> Document | bool:
+    """Parse a flag that enables a section: an empty section if it is true, otherwise False."""
     return {} if is_true(value) else False
 
 
 _COOKIE: Final = "loadbalancer.sticky.cookie"
 # Maps each option to its path in the document and its parser. A parser returns None for an invalid
 # value. An empty path marks an option that the caller handles itself.
-SERVICE_OPTIONS: Final[_Table] = {
+SERVICE_OPTIONS: Final[_OptionTable] = {
     PORT_OPTION: ("", _parse_integer),
     SCHEME_OPTION: ("", {"http": "http", "https": "https", "h2c": "h2c"}.get),
     "loadbalancer.passhostheader": ("passHostHeader", is_true),
@@ -65,7 +66,7 @@ SERVICE_OPTIONS: Final[_Table] = {
     f"{_COOKIE}.httponly": ("sticky.cookie.httpOnly", is_true),
     f"{_COOKIE}.samesite": ("sticky.cookie.sameSite", _parse_text),
 }
-ROUTER_OPTIONS: Final[_Table] = {
+ROUTER_OPTIONS: Final[_OptionTable] = {
     "service": ("", _parse_text),
     "rule": ("rule", _parse_text),
     "priority": ("priority", _parse_integer),
@@ -82,7 +83,7 @@ ROUTER_OPTIONS: Final[_Table] = {
 }
 
 
-def translate(options: Options, table: _Table) -> tuple[Document, list[str]]:
+def translate(options: Options, table: _OptionTable) -> tuple[Document, list[str]]:
     """Return the translated document, and the names of the unknown or invalid options."""
     document: Document = {}
     skipped = []

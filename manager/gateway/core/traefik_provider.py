@@ -29,7 +29,7 @@ from manager.gateway.core.traefik_labels import (
     HTTP_PROVIDER,
     Options,
     TraefikLabels,
-    server_port,
+    get_server_port,
     traefik_labels,
 )
 from manager.gateway.core.traefik_options import (
@@ -40,12 +40,12 @@ from manager.gateway.core.traefik_options import (
     translate,
 )
 
-_FULL_SHARE: Final = 100
+_FULL_WEIGHT: Final = 100
 _NAME = re.compile(r"[a-z0-9_-]{1,100}")
 _NO_LABELS: Final = TraefikLabels({})
 
 
-def traefik_configuration(view: View, default_network: str = "") -> Document:
+def build_traefik_configuration(view: View, default_network: str = "") -> Document:
     """Return the configuration. `default_network` applies to services without a network label."""
     http: Document = {"routers": {}, "services": {}}
     for service in view.services:
@@ -82,10 +82,10 @@ def _add_service(http: Document, view: View, service: Service, default_network: 
             http["services"][name] = stable_balancer
             continue
         http["services"] |= {f"{name}.stable": stable_balancer, f"{name}.canary": canary_balancer}
-        share = _FULL_SHARE if split.share and not targets else split.share
+        canary_weight = _FULL_WEIGHT if split.share and not targets else split.share
         is_sticky = split.sticky is not None or "sticky" in stable_balancer["loadBalancer"]
         http["services"][name] = _build_weighted_service(
-            name, share, split.salt if is_sticky else ""
+            name, canary_weight, split.salt if is_sticky else ""
         )
         http["routers"] |= _build_canary_routers(name, traefik, split.matches)
 
@@ -113,7 +113,7 @@ def _iter_backends(
     defined = {name: options for name, options in traefik.services.items() if _NAME.fullmatch(name)}
     is_h2c = settings is not None and settings.protocol == "h2c"
     for name, options in (defined or {"": {}}).items():
-        port = server_port(options) or (0 if settings is None else settings.port)
+        port = get_server_port(options) or (0 if settings is None else settings.port)
         scheme = options.get(SCHEME_OPTION)
         if scheme not in ("http", "https", "h2c"):
             scheme = "h2c" if is_h2c else "http"
@@ -141,10 +141,13 @@ def _build_load_balancer(
     return {"loadBalancer": balancer}
 
 
-def _build_weighted_service(name: str, share: int, salt: str) -> Document:
-    """Return a weighted round robin service. A salt enables a sticky cookie for the side."""
-    weights = {"stable": _FULL_SHARE - share, "canary": share}
-    # Omit a side with weight 0, so that users with its sticky cookie move to the other side.
+def _build_weighted_service(name: str, canary_weight: int, salt: str) -> Document:
+    """Return a weighted round robin service over the stable and the canary service.
+
+    A non-empty `salt` enables a sticky cookie, which keeps each user on one of the two.
+    """
+    weights = {"stable": _FULL_WEIGHT - canary_weight, "canary": canary_weight}
+    # Omit a service with weight 0, so that users with its sticky cookie move to the other one.
     children = [
         {"name": f"{name}.{side}", "weight": weight} for side, weight in weights.items() if weight
     ]
@@ -168,7 +171,8 @@ def _build_canary_routers(
             rule = router["rule"]
             routers[f"{name}.{router_name}"] = router | {
                 "rule": f"({rule.strip()}) && ({condition})",
-                # Traefik's default is the rule's length, which would put the copy above others.
+                # Rank the copy just above the original. The default priority is the length of the
+                # rule, which could also put the copy above unrelated routers. 0 means the default.
                 "priority": (router.get("priority") or len(rule.encode())) + 1 or 1,
                 "service": f"{name}.canary",
             }

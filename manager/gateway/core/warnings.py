@@ -25,40 +25,40 @@ from manager.gateway.core.labels import PORT, http_settings
 from manager.gateway.core.traefik_labels import HTTP_PROVIDER, TraefikLabels, traefik_labels
 from manager.gateway.core.traefik_options import ROUTER_OPTIONS, SERVICE_OPTIONS, translate
 
-_FULL_SHARE: Final = 100
+_FULL_WEIGHT: Final = 100
 _MAX_NAMES: Final = 5
 _RELEASES_WITHOUT_GATEWAY: Final = ("0.1.", "0.2.")
 
 
-def share_warnings(
+def iter_canary_weight_warnings(
     tx: Transaction, service: Service, stable: ServiceSpec, rollout: Rollout
 ) -> Iterator[str]:
-    """Yield the reasons why a new rollout's traffic will not follow its steps, each with a fix."""
+    """Yield a warning, with a remedy, for each reason why traffic will ignore the canary weight."""
     spec = service.spec
     if not rollout.is_global:  # a global rollout applies the share to nodes as well
-        yield from _host_port_warnings(tx, spec, stable)
+        yield from _iter_host_port_warnings(tx, spec, stable)
     traefik = traefik_labels(spec.Labels)
     if traefik is not None and traefik.uses_http_provider:
-        yield from _provider_warnings(spec, traefik)
+        yield from _iter_provider_warnings(spec, traefik)
     if http_settings(spec.Labels) is not None and (
-        names := _format_names(_nodes_without_gateway(tx.nodes))
+        names := _format_names(_list_nodes_without_gateway(tx.nodes))
     ):
         yield (
             f"the release of Skep on {names} has no gateway, so the share counts connections "
             "there, and their requests are not judged: upgrade these nodes"
         )
     # Weights of 0 % and 100 % work for every kind of client.
-    has_partial_share = any(0 < step.share < _FULL_SHARE for step in rollout.steps)
-    if has_partial_share:
-        yield from _client_warnings(spec, traefik)
-    if has_partial_share and (names := _format_names(_find_dnsrr_clients(tx, service))):
+    has_partial_weight = any(0 < step.share < _FULL_WEIGHT for step in rollout.steps)
+    if has_partial_weight:
+        yield from _iter_client_warnings(spec, traefik)
+    if has_partial_weight and (names := _format_names(_find_dnsrr_clients(tx, service))):
         yield (
             f"tasks.{spec.Name} is used by {names}, whose requests will follow the number of "
             f"tasks, not the share: use the name {spec.Name} there, except for monitoring"
         )
 
 
-def outage_warnings(previous: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:
+def iter_outage_warnings(previous: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:
     """Yield a warning if a rolling update of an HTTP service stops all its tasks at once."""
     if spec.Mode.Replicated is None or not replicas_of(spec) or not replicas_of(previous):
         return
@@ -75,7 +75,7 @@ def outage_warnings(previous: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:
         )
 
 
-def gateway_warnings(
+def iter_gateway_warnings(
     tx: Transaction, service: Service, reports: Mapping[str, GatewayReport]
 ) -> Iterator[str]:
     """Yield a warning if a service is in a rollout while the gateway of a node has a problem."""
@@ -89,7 +89,7 @@ def gateway_warnings(
         )
 
 
-def _client_warnings(spec: ServiceSpec, traefik: TraefikLabels | None) -> Iterator[str]:
+def _iter_client_warnings(spec: ServiceSpec, traefik: TraefikLabels | None) -> Iterator[str]:
     endpoint = spec.EndpointSpec or EndpointSpec()
     has_gateway = http_settings(spec.Labels) is not None
     port_hint = f"the label {PORT}=PORT"
@@ -114,26 +114,30 @@ def _client_warnings(spec: ServiceSpec, traefik: TraefikLabels | None) -> Iterat
         )
 
 
-def _host_port_warnings(tx: Transaction, spec: ServiceSpec, stable: ServiceSpec) -> Iterator[str]:
-    ports = _host_ports(spec)
+def _iter_host_port_warnings(
+    tx: Transaction, spec: ServiceSpec, stable: ServiceSpec
+) -> Iterator[str]:
+    ports = _list_host_ports(spec)
     if not ports:
         return
     yield (
         "ports published with mode=host ignore the share, since each forwards to the task on its "
         "node, even at 0 %: publish them with mode=ingress"
     )
-    is_exclusive = any(port and (port, kind) in _host_ports(stable) for port, kind in ports)
-    nodes = sum(is_up(n) and n.spec.Availability != NodeAvailability.DRAIN for n in tx.nodes)
-    needed = 2 * replicas_of(spec)
-    if is_exclusive and nodes < needed:
+    has_port_conflict = any(
+        port and (port, protocol) in _list_host_ports(stable) for port, protocol in ports
+    )
+    node_count = sum(is_up(n) and n.spec.Availability != NodeAvailability.DRAIN for n in tx.nodes)
+    required_nodes = 2 * replicas_of(spec)
+    if has_port_conflict and node_count < required_nodes:
         yield (
-            f"the rollout cannot reach 100 %: with mode=host, its old and new tasks need {needed} "
-            f"nodes, and the cluster has {nodes}: add nodes, or abort it and update with the "
-            "label skep.rollout.strategy=rolling"
+            f"the rollout cannot reach 100 %: with mode=host, its old and new tasks need "
+            f"{required_nodes} nodes, and the cluster has {node_count}: add nodes, or abort it and "
+            "update with the label skep.rollout.strategy=rolling"
         )
 
 
-def _host_ports(spec: ServiceSpec) -> list[tuple[int, str]]:
+def _list_host_ports(spec: ServiceSpec) -> list[tuple[int, str]]:
     ports = (spec.EndpointSpec or EndpointSpec()).Ports
     return [
         (port.PublishedPort, port.Protocol or "tcp")
@@ -142,7 +146,7 @@ def _host_ports(spec: ServiceSpec) -> list[tuple[int, str]]:
     ]
 
 
-def _provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterator[str]:
+def _iter_provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterator[str]:
     """Yield warnings about labels that cannot be translated for Traefik's HTTP provider."""
     skipped = [
         f"traefik.http.services.{name}.{option}"
@@ -166,7 +170,7 @@ def _provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterator[st
                 return
 
 
-def _nodes_without_gateway(nodes: Iterable[Node]) -> list[str]:
+def _list_nodes_without_gateway(nodes: Iterable[Node]) -> list[str]:
     return [
         _node_name(node)
         for node in nodes
@@ -193,7 +197,7 @@ def _find_dnsrr_clients(tx: Transaction, service: Service) -> list[str]:
             in_config[config_id] = bool(config and pattern.search(config.spec.Data))
         return in_config[config_id]
 
-    users = []
+    clients = []
     for other in tx.services:
         container = other.spec.TaskTemplate.ContainerSpec
         if other.id == service.id or other.is_removed or container is None:
@@ -204,8 +208,8 @@ def _find_dnsrr_clients(tx: Transaction, service: Service) -> list[str]:
         if pattern.search("\n".join(texts).encode()) or any(
             is_in_config(reference.ConfigID) for reference in container.Configs
         ):
-            users.append(other.spec.Name)
-    return users
+            clients.append(other.spec.Name)
+    return clients
 
 
 def _format_names(names: Collection[str]) -> str:

@@ -33,26 +33,26 @@ class Format(StrEnum):
     SLACK = "slack"
 
 
-def label_value(labels: Mapping[str, str], name: str) -> str:
+def get_label(labels: Mapping[str, str], name: str) -> str:
     """Return a label's value; "" if it is absent."""
     return unquote(labels.get(name, ""))
 
 
-def receiver_labels(view: View | Transaction, service: Service) -> Mapping[str, str] | None:
+def find_webhook_labels(view: View | Transaction, service: Service) -> Mapping[str, str] | None:
     """Return the labels that configure a service's webhook; None if notifications are off.
 
     Service and swarm labels are never merged: the swarm's credentials must not be sent to a URL
     that a service sets.
     """
     for labels in (service.spec.Labels, *(cluster.spec.Labels for cluster in view.clusters)):
-        if label_value(labels, ADDRESS) or label_value(labels, SECRET):
+        if get_label(labels, ADDRESS) or get_label(labels, SECRET):
             return None if _is_off(labels) else labels
     return None
 
 
 def check_notify_labels(labels: Mapping[str, str]) -> None:
     """Reject invalid labels of a service or the swarm. Errors: InvalidSpec, naming the label."""
-    address, secret, format_name = (label_value(labels, name) for name in LABELS)
+    address, secret, format_name = (get_label(labels, name) for name in LABELS)
     if address and not _is_off(labels) and (len(address) > _MAX_LENGTH or not is_http_url(address)):
         # The text may contain a password.
         raise InvalidSpec(f"label {ADDRESS}: write an address such as https://host/path, or off")
@@ -64,18 +64,18 @@ def check_notify_labels(labels: Mapping[str, str]) -> None:
         raise InvalidSpec(f"label {FORMAT}: it needs {ADDRESS} or {SECRET}")
 
 
-def parse_receiver_secret(data: bytes, labels: Mapping[str, str]) -> HttpCredentials:
+def parse_webhook_secret(data: bytes, labels: Mapping[str, str]) -> HttpCredentials:
     """Parse the webhook's secret. Exactly one of the secret and the label must set the URL.
 
     Errors:  ValueError.
     """
     credentials = parse_credentials(data, may_have_url=True)
-    if credentials.url and label_value(labels, ADDRESS) and not _is_off(labels):
+    if credentials.url and get_label(labels, ADDRESS) and not _is_off(labels):
         raise ValueError(f"it has an address, and so has the label {ADDRESS}: keep only one")
-    if not credentials.url and not label_value(labels, ADDRESS):
+    if not credentials.url and not get_label(labels, ADDRESS):
         raise ValueError(f"it has no address: add one, or set the label {ADDRESS}")
     return credentials
 
 
 def _is_off(labels: Mapping[str, str]) -> bool:
-    return label_value(labels, ADDRESS).lower() in _OFF
+    return get_label(labels, ADDRESS).lower() in _OFF

@@ -1,4 +1,7 @@
-"""A rollout's notification queue. It is stored with the rollout, and inherited by the next one."""
+"""The queue of webhook notifications about a service's rollout.
+
+The queue is stored in the rollout object. The next rollout of the service inherits it.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from manager.core.rollout.events import has_progressed
 from manager.core.rollout.reasons import is_halted, to_line
 from manager.core.store.additions import FIELDS
 from manager.core.store.transaction import Transaction
-from manager.notifications.core.labels import receiver_labels
+from manager.notifications.core.labels import find_webhook_labels
 
 MAX_QUEUED: Final = 20
 
@@ -26,7 +29,7 @@ def with_notification(tx: Transaction, service: Service, rollout: Rollout) -> Ro
         rollout = replace(rollout, notifications=stored.notifications, notify_error=error)
         if not has_progressed(stored, rollout):
             return rollout
-    if receiver_labels(tx, service) is None or tx.schema < FIELDS[Rollout]["notifications"]:
+    if find_webhook_labels(tx, service) is None or tx.schema < FIELDS[Rollout]["notifications"]:
         return rollout
     queue = [*rollout.notifications, _build_notification(tx, rollout)]
     if len(queue) <= MAX_QUEUED:

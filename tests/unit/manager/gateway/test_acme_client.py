@@ -15,7 +15,7 @@ import pytest
 from cryptography import x509
 
 from manager.gateway.acme_client import AcmeClient
-from manager.gateway.acme_session import connect_acme, new_account
+from manager.gateway.acme_session import connect_acme, generate_account
 from manager.gateway.core.acme_settings import CA, DIRECTORY, EMAIL, AcmeSettings
 from manager.gateway.core.orders import AcmeError, RenewalInfo
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
@@ -121,7 +121,9 @@ async def test_renewal_succeeds_once_pebble_is_back(pebble_cluster):
 @needs_pebble
 def test_directory_with_an_unknown_ca_is_refused():
     with pebble_on_loopback(1) as pebble, pytest.raises(AcmeError, match=f"TLS to .*{CA}"):
-        AcmeClient(AcmeSettings(directory=pebble.directory), new_account().key).place_order(HOST)
+        AcmeClient(AcmeSettings(directory=pebble.directory), generate_account().key).place_order(
+            HOST
+        )
 
 
 @contextmanager
@@ -136,7 +138,7 @@ def client_of(answer: CannedResponse) -> Iterator[AcmeClient]:
 
     with serve_on_loopback(route) as port:
         base = f"http://127.0.0.1:{port}"
-        yield AcmeClient(AcmeSettings(directory=f"{base}/dir"), new_account().key)
+        yield AcmeClient(AcmeSettings(directory=f"{base}/dir"), generate_account().key)
 
 
 def test_renewal_information_is_read():

@@ -101,7 +101,7 @@ async def test_analysis_result_is_stored_and_its_counters_are_released() -> None
         assert result.Reason == f"errors: {result.Checks[0].Message}"
         assert (result.Checks[0].State, result.Sides[1].WantedShare) == ("failing", 25)
         assert result.Sides[1].Errors == result.Sides[1].Requests
-        await cluster.settle(lambda: not cluster.reports.judges)
+        await cluster.settle(lambda: not cluster.reports.analyzers)
         await cluster.depose()
         cluster.lead()
         assert (status(cluster).Sides, status(cluster).Checks) == (result.Sides, result.Checks)
@@ -157,7 +157,7 @@ async def test_removed_service_leaves_no_counts() -> None:
 
         await remove_service(cluster.cluster.env, service_id)
 
-        await cluster.settle(lambda: not cluster.reports.judges)
+        await cluster.settle(lambda: not cluster.reports.analyzers)
         await cluster.settle(lambda: not cluster.sessions.connections.tallies)
 
 

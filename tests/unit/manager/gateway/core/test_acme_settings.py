@@ -10,7 +10,13 @@ from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_contents
 from manager.core.features import WriteRequest, find_missing_feature
-from manager.gateway.core.acme_settings import CA, DIRECTORY, EMAIL, AcmeSettings, acme_settings
+from manager.gateway.core.acme_settings import (
+    CA,
+    DIRECTORY,
+    EMAIL,
+    AcmeSettings,
+    load_acme_settings,
+)
 from tests.fakes.acme import https_cluster
 from tests.fakes.web_certificates import make_certificate
 
@@ -41,7 +47,7 @@ async def test_ca_is_kept_until_its_label_is_cleared():
         await cluster.add_secret("ca", root.pem)
         await cluster.label({DIRECTORY: "https://ca.test/dir", EMAIL: "a@b.test", CA: "ca"})
 
-        assert acme_settings(cluster.services.store.view()) == AcmeSettings(
+        assert load_acme_settings(cluster.services.store.view()) == AcmeSettings(
             directory="https://ca.test/dir", email="a@b.test", ca=root.chain.decode()
         )
         with pytest.raises(InvalidArgument, match=CA):
@@ -51,7 +57,7 @@ async def test_ca_is_kept_until_its_label_is_cleared():
 
         await cluster.label({DIRECTORY: "", EMAIL: "", CA: ""})
         await remove_contents(cluster.env, SECRET, "ca")
-        assert acme_settings(cluster.services.store.view()) == AcmeSettings()
+        assert load_acme_settings(cluster.services.store.view()) == AcmeSettings()
 
 
 def test_new_labels_need_schema_3():

@@ -1,4 +1,4 @@
-"""The judge of a rollout's requests, on simulated traffic."""
+"""The analyzer of a rollout's requests, on simulated traffic."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.types.gateway import RequestCount, Side, SideCount
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.machine import Verdict
-from manager.gateway.core.analyzer import RequestJudge
+from manager.gateway.core.analyzer import RequestAnalyzer
 from manager.gateway.core.split import current_period
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
 
@@ -18,26 +18,26 @@ SLOW = Version(median_ms=400)
 
 
 class Canary:
-    """A rollout, its judge, and gateways that report twice a second."""
+    """A rollout, its analyzer, and gateways that report twice a second."""
 
     def __init__(self, share: int, nodes: int = 1, seed: int = 1, **labels: str) -> None:
         self.rollout = Rollout(
             id="web", stable=1, canary=2, state=RolloutState.HOLDING, share=share
         )
         self.labels = {f"skep.rollout.{key.replace('_', '-')}": labels[key] for key in labels}
-        self.judge = RequestJudge(self.rollout, self.labels)
+        self.analyzer = RequestAnalyzer(self.rollout, self.labels)
         random = Random(seed)
         self.gateways = [FakeGateway(random) for _ in range(nodes)]
         self.now_s = 0.0
 
     def change(self, **fields: int) -> None:
         self.rollout = replace(self.rollout, **fields)
-        self.judge.sync(self.rollout, self.labels)
+        self.analyzer.sync(self.rollout, self.labels)
 
     def report(self) -> None:
         for node, gateway in enumerate(self.gateways):
             report = gateway.report()
-            self.judge.add(str(node), report.instance, report.counts, int(self.now_s * 1e9))
+            self.analyzer.add(str(node), report.instance, report.counts, int(self.now_s * 1e9))
 
     def run(
         self,
@@ -49,12 +49,12 @@ class Canary:
     ) -> str:
         """Serve requests until the time is over or the canary fails; return the reason."""
         end_s = self.now_s + seconds
-        while self.now_s < end_s and not self.judge.failure():
+        while self.now_s < end_s and not self.analyzer.describe_failure():
             self.now_s += report_s
             for gateway in self.gateways:
                 gateway.serve(self.rollout, per_report // len(self.gateways), canary, stable)
             self.report()
-        return self.judge.failure()
+        return self.analyzer.describe_failure()
 
 
 @pytest.mark.parametrize("nodes", [1, 3, 10])
@@ -63,7 +63,7 @@ def test_broken_version_at_5_percent_fails_within_5_seconds_and_30_requests(node
         canary = Canary(5, nodes, seed)
 
         assert canary.run(4, BROKEN).startswith("errors: ")
-        assert canary.judge.tally.total.canary.errors <= 20  # the abort takes another report
+        assert canary.analyzer.counter.total.canary.errors <= 20  # the abort takes another report
 
 
 def test_at_most_1_percent_of_1000_good_rollouts_fail() -> None:
@@ -75,7 +75,7 @@ def test_at_most_1_percent_of_1000_good_rollouts_fail() -> None:
         for share in random.choice([(0, 100), (5, 100), (1, 10, 50), (10, 50, 100), (5,)]):
             canary.change(share=share)
             canary.run(random.choice([2, 4, 16]), version, version, per_report, report_s=1)
-        failures.append(canary.judge.failure())
+        failures.append(canary.analyzer.describe_failure())
 
     assert sum(map(bool, failures)) <= 10
 
@@ -88,7 +88,7 @@ def test_slow_traffic_is_collected_until_both_sides_have_requests() -> None:
     canary = Canary(10)
 
     assert canary.run(600, BROKEN, per_report=1).startswith("errors: ")
-    assert canary.judge.tally.total.canary.errors <= 15
+    assert canary.analyzer.counter.total.canary.errors <= 15
 
 
 def test_long_healthy_period_does_not_hide_a_later_failure() -> None:
@@ -123,7 +123,7 @@ def test_a_cold_start_and_short_stalls_are_tolerated() -> None:
         canary.run(10, per_report=2000)
         canary.run(8, SLOW, per_report=2000)
 
-    assert canary.judge.failure() == ""
+    assert canary.analyzer.describe_failure() == ""
 
 
 def test_a_sticky_user_with_errors_is_tolerated_but_a_broken_version_is_not() -> None:
@@ -148,7 +148,7 @@ def test_a_broken_version_is_not_promoted_for_lack_of_stable_requests() -> None:
     canary.gateways[0].send(canary.rollout, Side.CANARY, 20, BROKEN)
     canary.report()
 
-    assert canary.judge.end_step().failure.startswith("errors: 20 of 20 requests")
+    assert canary.analyzer.end_step().failure.startswith("errors: 20 of 20 requests")
 
 
 def test_a_broken_version_fails_at_once_on_the_only_node_of_a_global_service() -> None:
@@ -157,7 +157,7 @@ def test_a_broken_version_fails_at_once_on_the_only_node_of_a_global_service() -
     canary.gateways[0].send(canary.rollout, Side.CANARY, 20, BROKEN)
     canary.report()
 
-    assert canary.judge.failure().startswith("errors: ")
+    assert canary.analyzer.describe_failure().startswith("errors: ")
 
 
 def test_errors_that_the_old_version_had_too_pass_at_100_percent() -> None:
@@ -195,7 +195,7 @@ def test_a_limit_does_not_fail_on_one_early_error(limit: str) -> None:
     canary.report()
 
     assert canary.run(1) == ""
-    assert canary.judge.end_step() == Verdict()
+    assert canary.analyzer.end_step() == Verdict()
 
 
 def test_a_narrowly_exceeded_limit_fails_at_the_end_of_the_step() -> None:
@@ -204,8 +204,8 @@ def test_a_narrowly_exceeded_limit_fails_at_the_end_of_the_step() -> None:
     canary.gateways[0].send(canary.rollout, Side.CANARY, 196)
     canary.report()
 
-    assert canary.judge.failure() == ""
-    assert canary.judge.end_step() == Verdict(
+    assert canary.analyzer.describe_failure() == ""
+    assert canary.analyzer.end_step() == Verdict(
         failure="max-errors: 4 of 200 requests (2 %) to the new tasks failed: at most 1 % may"
     )
 
@@ -214,7 +214,7 @@ def test_a_latency_limit_holds_the_step_through_the_warm_up_and_then_fails() -> 
     canary = Canary(50, max_latency="p90:200ms")
 
     assert canary.run(9, SLOW, SLOW) == ""
-    assert canary.judge.end_step() == Verdict(inconclusive="20 requests to the new tasks")
+    assert canary.analyzer.end_step() == Verdict(inconclusive="20 requests to the new tasks")
     assert canary.run(2, SLOW, SLOW).startswith("max-latency.p90: ")
 
 
@@ -230,14 +230,14 @@ def test_a_corrected_limit_applies_at_once() -> None:
 
 def test_each_step_with_traffic_needs_its_own_requests() -> None:
     canary = Canary(0)
-    assert canary.judge.end_step() == Verdict()
+    assert canary.analyzer.end_step() == Verdict()
     canary.change(share=50)
     canary.run(1)
-    assert canary.judge.end_step() == Verdict()
+    assert canary.analyzer.end_step() == Verdict()
 
     canary.change(share=100)
 
-    assert canary.judge.end_step() == Verdict(inconclusive="20 requests to the new tasks")
+    assert canary.analyzer.end_step() == Verdict(inconclusive="20 requests to the new tasks")
 
 
 def test_repeated_late_and_restarted_reports_count_each_request_once() -> None:
@@ -248,10 +248,10 @@ def test_repeated_late_and_restarted_reports_count_each_request_once() -> None:
     canary.report()
     canary.gateways[0].restart()
     canary.run(0.5)
-    canary.judge.add("0", early.instance, early.counts, 0)
+    canary.analyzer.add("0", early.instance, early.counts, 0)
     canary.report()
 
-    total = canary.judge.tally.total
+    total = canary.analyzer.counter.total
     assert total.canary.requests + total.stable.requests == 300
 
 
@@ -262,9 +262,9 @@ def test_an_error_count_that_rises_and_falls_is_not_added_up() -> None:
         entry = SideCount(
             service_id="web", period=current_period(canary.rollout), side=Side.CANARY, count=count
         )
-        canary.judge.add("0", "first", [entry], 0)
+        canary.analyzer.add("0", "first", [entry], 0)
 
-    assert canary.judge.tally.total.canary == RequestCount(190, 1)
+    assert canary.analyzer.counter.total.canary == RequestCount(190, 1)
 
 
 @pytest.mark.parametrize("fields", [{"attempt_started_ns": 7}, {"canary": 4}, {"canary": 22}])
@@ -277,7 +277,7 @@ def test_a_failure_does_not_count_after_a_resume_or_retry(
 
     canary.change(**fields)
     if has_new_leader or "canary" in fields:
-        canary.judge = RequestJudge(canary.rollout, canary.labels)
+        canary.analyzer = RequestAnalyzer(canary.rollout, canary.labels)
 
     assert canary.run(5) == ""
 
@@ -301,6 +301,6 @@ def test_version_that_hangs_fails_unless_clients_abandon_both_sides(
             SideCount(service_id="web", period=period, side=side, count=count)
             for side, count in sides.items()
         ]
-        canary.judge.add("node", "first", counts, report * 10**9)
+        canary.analyzer.add("node", "first", counts, report * 10**9)
 
-    assert bool(canary.judge.failure()) == fails
+    assert bool(canary.analyzer.describe_failure()) == fails

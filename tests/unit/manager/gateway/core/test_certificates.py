@@ -14,7 +14,7 @@ from manager.cluster.secrets_and_configs import create_contents
 from manager.cluster.services.remove import remove_service
 from manager.core.store.tables import SECRETS
 from manager.core.store.watch import WatchFilter
-from manager.gateway.core.certificates import affected_services
+from manager.gateway.core.certificates import find_affected_services
 from manager.rpc.overlay import split_update
 from pki.channels import MESSAGE_LIMIT_BYTES
 from tests.fakes.acme import https_spec
@@ -48,7 +48,7 @@ async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():
         await remove_service(env, "web")
         await harness.cluster.settle(lambda: served("api") == [])
 
-    assert {s.spec.Name for event in events for s in affected_services(view, event)} == {
+    assert {s.spec.Name for event in events for s in find_affected_services(view, event)} == {
         "api",
         "web",
     }

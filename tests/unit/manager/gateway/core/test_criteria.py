@@ -1,4 +1,4 @@
-"""The labels of the judge."""
+"""The labels that configure canary analysis."""
 
 from __future__ import annotations
 

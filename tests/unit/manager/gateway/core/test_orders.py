@@ -11,7 +11,7 @@ from manager.gateway.core.orders import (
     AcmeError,
     OrderStep,
     RenewalInfo,
-    next_step,
+    plan_next_step,
     with_chain,
     with_failure,
     with_renewal_info,
@@ -49,22 +49,22 @@ def after_failures(error: AcmeError, times: int) -> Certificate:
     ],
 )
 def test_failures_back_off_and_only_refusals_end_the_order(error, times, step, pause_s):
-    assert next_step(after_failures(error, times), SETTINGS, NOW) == (step, NOW + pause_s * S)
+    assert plan_next_step(after_failures(error, times), SETTINGS, NOW) == (step, NOW + pause_s * S)
 
 
 def test_changed_service_shortens_a_back_off_but_not_retry_after():
     limited = after_failures(AcmeError("limit", retry_after_s=9000), 9)
 
-    assert next_step(after_failures(REFUSAL, 9), SETTINGS, NOW + 1) == (
+    assert plan_next_step(after_failures(REFUSAL, 9), SETTINGS, NOW + 1) == (
         OrderStep.PLACE,
         NOW + 60 * S,
     )
-    assert next_step(limited, SETTINGS, NOW + 1) == (OrderStep.CONTINUE, NOW + 9000 * S)
+    assert plan_next_step(limited, SETTINGS, NOW + 1) == (OrderStep.CONTINUE, NOW + 9000 * S)
 
 
 @pytest.mark.parametrize("certificate", [after_failures(REFUSAL, 9), ORDERED, ISSUED], ids=range(3))
 def test_new_directory_gets_an_order_at_once(certificate):
-    assert next_step(certificate, AcmeSettings(directory="https://b.test"), NOW) == (
+    assert plan_next_step(certificate, AcmeSettings(directory="https://b.test"), NOW) == (
         OrderStep.PLACE,
         0,
     )

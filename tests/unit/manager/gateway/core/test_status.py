@@ -7,7 +7,7 @@ from api.types.gateway_status import RouteStatus
 from manager.cluster.metrics import certificate_gauge
 from manager.cluster.services.remove import remove_service
 from manager.core.dispatcher.node_status import mark_down
-from manager.gateway.core.status import gateway_status
+from manager.gateway.core.status import build_gateway_status
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
 from tests.fakes.web_certificates import make_certificate
@@ -22,7 +22,7 @@ async def test_status_lists_routes_and_warns_before_a_secret_expires():
         await cluster.services.create(https_spec("b.test/api", None, "api"))
         view = cluster.services.store.view()
 
-    status = gateway_status(view, {}, NOW_NS + 75 * DAY_S * 10**9)
+    status = build_gateway_status(view, {}, NOW_NS + 75 * DAY_S * 10**9)
     assert status.Routes == [
         RouteStatus(
             Service="web", Port=80, Host="a.test", Certificate="secret tls", ExpiresAt=EXPIRY
@@ -30,7 +30,7 @@ async def test_status_lists_routes_and_warns_before_a_secret_expires():
         RouteStatus(Service="api", Port=80, Host="b.test", Path="/api"),
     ]
     assert status.Problems == []
-    assert gateway_status(view, {}, NOW_NS + 77 * DAY_S * 10**9).Problems == [
+    assert build_gateway_status(view, {}, NOW_NS + 77 * DAY_S * 10**9).Problems == [
         f"the certificate in secret tls expires at {EXPIRY}: replace it with `skep secret rotate`"
     ]
     assert certificate_gauge(view).values == [(("a.test", "secret tls"), NOW_NS / 1e9 + 90 * DAY_S)]
@@ -43,17 +43,17 @@ async def test_problems_of_nodes_that_are_down_removed_or_without_gateway_are_le
         await cluster.until(lambda: cluster.services.cluster.node("w2").gateway_networks)
         await cluster.until(lambda: cluster.services.cluster.node("w1").gateway_networks)
         await cluster.services.cluster.change_node("w2", mark_down)
-        status = gateway_status(cluster.services.store.view(), reports, NOW_NS)
+        status = build_gateway_status(cluster.services.store.view(), reports, NOW_NS)
         assert status.Problems == ["node host-w1: no haproxy"]
 
         await remove_service(cluster.env, service_id)
         await cluster.until(lambda: not cluster.services.cluster.node("w1").gateway_networks)
-        assert gateway_status(cluster.services.store.view(), reports, NOW_NS).Problems == []
+        assert build_gateway_status(cluster.services.store.view(), reports, NOW_NS).Problems == []
 
 
 async def test_follower_reports_that_node_problems_are_unknown():
     async with https_cluster() as cluster:
         await cluster.services.create(https_spec("a.test", None))
-        status = gateway_status(cluster.services.store.view(), None, NOW_NS)
+        status = build_gateway_status(cluster.services.store.view(), None, NOW_NS)
 
     assert status.Problems == ["the leader did not answer, so problems of nodes are unknown"]

@@ -7,7 +7,7 @@ import pytest
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from manager.core.validate.labels import check_service_labels
-from manager.gateway.core.stop_delay import stop_delay_ns
+from manager.gateway.core.stop_delay import get_stop_delay_ns
 
 ROUTED = {"traefik.http.routers.web.rule": "Host(`web`)"}
 LBSWARM = {**ROUTED, "traefik.swarm.lbswarm": "true"}
@@ -32,7 +32,7 @@ LBSWARM = {**ROUTED, "traefik.swarm.lbswarm": "true"}
     ],
 )
 def test_delay_follows_the_label_or_the_poll_of_traefik(labels, expected_s):
-    assert stop_delay_ns(ServiceSpec(Labels=labels)) == expected_s * 10**9
+    assert get_stop_delay_ns(ServiceSpec(Labels=labels)) == expected_s * 10**9
 
 
 @pytest.mark.parametrize("text", ["", "20", "-1s", "2h", "1s" * 100])

@@ -12,7 +12,7 @@ from api.types.secrets import FileTarget
 from api.types.services import UpdateConfig
 from api.types.tasks import ContainerSpec
 from manager.core.objects.config import Config
-from manager.gateway.core.warnings import gateway_warnings
+from manager.gateway.core.warnings import iter_gateway_warnings
 from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
 from tests.unit.manager.loops.test_rollouts_results import update
 
@@ -122,7 +122,7 @@ async def test_nodes_whose_gateway_has_a_problem_are_named():
         await warnings_of(harness, CANARY | PORT)
 
         warnings = await harness.cluster.store.update(
-            lambda tx: list(gateway_warnings(tx, tx.services.find(name="web"), reports))
+            lambda tx: list(iter_gateway_warnings(tx, tx.services.find(name="web"), reports))
         )
 
     assert_phrases(warnings, ["the gateway on host-w2 reports a problem"])
