@@ -20,7 +20,7 @@ import structlog
 import uvloop
 
 from api.errors import SkepError
-from manager.startup.options import InitConfig, parse, parse_init_config
+from manager.startup.options import InitConfig, parse_init_config, parse_options
 from process.error_groups import unwrap_group
 from process.gc_tuning import freeze_imports
 from process.logs import set_up_logs
@@ -38,7 +38,7 @@ _SWITCH_INTERVAL_S = 0.0005
 
 def main() -> int:
     """Run a manager until it exits; return the exit code."""
-    options = parse(sys.argv[1:])
+    options = parse_options(sys.argv[1:])
     set_up_logs(options.log_level, options.log_format)
     os.umask(0o077)
     sys.setswitchinterval(_SWITCH_INTERVAL_S)

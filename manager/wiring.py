@@ -115,18 +115,18 @@ async def _open_manager(
     state: StateDirectory, clock: Clock, options: ManagerOptions, init_config: InitConfig
 ) -> ManagerComponents:
     issuer = LocalIssuer()
-    result = await bootstrap(state, options, init_config, issuer, clock)
+    bootstrapped = await bootstrap(state, options, init_config, issuer, clock)
     try:
-        return _wire(state, options, result, await state.credentials(), issuer, clock)
+        return _wire(state, options, bootstrapped, await state.credentials(), issuer, clock)
     except BaseException:
-        await result.log.storage.close()
+        await bootstrapped.log.storage.close()
         raise
 
 
 def _wire(
     state: StateDirectory,
     options: ManagerOptions,
-    result: BootstrapResult,
+    bootstrapped: BootstrapResult,
     credentials: Credentials,
     issuer: Issuer,
     clock: Clock,
@@ -135,17 +135,17 @@ def _wire(
         is_self = address == options.advertise
         return tls.open_channel(local_address(options.listen) if is_self else address)
 
-    node_id, log = result.identity.node_id, result.log
+    node_id, raft_log = bootstrapped.identity.node_id, bootstrapped.log
     store = ReplicatedStore(time.time_ns)
     metrics = PrometheusMetrics(lambda: collect_gauges(consensus, store))
     client = ManagerClient(open_channel)
-    tls = TlsState(result.identity, credentials, state, store, client.reset)
-    storage = InstrumentedStorage(log.storage, metrics.observe_write)
+    tls = TlsState(bootstrapped.identity, credentials, state, store, client.reset)
+    storage = InstrumentedStorage(raft_log.storage, metrics.observe_write)
     consensus: Consensus = Consensus(
-        local_member=log.local_member,
+        local_member=raft_log.local_member,
         log=storage,
-        stored=log.stored,
-        transport=GrpcRaftTransport(log.stored.raft_id, options.advertise, open_channel),
+        stored=raft_log.stored,
+        transport=GrpcRaftTransport(raft_log.stored.raft_id, options.advertise, open_channel),
         machine=store,
         clock=clock,
         random_below=random.SystemRandom().randrange,
@@ -160,12 +160,12 @@ def _wire(
         issuer=issuer,
         external_issuer=CfsslIssuer(lambda: tls.credentials),
         logs=LeaderLogs(
-            leader.getter(lambda term: term.log_broker),
+            leader.create_getter(lambda term: term.log_broker),
             lambda: consensus.leader_address,
             open_channel,
         ),
         on_unlock_key_shown=autolock.on_key_shown,
-        rollout_monitor=leader.getter(lambda term: term.monitor),
+        rollout_monitor=leader.create_getter(lambda term: term.monitor),
     )
     manager_env = ManagerEnv(
         leadership=consensus,
@@ -180,7 +180,7 @@ def _wire(
     return ManagerComponents(
         options=options,
         state=state,
-        bootstrap=result,
+        bootstrap=bootstrapped,
         clock=clock,
         storage=storage,
         consensus=consensus,
@@ -239,17 +239,17 @@ def _create_grpc_services(
         membership=MembershipService(consensus.membership, lambda: env.store.view().schema),
         control=ManagerControlService(partial(serve_forwarded, app), status.local_status),
         dispatcher=DispatcherService(
-            leader.getter(lambda term: term.sessions),
-            leader.getter(lambda term: term.dispatch),
+            leader.create_getter(lambda term: term.sessions),
+            leader.create_getter(lambda term: term.dispatch),
             status.leader,
         ),
         overlays=OverlayRpcService(
-            leader.getter(lambda term: term.overlays),
-            leader.getter(lambda term: term.network_keys),
-            leader.getter(lambda term: term.monitor.reports),
+            leader.create_getter(lambda term: term.overlays),
+            leader.create_getter(lambda term: term.network_keys),
+            leader.create_getter(lambda term: term.monitor.reports),
             env.store,
             clock,
         ),
         ca=CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
-        logs=LogsService(leader.getter(lambda term: term.log_broker)),
+        logs=LogsService(leader.create_getter(lambda term: term.log_broker)),
     )

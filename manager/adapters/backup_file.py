@@ -25,9 +25,10 @@ from manager.ports.backups import BackupHeader
 
 CHUNK_BYTES = 4 << 20
 _MAGIC = b"skep-backup 1 "
+_LENGTH_BYTES = 4
 _TAG_BYTES = 16
 _KEY_BYTES = 32
-_PREFIX_BYTES = 7
+_NONCE_PREFIX_BYTES = 7
 _MAX_HEADER_BYTES = 4096
 _KEY_PREFIX = "SKEPBACKUP-1-"
 
@@ -89,14 +90,14 @@ def parse_key(text: str) -> bytes:
 
 def seal(header: BackupHeader, chunks: Iterable[bytes], key: bytes) -> Iterator[bytes]:
     """Yield the header line and the encrypted chunks. No chunk may exceed `CHUNK_BYTES`."""
-    prefix = os.urandom(_PREFIX_BYTES)
+    prefix = os.urandom(_NONCE_PREFIX_BYTES)
     header = msgspec.structs.replace(header, NoncePrefix=prefix.hex())
     header_line = _MAGIC + msgspec.json.encode(header) + b"\n"
     yield header_line
     cipher = AESGCM(key)
     for number, (chunk, is_last) in enumerate(_flag_last(chunks)):
         assert len(chunk) <= CHUNK_BYTES
-        sealed = cipher.encrypt(_nonce(prefix, number, is_last=is_last), chunk, header_line)
+        sealed = cipher.encrypt(_build_nonce(prefix, number, is_last=is_last), chunk, header_line)
         yield struct.pack(">I", len(sealed)) + sealed
 
 
@@ -111,7 +112,9 @@ def unseal(path: Path, key: bytes) -> Iterator[bytes]:
         cipher = AESGCM(key)
         for number, (sealed, is_last) in enumerate(_flag_last(_read_chunks(file))):
             try:
-                yield cipher.decrypt(_nonce(prefix, number, is_last=is_last), sealed, header_line)
+                yield cipher.decrypt(
+                    _build_nonce(prefix, number, is_last=is_last), sealed, header_line
+                )
             except InvalidTag:
                 raise BadBackup("it is damaged, or this is not its key") from None
 
@@ -132,7 +135,7 @@ def _read_header(file: BinaryIO) -> tuple[bytes, BackupHeader]:
         prefix = bytes.fromhex(header.NoncePrefix)
     except (msgspec.MsgspecError, ValueError) as error:
         raise BadBackup("its first line is damaged") from error
-    if len(prefix) != _PREFIX_BYTES:
+    if len(prefix) != _NONCE_PREFIX_BYTES:
         raise BadBackup("its first line is damaged")
     return header_line, header
 
@@ -140,9 +143,9 @@ def _read_header(file: BinaryIO) -> tuple[bytes, BackupHeader]:
 def _read_chunks(file: BinaryIO) -> Iterator[bytes]:
     """Yield the encrypted chunks; a complete backup has at least one."""
     count = 0
-    while length := file.read(4):
-        size = struct.unpack(">I", length.ljust(4, b"\0"))[0]
-        if len(length) < struct.calcsize(">I") or size > CHUNK_BYTES + _TAG_BYTES:
+    while length_prefix := file.read(_LENGTH_BYTES):
+        (size,) = struct.unpack(">I", length_prefix.ljust(_LENGTH_BYTES, b"\0"))
+        if len(length_prefix) < _LENGTH_BYTES or size > CHUNK_BYTES + _TAG_BYTES:
             raise BadBackup("it is damaged")
         sealed = file.read(size)
         if len(sealed) < size:
@@ -163,5 +166,5 @@ def _flag_last(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, bool]]:
     yield pending or b"", True
 
 
-def _nonce(prefix: bytes, number: int, *, is_last: bool) -> bytes:
+def _build_nonce(prefix: bytes, number: int, *, is_last: bool) -> bytes:
     return prefix + struct.pack(">IB", number, is_last)

@@ -32,28 +32,27 @@ class RingCipher:
     def __init__(self, ring: Callable[[], Keyring]) -> None:
         self._ring = ring
         self._ciphers: dict[int, AESGCM] = {}
-        self._nonce_counter = itertools.count(
-            int.from_bytes(os.urandom(_NONCE_BYTES))
-        )  # next() is atomic
+        # `next` on an itertools.count is atomic, so threads never get the same nonce.
+        self._nonce_counter = itertools.count(int.from_bytes(os.urandom(_NONCE_BYTES)))
 
     def seal(self, plain: bytes, associated: bytes) -> bytes:
         """Return the bytes encrypted with the newest key."""
         number = self._ring().newest
         nonce = (next(self._nonce_counter) % _NONCE_MODULUS).to_bytes(_NONCE_BYTES)
         header = _HEADER.pack(_VERSION, number)
-        return header + nonce + self._cipher(number).encrypt(nonce, plain, header + associated)
+        return header + nonce + self._get_cipher(number).encrypt(nonce, plain, header + associated)
 
     def open(self, sealed: bytes, associated: bytes) -> bytes:
         """Return the decrypted bytes. Errors: DecryptionFailed."""
         header, nonce = sealed[: _HEADER.size], sealed[_HEADER.size : _HEADER.size + _NONCE_BYTES]
         try:
-            return self._cipher(key_number(sealed)).decrypt(
+            return self._get_cipher(parse_key_number(sealed)).decrypt(
                 nonce, sealed[_HEADER.size + _NONCE_BYTES :], header + associated
             )
         except InvalidTag:
             raise DecryptionFailed from None
 
-    def _cipher(self, number: int) -> AESGCM:
+    def _get_cipher(self, number: int) -> AESGCM:
         cipher = self._ciphers.get(number)
         if cipher is None:
             key = self._ring().data.get(number)
@@ -63,7 +62,7 @@ class RingCipher:
         return cipher
 
 
-def key_number(sealed: bytes) -> int:
+def parse_key_number(sealed: bytes) -> int:
     """Return the number of the data key used for a ciphertext. Errors: DecryptionFailed."""
     if len(sealed) < OVERHEAD_BYTES:
         raise DecryptionFailed

@@ -95,14 +95,16 @@ class CfsslIssuer:
 
         return await _try_in_order(cas, sign)
 
-    async def cross_sign(self, cas: Sequence[ExternalCA], new: str, old: RootCA) -> str:
+    async def cross_sign(self, cas: Sequence[ExternalCA], new_root: str, old_root: RootCA) -> str:
         """Return the new root, cross-signed by the old root's CAs. Errors: as `issue`."""
-        certificate = load_certificate(new.encode())
-        payload = {"certificate_request": new, "profile": _CROSS_SIGN_PROFILE}
+        certificate = load_certificate(new_root.encode())
+        payload = {"certificate_request": new_root, "profile": _CROSS_SIGN_PROFILE}
 
         async def sign(ca: ExternalCA) -> str:
             signed = load_certificate(await self._post(ca.URL, payload))
-            _check_cross_signed(signed, certificate, load_certificate(old.certificate.encode()))
+            _check_cross_signed(
+                signed, certificate, load_certificate(old_root.certificate.encode())
+            )
             return to_pem(signed).decode()
 
         return await _try_in_order(cas, sign)
@@ -178,11 +180,11 @@ def _check_node_certificate(
 
 
 def _check_cross_signed(
-    signed: x509.Certificate, new: x509.Certificate, old: x509.Certificate
+    signed: x509.Certificate, new_root: x509.Certificate, old_root: x509.Certificate
 ) -> None:
-    if not is_issued_by(signed, old) or not is_ca(signed):
+    if not is_issued_by(signed, old_root) or not is_ca(signed):
         raise _SigningFailed("its certificate is not a CA certificate signed by the current root")
-    if signed.public_key() != new.public_key() or signed.subject != new.subject:
+    if signed.public_key() != new_root.public_key() or signed.subject != new_root.subject:
         raise _SigningFailed("its certificate is not for the new root")
 
 

@@ -19,10 +19,10 @@ from api.errors import InvalidArgument, Unavailable
 from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
 
 _TIMEOUT_S = 10.0
-_OK = range(200, 300)
-_RETRYABLE = frozenset({408, 429, 502, 503, 504})
+_SUCCESS_STATUSES = range(200, 300)
+_RETRYABLE_STATUSES = frozenset({408, 429, 502, 503, 504})
 """Statuses of an overloaded server, or of a proxy in front of it: these are not rejections."""
-_UNAUTHORIZED = frozenset({401, 403})
+_UNAUTHORIZED_STATUSES = frozenset({401, 403})
 _SERVER_ERROR = 500
 _MAX_GET_LENGTH = 2000
 _INFO_PREFIX = "PromQL info:"
@@ -51,21 +51,21 @@ class HttpMetricsProvider:
     async def query(
         self, server: str, query: str, credentials: HttpCredentials = NO_CREDENTIALS
     ) -> float | None:
-        """Return the current value of a query."""
+        """Run a PromQL instant query; return its value, or None if there is no data."""
         status, content = await _send_query(server, query, credentials)
-        if status in _UNAUTHORIZED:
-            raise Unavailable(f"{_host(server)} refuses access with status {status}")
+        if status in _UNAUTHORIZED_STATUSES:
+            raise Unavailable(f"{_safe_host(server)} refuses access with status {status}")
         try:
             response = msgspec.json.decode(content, type=_QueryResponse)
-            if response.error or status not in _OK:
+            if response.error or status not in _SUCCESS_STATUSES:
                 raise InvalidArgument(
                     credentials.redact(response.error)
-                    or f"{_host(server)} answers with status {status}"
+                    or f"{_safe_host(server)} answers with status {status}"
                 )
-            _check_complete(response, credentials)
+            _reject_partial_response(response, credentials)
             return _parse_value(response.data or _Data())
         except (ValueError, msgspec.MsgspecError, RecursionError) as error:
-            raise Unavailable(f"{_host(server)} is no Prometheus: status {status}") from error
+            raise Unavailable(f"{_safe_host(server)} is no Prometheus: status {status}") from error
 
     async def call_webhook(
         self,
@@ -75,19 +75,19 @@ class HttpMetricsProvider:
     ) -> str:
         """POST the rollout to a webhook; return the rejection reason, or "" for a 2xx status."""
         status, _ = await _request("POST", webhook, credentials, body=rollout)
-        if status in _RETRYABLE:
-            raise Unavailable(f"{_host(webhook)} answers with status {status}")
-        return "" if status in _OK else f"status {status}"
+        if status in _RETRYABLE_STATUSES:
+            raise Unavailable(f"{_safe_host(webhook)} answers with status {status}")
+        return "" if status in _SUCCESS_STATUSES else f"status {status}"
 
     async def notify(
         self, address: str, body: Mapping[str, object], credentials: HttpCredentials
     ) -> None:
         """Send a notification."""
         status, _ = await _request("POST", address, credentials, body=body)
-        if status not in _OK:
-            may_recover = status in _RETRYABLE or status >= _SERVER_ERROR
+        if status not in _SUCCESS_STATUSES:
+            may_recover = status in _RETRYABLE_STATUSES or status >= _SERVER_ERROR
             error_class = Unavailable if may_recover else InvalidArgument
-            raise error_class(f"{_host(address)} answers with status {status}")
+            raise error_class(f"{_safe_host(address)} answers with status {status}")
 
 
 async def _send_query(server: str, query: str, credentials: HttpCredentials) -> tuple[int, bytes]:
@@ -104,7 +104,7 @@ async def _send_query(server: str, query: str, credentials: HttpCredentials) -> 
     )
 
 
-def _check_complete(response: _QueryResponse, credentials: HttpCredentials) -> None:
+def _reject_partial_response(response: _QueryResponse, credentials: HttpCredentials) -> None:
     """Reject a partial response, which Thanos marks by a warning and VictoriaMetrics by a flag."""
     warnings = [text for text in response.warnings or () if not text.startswith(_INFO_PREFIX)]
     if warnings or response.is_partial:
@@ -116,7 +116,7 @@ def _check_complete(response: _QueryResponse, credentials: HttpCredentials) -> N
 def _parse_value(data: _Data) -> float | None:
     """Return the number in a scalar, or in an instant vector with one element."""
     if data.result_type == "scalar":
-        pair = msgspec.json.decode(data.result, type=tuple[float, str])
+        sample_pair = msgspec.json.decode(data.result, type=tuple[float, str])
     elif data.result_type in ("matrix", "string"):
         raise InvalidArgument(f"the query gives a {data.result_type}, not a number")
     else:
@@ -127,13 +127,14 @@ def _parse_value(data: _Data) -> float | None:
             raise InvalidArgument(f"the query gives {len(samples)} values: wrap it in sum()")
         if samples[0].value is None:
             raise InvalidArgument("the query gives a histogram: wrap it in histogram_quantile()")
-        pair = samples[0].value
-    value = float(pair[1])
+        sample_pair = samples[0].value
+    _timestamp, value_text = sample_pair
+    value = float(value_text)
     return None if math.isnan(value) else value
 
 
-def _host(url: str) -> str:
-    """Return the host and port of a URL, for error messages."""
+def _safe_host(url: str) -> str:
+    """Return the host and port of a URL for error messages, without any credentials."""
     authority = re.split("[/?#]", url.partition("://")[2])[0]
     # With a later `@`, the authority may be the start of a password that contains a `/`.
     is_unambiguous = url.count("@") == authority.count("@")
@@ -154,5 +155,5 @@ async def _request(
             method, url, body, _TIMEOUT_S, form=form, credentials=credentials
         )
     except http.HttpRequestFailed as error:
-        raise Unavailable(f"{_host(url)}: {error}") from error
+        raise Unavailable(f"{_safe_host(url)}: {error}") from error
     return status, content

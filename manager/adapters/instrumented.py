@@ -35,11 +35,11 @@ class InstrumentedStorage:
         await self._log.write_chunk(handle, number, chunk)
 
     async def drop(self, handle: int) -> None:
-        """Delete the chunks of a handle."""
+        """Delete the chunks of the snapshot with this handle."""
         await self._log.drop(handle)
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
-        """Commit the staged snapshot, unless a newer snapshot was received meanwhile."""
+        """Commit the staged snapshot; return False if a newer one has already replaced the log."""
         return await self._log.save_snapshot(snapshot)
 
     async def compact(self, start: EntryId) -> None:

@@ -52,7 +52,7 @@ class LocalIssuer:
         key = new_key()
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, ROOT_NAME)])
         now = self._now()
-        builder = _ca_builder(name, key.public_key(), now - _BACKDATE, now + _ROOT_VALIDITY)
+        builder = _create_ca_builder(name, key.public_key(), now - _BACKDATE, now + _ROOT_VALIDITY)
         certificate = builder.issuer_name(name).sign(key, hashes.SHA256())
         return RootKeyPair(to_pem(certificate).decode(), key_to_pem(key).decode())
 
@@ -73,34 +73,36 @@ class LocalIssuer:
             raise InvalidSpec("the signing CA key is not that of the signing CA certificate")
         return RootKeyPair(to_pem(root).decode(), key)
 
-    def cross_sign(self, new: str, old: RootKeyPair) -> str:
+    def cross_sign(self, new_root: str, old_root: RootKeyPair) -> str:
         """Return a certificate for the new root's name and key, signed by the old root."""
         certificate, signer = (
-            load_certificate(new.encode()),
-            load_certificate(old.certificate.encode()),
+            load_certificate(new_root.encode()),
+            load_certificate(old_root.certificate.encode()),
         )
-        builder = _ca_builder(
+        builder = _create_ca_builder(
             certificate.subject,
             certificate.public_key(),
             self._now() - _BACKDATE,
             min(certificate.not_valid_after_utc, signer.not_valid_after_utc),
         )
-        return to_pem(_sign(builder, signer, old.key)).decode()
+        return to_pem(_sign(builder, signer, old_root.key)).decode()
 
-    def issue(self, signer: Signer, csr: bytes, identity: Identity, life_ns: int) -> bytes:
+    def issue(self, signer: Signer, csr: bytes, identity: Identity, validity_ns: int) -> bytes:
         """Sign a CSR for the given identity; return the PEM chain."""
         root = load_certificate(signer.certificate.encode())
         key = public_key_of_csr(csr)
         now = self._now()
-        validity = max(timedelta(microseconds=life_ns // _NS_PER_US), _MIN_VALIDITY)
+        validity = max(timedelta(microseconds=validity_ns // _NS_PER_US), _MIN_VALIDITY)
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
         if identity.role is CertificateRole.MANAGER:
             usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
         names = [x509.DNSName(identity.role), x509.DNSName(identity.node_id)]
         builder = (
-            _builder(identity.subject(), key, now - _BACKDATE, _expiry(now, validity, root))
+            _create_builder(
+                identity.subject(), key, now - _BACKDATE, _compute_expiry(now, validity, root)
+            )
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-            .add_extension(_key_usage(signs_certificates=False), critical=True)
+            .add_extension(_build_key_usage(signs_certificates=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
             .add_extension(x509.SubjectAlternativeName(names), critical=False)
         )
@@ -111,7 +113,7 @@ class LocalIssuer:
         return root_digest(to_der(load_certificate(certificate.encode()))).hex()
 
     def new_token(self, certificate: str) -> str:
-        """Return a join token with a new secret for the root."""
+        """Generate a join token for this root certificate, with a new random secret."""
         return new_join_token(to_der(load_certificate(certificate.encode()))).text()
 
     def has_issued(self, certificate: str, chain: bytes) -> bool:
@@ -119,20 +121,20 @@ class LocalIssuer:
         return is_issued_by(load_certificate(chain), load_certificate(certificate.encode()))
 
 
-def _expiry(now: datetime, validity: timedelta, root: x509.Certificate) -> datetime:
+def _compute_expiry(now: datetime, validity: timedelta, root: x509.Certificate) -> datetime:
     try:
         return min(now + validity, root.not_valid_after_utc)
     except OverflowError:
         return root.not_valid_after_utc
 
 
-def _ca_builder(
+def _create_ca_builder(
     name: x509.Name, key: CertificatePublicKeyTypes, not_before: datetime, not_after: datetime
 ) -> x509.CertificateBuilder:
     return (
-        _builder(name, key, not_before, not_after)
+        _create_builder(name, key, not_before, not_after)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .add_extension(_key_usage(signs_certificates=True), critical=True)
+        .add_extension(_build_key_usage(signs_certificates=True), critical=True)
         .add_extension(
             x509.SubjectKeyIdentifier.from_public_key(key),
             critical=False,
@@ -140,7 +142,7 @@ def _ca_builder(
     )
 
 
-def _builder(
+def _create_builder(
     subject: x509.Name, key: CertificatePublicKeyTypes, not_before: datetime, not_after: datetime
 ) -> x509.CertificateBuilder:
     return (
@@ -157,12 +159,12 @@ def _sign(builder: x509.CertificateBuilder, issuer: x509.Certificate, key: str) 
     """Sign the certificate. Add an authority key identifier, since two roots may share a name."""
     return (
         builder.issuer_name(issuer.subject)
-        .add_extension(_key_identifier(issuer), critical=False)
+        .add_extension(_build_authority_key_id(issuer), critical=False)
         .sign(_load_signing_key(key), hashes.SHA256())
     )
 
 
-def _key_identifier(issuer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
+def _build_authority_key_id(issuer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
     try:
         extension = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
     except x509.ExtensionNotFound:
@@ -172,7 +174,7 @@ def _key_identifier(issuer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
     return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(extension.value)
 
 
-def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
+def _build_key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=True,
         content_commitment=False,

@@ -4,6 +4,8 @@
      ├─wraps─► data keys ─encrypt──► records of raft.db
      └─wraps─► node key ──encrypts─► node.key (by the agent)
 
+KEK stands for key encryption key; with autolock, it is the swarm's unlock key.
+
 Every change replaces keys.json atomically. After a crash, the file has either the old or the new
 keys, and either set decrypts all data on disk.
 """
@@ -59,7 +61,7 @@ class Keys:
     def create(self, unlock_key: bytes | None) -> None:
         """Create the keys of a new manager, locked if there is an unlock key.
 
-        Never overwrites existing keys: FileExistsError.
+        Errors:  FileExistsError; existing keys are never overwritten.
         """
         if self._path.exists():
             raise FileExistsError(f"{self._path} exists: this manager has its keys already")

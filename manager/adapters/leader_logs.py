@@ -43,7 +43,7 @@ class LeaderLogs:
         self._leader_address = leader_address
         self._open_channel = open_channel
 
-    async def read(self, selection: LogSelector, options: LogOptions) -> AsyncIterator[bytes]:
+    async def read(self, selector: LogSelector, options: LogOptions) -> AsyncIterator[bytes]:
         """Yield the output of the leader's broker.
 
         Errors:  NoLeader, Unavailable, before the first output; later errors go into the stream.
@@ -54,7 +54,7 @@ class LeaderLogs:
         while True:
             started_s = now_s()
             try:
-                chunks = self._read_from_leader(selection, options, positions)
+                chunks = self._read_from_leader(selector, options, positions)
                 async with aclosing(chunks):
                     async for chunk in chunks:
                         failures, has_started = 0, True
@@ -75,12 +75,12 @@ class LeaderLogs:
             await asyncio.sleep(_BACKOFF.wait_s(failures, 0.0))
 
     async def _read_from_leader(
-        self, selection: LogSelector, options: LogOptions, positions: Mapping[str, LogPosition]
+        self, selector: LogSelector, options: LogOptions, positions: Mapping[str, LogPosition]
     ) -> AsyncGenerator[LogChunk, None]:
         """Yield the output of the current leader's broker. Errors: NoLeader, Unavailable."""
         broker = self._broker()
         if broker is not None:
-            async with aclosing(broker.read(selection, options, positions)) as chunks:
+            async with aclosing(broker.read(selector, options, positions)) as chunks:
                 async for chunk in chunks:
                     yield chunk
             return
@@ -89,8 +89,8 @@ class LeaderLogs:
             raise NoLeader
         request = LogsRequest(
             options=to_wire(options),
-            service_ids=sorted(selection.service_ids),
-            task_ids=sorted(selection.task_ids),
+            service_ids=sorted(selector.service_ids),
+            task_ids=sorted(selector.task_ids),
             positions=positions_to_wire(positions),
         )
         async with self._open_channel(address) as channel:

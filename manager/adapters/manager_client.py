@@ -21,7 +21,7 @@ from protos.skep.v1.control_pb2_grpc import ControlStub
 from protos.skep.v1.membership_pb2 import ListRequest
 from protos.skep.v1.membership_pb2_grpc import MembershipStub
 
-# A leader that takes longer to connect will soon lose its role.
+# A leader that takes longer than this to accept a connection will soon lose leadership anyway.
 _CONNECT_TIMEOUT_S = 2.0
 _STATUS_TIMEOUT_S = 2.0
 
@@ -64,7 +64,7 @@ class ManagerClient:
         return ApiResponse(response.status, headers, response.body)
 
     async def status(self, address: str) -> LocalStatus:
-        """Return a manager's own status. Errors: Unreachable."""
+        """Return the Raft status of the manager at `address`. Errors: Unreachable."""
         async with self._acquire(address) as channel:
             try:
                 response: StatusResponse = await ControlStub(channel).Status(
@@ -84,7 +84,7 @@ class ManagerClient:
         )
 
     async def members(self, address: str) -> Sequence[RaftMember]:
-        """Return the members as a manager sees them. Errors: Unreachable."""
+        """Return the Raft member list of the manager at `address`. Errors: Unreachable."""
         async with self._acquire(address) as channel:
             try:
                 response = await MembershipStub(channel).List(

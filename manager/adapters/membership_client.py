@@ -26,7 +26,7 @@ class MembershipClient:
         self._open = open_channel
 
     async def list(self, address: str, timeout_s: float = _TIMEOUT_S) -> Sequence[RaftMember]:
-        """Return the members as a manager sees them. Errors: Unavailable, Expired."""
+        """Return the member list of the manager at `address`. Errors: Unavailable, Expired."""
         async with self._connect(address) as stub:
             response = await stub.List(ListRequest(), timeout=timeout_s)
         return [from_wire(member) for member in response.members]

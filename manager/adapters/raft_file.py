@@ -41,6 +41,8 @@ _SELECT_SNAPSHOT = "SELECT payload, checksum FROM snapshot WHERE handle = ?"
 _UPDATE_ENTRY = "UPDATE log SET payload = ?, checksum = ? WHERE position = ?"
 _UPDATE_SNAPSHOT = "UPDATE snapshot SET payload = ?, checksum = ? WHERE handle = ?"
 _UPDATE_CHUNK = "UPDATE piece SET payload = ?, checksum = ? WHERE handle = ? AND number = ?"
+# Position of the payload in a row of `_INSERT_ENTRY` and `_SELECT_ENTRIES`.
+_PAYLOAD_COLUMN = 3
 _CHECKPOINT_BYTES = 4 << 20
 _PAGE_BYTES = 4096
 _JOURNAL_LIMIT_BYTES = 16 << 20
@@ -66,7 +68,7 @@ class RaftFile:
         self._records = records
         self._mark = mark
         self._state = state
-        self._wal_bytes = 0
+        self._wal_bytes = 0  # an estimate of the bytes written since the last checkpoint
 
     @property
     def is_checkpoint_due(self) -> bool:
@@ -110,7 +112,7 @@ class RaftFile:
         self._wal_bytes += len(payload) + _PAGE_BYTES
 
     def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
-        """Commit the staged snapshot; return False if a newer snapshot was received meanwhile."""
+        """Commit the staged snapshot; return False if a newer one has already replaced the log."""
         if snapshot.meta.index < self._state.start_index:
             return False
         with self._writer.begin():
@@ -140,11 +142,12 @@ class RaftFile:
             if not rows:
                 return None
             for row in rows:
-                *keys, payload, checksum = self._records.seal_entry(self._records.open_entry(*row))
-                self._writer.exec_driver_sql(_UPDATE_ENTRY, (payload, checksum, keys[0]))
+                entry = self._records.open_entry(*row)
+                index, _term, _kind, payload, checksum = self._records.seal_entry(entry)
+                self._writer.exec_driver_sql(_UPDATE_ENTRY, (payload, checksum, index))
             state = self._put_state(self._state)
         self._on_commit(state)
-        self._wal_bytes += sum(len(row[3]) for row in rows)
+        self._wal_bytes += sum(len(row[_PAYLOAD_COLUMN]) for row in rows)
         return int(rows[-1][0])
 
     def reseal_snapshot(self) -> None:
@@ -234,7 +237,7 @@ class RaftFile:
             self._driver.execute("DELETE FROM log WHERE position >= ?", (first,))
         rows = [self._records.seal_entry(entry) for entry in entries]
         self._driver.executemany(_INSERT_ENTRY, rows)
-        self._wal_bytes += sum(len(row[3]) for row in rows) + _PAGE_BYTES
+        self._wal_bytes += sum(len(row[_PAYLOAD_COLUMN]) for row in rows) + _PAGE_BYTES
         return replace(state, last_index=last.index, last_term=last.term)
 
     def _replace_log(self, state: StateRecord, snapshot: StoredSnapshot) -> StateRecord:
@@ -251,7 +254,7 @@ class RaftFile:
     def _put_snapshot(self, state: StateRecord, snapshot: StoredSnapshot) -> StateRecord:
         record = SnapshotRecord(
             meta=snapshot.meta,
-            encoded_roster=snapshot.encoded_roster,
+            encoded_member_table=snapshot.encoded_member_table,
             chunk_count=snapshot.chunk_count,
         )
         payload, checksum = self._records.seal_snapshot(snapshot.handle, record)
@@ -275,10 +278,10 @@ def _with_hard_state(state: StateRecord, batch: WriteBatch) -> StateRecord:
 
 
 def connect(path: Path, mode: Literal["ro", "rw", "rwc"]) -> Engine:
-    """Return an engine for the file, without opening it yet.
+    """Return a SQLAlchemy engine for the file, without opening it yet.
 
-    mode:  as in SQLite: read only (which leaves even a damaged write-ahead log unchanged), read and
-           write an existing file, or also create it.
+    mode:  SQLite's open mode. "ro" is read-only, and leaves even a damaged write-ahead log
+           unchanged. "rw" needs an existing file, and "rwc" creates the file if necessary.
     """
     uri = f"file:{quote(str(path))}?mode={mode}"
     # Only one thread at a time uses the connection, but not always the same one.

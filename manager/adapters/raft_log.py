@@ -64,12 +64,12 @@ class SqliteRaftStorage:
         self._checkpoint_if_due()
 
     async def drop(self, handle: int) -> None:
-        """Delete a handle's chunks, in small batches so that appends are not blocked."""
+        """Delete the chunks of a snapshot, in small batches so that appends are not blocked."""
         while await self._run(partial(self._file.drop, handle, _DROP_BATCH_SIZE)):
             pass
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
-        """Commit the staged snapshot, unless a newer snapshot was received meanwhile."""
+        """Commit the staged snapshot; return False if a newer one has already replaced the log."""
         return await self._run(partial(self._file.save_snapshot, snapshot))
 
     async def compact(self, start: EntryId) -> None:

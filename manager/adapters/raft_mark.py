@@ -45,14 +45,14 @@ class CommitMark:
         content = os.pread(self._fd, _MARK.size + 1, 0)
         if len(content) != _MARK.size:
             raise MarkDamaged(self.path)
-        magic, number, checksum = _MARK.unpack(content)
+        magic, sequence, checksum = _MARK.unpack(content)
         if magic != _MAGIC or checksum != zlib.crc32(content[: _BODY.size]):
             raise MarkDamaged(self.path)
-        return int(number)
+        return int(sequence)
 
-    def write(self, number: int) -> None:
+    def write(self, sequence: int) -> None:
         """Store the sequence number of a transaction that is already durable. Errors: OSError."""
-        os.pwrite(self._fd, _encode(number), 0)
+        os.pwrite(self._fd, _encode(sequence), 0)
 
     def sync(self) -> None:
         """Flush the file to disk. Errors: OSError."""
@@ -64,7 +64,7 @@ class CommitMark:
 
 
 def create_mark(path: Path) -> None:
-    """Create a durable mark with number 0. Errors: OSError."""
+    """Create the mark file with sequence number 0, and fsync it. Errors: OSError."""
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:
         os.pwrite(fd, _encode(0), 0)
@@ -73,6 +73,6 @@ def create_mark(path: Path) -> None:
         os.close(fd)
 
 
-def _encode(number: int) -> bytes:
-    body = _BODY.pack(_MAGIC, number)
-    return _MARK.pack(_MAGIC, number, zlib.crc32(body))
+def _encode(sequence: int) -> bytes:
+    body = _BODY.pack(_MAGIC, sequence)
+    return _MARK.pack(_MAGIC, sequence, zlib.crc32(body))

@@ -139,20 +139,20 @@ def _read(connection: Connection, records: RecordCodec) -> tuple[StateRecord, St
 def _read_entries(
     connection: Connection, records: RecordCodec, state: StateRecord
 ) -> Iterator[Entry]:
-    expected, term = state.start_index + 1, state.start_term
+    expected_index, term = state.start_index + 1, state.start_term
     rows = connection.exec_driver_sql(
         "SELECT position, term, kind, payload, checksum FROM log ORDER BY position"
     )
     for row in rows:
         entry = records.open_entry(*row)
-        if entry.index != expected:
-            raise CorruptRecord(f"lacks entry {expected}")
+        if entry.index != expected_index:
+            raise CorruptRecord(f"lacks entry {expected_index}")
         if entry.term < term:
             raise CorruptRecord(f"has entry {entry.index} of term {entry.term} after term {term}")
-        expected, term = expected + 1, entry.term
+        expected_index, term = expected_index + 1, entry.term
         yield entry
-    if (expected - 1, term) != (state.last_index, state.last_term):
-        raise CorruptRecord(f"ends at entry {expected - 1} and not at {state.last_index}")
+    if (expected_index - 1, term) != (state.last_index, state.last_term):
+        raise CorruptRecord(f"ends at entry {expected_index - 1} and not at {state.last_index}")
 
 
 def _read_snapshot(connection: Connection, records: RecordCodec, handle: int) -> StoredSnapshot:
@@ -169,7 +169,7 @@ def _read_snapshot(connection: Connection, records: RecordCodec, handle: int) ->
     ).scalar_one()
     if count != record.chunk_count:
         raise CorruptRecord(f"has {count} of the {record.chunk_count} chunks of its snapshot")
-    return StoredSnapshot(record.meta, record.encoded_roster, record.chunk_count, handle)
+    return StoredSnapshot(record.meta, record.encoded_member_table, record.chunk_count, handle)
 
 
 def _check_consistency(state: StateRecord, entries: list[Entry], snapshot: StoredSnapshot) -> None:
@@ -202,7 +202,7 @@ def _translate_errors(path: Path) -> Iterator[None]:
     except MarkLocked as error:
         raise LogDamaged(f"the raft log {path} is in use by another process") from error
     except MarkDamaged as error:
-        raise _damaged_error(path, f"has a damaged companion {_mark_path(path)}") from error
+        raise _build_damage_error(path, f"has a damaged companion {_mark_path(path)}") from error
     except NewerFileVersion as error:
         raise LogDamaged(f"the raft log {path} is of a newer release: {error}") from error
     except DecryptionFailed as error:
@@ -211,16 +211,16 @@ def _translate_errors(path: Path) -> Iterator[None]:
             "restore the keys that belong to it"
         ) from error
     except msgspec.DecodeError as error:
-        raise _damaged_error(
+        raise _build_damage_error(
             path, f"contains data that this release cannot decode ({error})"
         ) from error
     except CorruptRecord as error:
-        raise _damaged_error(path, str(error)) from error
+        raise _build_damage_error(path, str(error)) from error
     except (SQLAlchemyError, OSError) as error:
-        raise _damaged_error(path, f"cannot be read ({describe_error(error)})") from error
+        raise _build_damage_error(path, f"cannot be read ({describe_error(error)})") from error
 
 
-def _damaged_error(path: Path, problem: str) -> LogDamaged:
+def _build_damage_error(path: Path, problem: str) -> LogDamaged:
     return LogDamaged(
         f"the raft log {path} {problem}. Nothing was changed. Restore the file with its -wal and "
         "its -mark; or, if other managers are alive, remove this one from the swarm there, "

@@ -49,11 +49,12 @@ class SnapshotRecord(msgspec.Struct, frozen=True, array_like=True):
     """The header of a snapshot, whose chunks are numbered from 0."""
 
     meta: SnapshotMeta
-    encoded_roster: bytes = msgspec.field(name="about")
+    encoded_member_table: bytes = msgspec.field(name="about")
     chunk_count: int = msgspec.field(name="pieces")
 
 
 Sealed = tuple[bytes, int]
+"""An encrypted payload and its checksum."""
 _state_decoder = msgspec.msgpack.Decoder(StateRecord)
 _snapshot_decoder = msgspec.msgpack.Decoder(SnapshotRecord)
 _encoder = msgspec.msgpack.Encoder()
@@ -89,13 +90,13 @@ class RecordCodec:
         except (struct.error, ValueError, TypeError) as error:
             raise CorruptRecord(f"{description} is damaged") from error
         plain = self._open(payload, checksum, location, description)
-        end = _KEY_LENGTH.size + _KEY_LENGTH.unpack_from(plain)[0]
+        key_end = _KEY_LENGTH.size + _KEY_LENGTH.unpack_from(plain)[0]
         return Entry(
             term=term,
             index=index,
             kind=entry_kind,
-            data=plain[end:],
-            key=plain[_KEY_LENGTH.size : end],
+            data=plain[key_end:],
+            key=plain[_KEY_LENGTH.size : key_end],
         )
 
     def seal_snapshot(self, handle: int, record: SnapshotRecord) -> Sealed:

@@ -77,7 +77,7 @@ class Outbox:
 
 
 async def stream_messages(outbox: Outbox, stub: RaftStub, greeting: Greeting) -> NoReturn:
-    """Send the queued messages until the stream ends.
+    """Send a greeting with this member's address, then queued messages until the stream ends.
 
     Errors:  AioRpcError with the stream's status, StreamEnded, TimeoutError. Messages already taken
              from the queue are lost.

@@ -42,7 +42,7 @@ class GrpcRaftTransport:
         self._events: TransportEvents | None = None
 
     def set_addresses(self, addresses: Mapping[int, str]) -> None:
-        """Set the members' addresses; forget all other members."""
+        """Replace all peer addresses, and stop sending to peers that are not in `addresses`."""
         for raft_id in set(self._outboxes) - set(addresses):
             del self._outboxes[raft_id]
             if sender_task := self._senders.pop(raft_id, None):
@@ -113,7 +113,9 @@ class GrpcRaftTransport:
             address, channel = outbox.address, self._open_channel(outbox.address)
             started_s = time.monotonic()
             try:
-                await stream_messages(outbox, RaftStub(channel), self._greeting(outbox.raft_id))
+                await stream_messages(
+                    outbox, RaftStub(channel), self._build_greeting(outbox.raft_id)
+                )
             except (grpc.aio.AioRpcError, StreamEnded, TimeoutError) as error:
                 # A stream that ends immediately may have been refused, so it counts as a failure.
                 was_stable = time.monotonic() - started_s > _STABLE_AFTER_S
@@ -141,7 +143,7 @@ class GrpcRaftTransport:
     ) -> None:
         call = stub.SendSnapshot()
         try:
-            greeting = self._greeting(message.to)
+            greeting = self._build_greeting(message.to)
             first = SnapshotChunk(greeting=greeting, message=to_wire(message))
             await write(call, first, _CHUNK_TIMEOUT_S)
             count = 0
@@ -156,5 +158,5 @@ class GrpcRaftTransport:
         finally:
             call.cancel()
 
-    def _greeting(self, receiver: int) -> Greeting:
+    def _build_greeting(self, receiver: int) -> Greeting:
         return Greeting(sender=self._raft_id, receiver=receiver, address=self._address)

@@ -43,8 +43,8 @@ class SerialExecutor:
         self._jobs.put(job)
 
     def close(self) -> None:
-        """Wait until all jobs are done; call it once."""
-        self._jobs.put(None)
+        """Wait for all queued jobs, then stop the thread. Call this only once."""
+        self._jobs.put(None)  # the sentinel that stops the thread
         self._thread.join()
 
     def _run_jobs(self) -> None:

@@ -100,7 +100,7 @@ async def attach(
 async def prune_attachments(
     store: ReplicatedStore, node_id: str, in_use: Collection[AttachmentKey]
 ) -> None:
-    """Delete a node's attachments, except those in use."""
+    """Delete a node's attachment tasks, except for the attachments in `in_use`."""
 
     def change(tx: Transaction) -> None:
         for task in list(tx.tasks.by(node=node_id)):
@@ -116,7 +116,7 @@ async def prune_attachments(
 
 
 def _check_addresses(network: Network, addresses: Sequence[str]) -> None:
-    """Refuse addresses outside the network's ranges. Errors: AddressOutside, InvalidArgument."""
+    """Reject addresses outside the network's subnets. Errors: AddressOutside, InvalidArgument."""
     configs = network.ipam.Configs if network.ipam is not None else []
     subnets = [Subnet(pool.Subnet) for pool in configs]
     for address in addresses:
@@ -125,15 +125,15 @@ def _check_addresses(network: Network, addresses: Sequence[str]) -> None:
             raise AddressOutside(address, ", ".join(str(subnet.network) for subnet in subnets))
 
 
-def _set_aliases(tx: Transaction, task: Task, names: list[str]) -> None:
+def _set_aliases(tx: Transaction, task: Task, aliases: list[str]) -> None:
     """Replace an attachment's DNS aliases, keeping its addresses."""
-    if all(attachment.Aliases == names for attachment in task.spec.Networks):
+    if all(attachment.Aliases == aliases for attachment in task.spec.Networks):
         return
     spec = replace(
         task.spec,
-        Networks=[replace(attachment, Aliases=names) for attachment in task.spec.Networks],
+        Networks=[replace(attachment, Aliases=aliases) for attachment in task.spec.Networks],
     )
-    networks = [replace(attachment, aliases=names) for attachment in task.networks]
+    networks = [replace(attachment, aliases=aliases) for attachment in task.networks]
     tx.tasks.update(replace(task, spec=spec, networks=networks))
 
 

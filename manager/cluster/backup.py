@@ -1,4 +1,4 @@
-"""Back up the cluster's whole state to one file."""
+"""`skep cluster backup`: stream an encrypted snapshot of the cluster's whole state."""
 
 from __future__ import annotations
 
@@ -29,6 +29,6 @@ async def back_up(env: ManagerEnv, existing_key: str = "") -> tuple[str, AsyncIt
     return key, _iterate_in_thread(sealed)
 
 
-async def _iterate_in_thread(sealed: Iterator[bytes]) -> AsyncIterator[bytes]:
-    while (chunk := await asyncio.to_thread(next, sealed, None)) is not None:
+async def _iterate_in_thread(chunks: Iterator[bytes]) -> AsyncIterator[bytes]:
+    while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
         yield chunk

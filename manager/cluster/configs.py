@@ -1,11 +1,14 @@
-"""The `ContentKind` of swarm configs. Unlike secrets, the API returns their data."""
+"""Adapt swarm configs to the shared operations in secrets_and_configs.py.
+
+The API returns the data of a config, unlike that of a secret.
+"""
 
 from __future__ import annotations
 
 from api.types.configs import Config as ApiConfig
 from api.types.configs import ConfigSpec
 from api.types.objects import ObjectVersion
-from manager.cluster.secrets_and_configs import ContentKind
+from manager.cluster.secrets_and_configs import SecretOrConfigKind
 from manager.core.objects.config import Config
 from manager.core.store.tables import CONFIGS
 from manager.core.validate.secrets import check_config_spec
@@ -22,7 +25,7 @@ def _to_api(config: Config) -> ApiConfig:
     )
 
 
-CONFIG = ContentKind(
+CONFIG = SecretOrConfigKind(
     table=CONFIGS,
     spec=ConfigSpec,
     make=lambda object_id, spec: Config(id=object_id, spec=spec),

@@ -14,7 +14,7 @@ from manager.store.replicated_store import ReplicatedStore
 
 @dataclass(frozen=True, slots=True)
 class ClusterEnv:
-    """The replicated state and the managers; `node_id` is this manager's own node.
+    """The replicated store, Raft members, CAs and logs. `node_id` is this manager's own node.
 
     `on_unlock_key_shown` is called before a client is shown the unlock key.
     `rollout_monitor` returns None unless this manager is the leader.

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from api.types.tasks import TaskState
 from manager.cluster.manager_env import ManagerEnv
-from manager.cluster.rollout_metrics import rollout_gauges
+from manager.cluster.rollout_metrics import build_rollout_gauges
 from manager.cluster.services.render import compute_service_status
 from manager.core.objects.task import Task
 from manager.core.store.query import View
@@ -15,19 +15,21 @@ from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.status import get_served_certificates
 from manager.ports.metrics import Gauge
 
-_FAILED = (TaskState.FAILED, TaskState.REJECTED)
+_FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 _LABELS = ("service",)
 
 
 async def render_metrics(env: ManagerEnv, monitor: RolloutMonitor | None) -> bytes:
     """Return all metrics as text. Counts tasks in a thread, since there may be many."""
-    services = await asyncio.to_thread(service_gauges, env.store.view())
-    expiries = await asyncio.to_thread(certificate_gauge, env.store.view())
-    return env.metrics.render([*services, expiries, *rollout_gauges(env.store.view(), monitor)])
+    services = await asyncio.to_thread(build_service_gauges, env.store.view())
+    expiries = await asyncio.to_thread(build_certificate_gauge, env.store.view())
+    return env.metrics.render(
+        [*services, expiries, *build_rollout_gauges(env.store.view(), monitor)]
+    )
 
 
-def certificate_gauge(view: View) -> Gauge:
-    """Return the expiry of each host name's certificate."""
+def build_certificate_gauge(view: View) -> Gauge:
+    """Return a gauge with the expiry time of the gateway's certificate for each host name."""
     values = [
         ((host, served.location), served.bundle.not_after_ns / 1e9)
         for host, served in get_served_certificates(view).items()
@@ -38,7 +40,7 @@ def certificate_gauge(view: View) -> Gauge:
     )
 
 
-def service_gauges(view: View) -> list[Gauge]:
+def build_service_gauges(view: View) -> list[Gauge]:
     """Return each service's counts of desired, running, failed and restarted tasks."""
     desired, running, failed, restarts = [], [], [], []
     for service in view.services:
@@ -49,7 +51,7 @@ def service_gauges(view: View) -> list[Gauge]:
         status = compute_service_status(service, tasks, view.nodes)
         desired.append((labels, float(status.DesiredTasks)))
         running.append((labels, float(status.RunningTasks)))
-        failed.append((labels, float(sum(task.status.State in _FAILED for task in tasks))))
+        failed.append((labels, float(sum(task.status.State in _FAILED_STATES for task in tasks))))
         restarts.append((labels, float(_count_restarts(tasks))))
     gauges = {
         "skep_service_tasks_wanted": ("Desired tasks of a service.", desired),
@@ -61,7 +63,7 @@ def service_gauges(view: View) -> list[Gauge]:
 
 
 def _count_restarts(tasks: Iterable[Task]) -> int:
-    """Sum the restart counts of all slots, considering only tasks of the newest spec version."""
+    """Sum the restart counts of all replica slots, for tasks of the newest spec version only."""
     attempts: dict[int | str, int] = {}
     newest = max((task.spec_version for task in tasks), default=0)
     for task in tasks:

@@ -13,12 +13,12 @@ class NameFilters:
     Multiple values of a filter are ORed, except for labels, which are ANDed.
     """
 
-    def __init__(self, filters: Filters, others: Collection[str] = ()) -> None:
+    def __init__(self, filters: Filters, extra_filters: Collection[str] = ()) -> None:
         """Parse the filters.
 
-        Errors:  InvalidFilter for a name that is neither common nor in `others`.
+        Errors:  InvalidFilter for a name that is neither common nor in `extra_filters`.
         """
-        filters.check({"id", "name", "names", "label", *others})
+        filters.check({"id", "name", "names", "label", *extra_filters})
         self._ids = filters.get("id", ())
         self._prefixes = filters.get("name", ())
         self._names = frozenset(filters.get("names", ()))
@@ -39,9 +39,11 @@ def has_prefix(text: str, prefixes: tuple[str, ...]) -> bool:
     return not prefixes or text.startswith(prefixes)
 
 
-def parse_label_filters(texts: Iterable[str]) -> dict[str, str]:
-    """Return `key` and `key=value` filters as a map; "" means any value."""
-    return {key: value for key, _, value in (text.partition("=") for text in texts)}
+def parse_label_filters(expressions: Iterable[str]) -> dict[str, str]:
+    """Parse `key` and `key=value` filters into a map, in which "" matches any value."""
+    return {
+        key: value for key, _, value in (expression.partition("=") for expression in expressions)
+    }
 
 
 def has_labels(labels: Mapping[str, str], required: Mapping[str, str]) -> bool:

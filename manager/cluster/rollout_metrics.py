@@ -1,7 +1,7 @@
 """Prometheus gauges of each service's latest rollout.
 
 Only the leader has the traffic statistics of a rollout in progress. The label `side` is "stable"
-or "canary".
+or "canary", and a share is the part of the service's traffic that a side receives.
 """
 
 from __future__ import annotations
@@ -20,7 +20,9 @@ from manager.gateway.core.monitor import RolloutMetrics, RolloutMonitor, get_rol
 from manager.ports.metrics import Gauge
 
 _Sample = tuple[str, tuple[str, ...], float | None]
+"""A gauge's name, its label values, and its value, which is None if unknown."""
 
+# Maps each gauge's name to its help text and label names.
 _GAUGES: Final[dict[str, tuple[str, tuple[str, ...]]]] = {
     "state": ("1 for the state of the latest rollout.", ("state",)),
     "halted": ("1 if a failure or missing data has paused the rollout.", ()),
@@ -38,7 +40,7 @@ _GAUGES: Final[dict[str, tuple[str, tuple[str, ...]]]] = {
 }
 
 
-def rollout_gauges(view: View, monitor: RolloutMonitor | None) -> list[Gauge]:
+def build_rollout_gauges(view: View, monitor: RolloutMonitor | None) -> list[Gauge]:
     """Return the gauges that have values."""
     values = defaultdict(list)
     for rollout in view.rollouts:

@@ -1,4 +1,8 @@
-"""Rotate a secret or config: create a new version under the same name, and update its services."""
+"""Rotate a secret or config: create a new version under the same name, and update its services.
+
+A service in a canary or blue-green rollout has two sides, stable and canary, and both are updated.
+`new_ids` maps the id of each older version to the id of the newest version.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +17,10 @@ from api.types.services import ServiceSpec, UpdateState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.secrets_and_configs import (
-    ContentKind,
+    SecretOrConfigKind,
     T,
-    check_https_content,
-    older_version_ids,
+    check_gateway_tls_use,
+    find_older_version_ids,
 )
 from manager.cluster.services.update import next_spec_version, with_new_spec
 from manager.core.content_names import VERSION_OF, name_in_references, old_version_name
@@ -30,12 +34,12 @@ from manager.core.rollout.changes import active_rollout, change_service, stable_
 from manager.core.secret_labels import check_new_version, find_label_referrers
 from manager.core.store.transaction import Transaction
 
-_UNFINISHED = (UpdateState.UPDATING, UpdateState.PAUSED)
+_UNFINISHED_STATES = (UpdateState.UPDATING, UpdateState.PAUSED)
 
 
-async def rotate_contents(
+async def rotate_secret_or_config(
     env: ClusterEnv,
-    kind: ContentKind[T],
+    kind: SecretOrConfigKind[T],
     ref: str,
     data: bytes,
     author: str,
@@ -57,9 +61,9 @@ async def rotate_contents(
         if is_new and isinstance(newest, Secret):
             check_new_version(tx, newest)
             service_names = set(find_label_referrers(tx, newest))
-        https_users, warnings = check_https_content(tx, newest)
+        https_users, warnings = check_gateway_tls_use(tx, newest)
         service_names.update(https_users)
-        new_ids = dict.fromkeys(older_version_ids(tx, kind, newest.spec.Name), newest.id)
+        new_ids = dict.fromkeys(find_older_version_ids(tx, kind, newest.spec.Name), newest.id)
         services = [service for service in tx.services if _uses_old_version(tx, service, new_ids)]
         for service in services:
             _rotate_service(tx, service, new_ids, author)
@@ -75,24 +79,28 @@ async def rotate_contents(
 
 
 def _store_version(
-    tx: Transaction, kind: ContentKind[T], ref: str, data: bytes, labels: Mapping[str, str] | None
+    tx: Transaction,
+    kind: SecretOrConfigKind[T],
+    ref: str,
+    data: bytes,
+    labels: Mapping[str, str] | None,
 ) -> tuple[T, bool]:
     """Return the newest version, and whether it was created. `ref` may name any version."""
     rows = tx.rows(kind.table)
     requested = resolve(kind.table, rows, ref)
     name = name_in_references(requested)
-    old = rows.find(name=name)
-    template = (old or requested).spec
+    current = rows.find(name=name)
+    template = (current or requested).spec
     new_labels = dict(template.Labels if labels is None else labels)
     new_labels.pop(VERSION_OF, None)
     spec = replace(template, Name=name, Data=data, Labels=new_labels)
     kind.check(spec)
-    if old is not None and hmac.compare_digest(data, old.spec.Data):
-        return rows.update(replace(old, spec=spec)), False
-    if old is not None:
-        old_labels = {**old.spec.Labels, VERSION_OF: name}
-        renamed = replace(old.spec, Name=old_version_name(name, old.id), Labels=old_labels)
-        rows.update(replace(old, spec=renamed))
+    if current is not None and hmac.compare_digest(data, current.spec.Data):
+        return rows.update(replace(current, spec=spec)), False
+    if current is not None:
+        old_labels = {**current.spec.Labels, VERSION_OF: name}
+        renamed = replace(current.spec, Name=old_version_name(name, current.id), Labels=old_labels)
+        rows.update(replace(current, spec=renamed))
     return rows.create(kind.make(new_object_id(), spec)), True
 
 
@@ -119,30 +127,32 @@ def _rotate_service(
         _rotate_both_sides(tx, service, rollout, new_ids)
         return
     # Do not run a job again: repeating a migration or a restore could destroy data.
-    after = replace(
+    updated = replace(
         with_new_spec(service, _with_new_ids(service.spec, new_ids), tx.now_ns), job=service.job
     )
     status = service.update_status
-    if rollout is None and status is not None and status.State in _UNFINISHED:
-        after = _keep_rollback_target(service, after, new_ids)
-    change_service(tx, service, tx.services.update(after), author)
+    if rollout is None and status is not None and status.State in _UNFINISHED_STATES:
+        updated = _keep_rollback_target(service, updated, new_ids)
+    change_service(tx, service, tx.services.update(updated), author)
 
 
-def _keep_rollback_target(before: Service, after: Service, new_ids: Mapping[str, str]) -> Service:
+def _keep_rollback_target(
+    original: Service, updated: Service, new_ids: Mapping[str, str]
+) -> Service:
     """Make a rollback undo the unfinished update, and not the rotation that interrupted it."""
-    if before.previous_spec is None:
-        return after
+    if original.previous_spec is None:
+        return updated
     previous, version = (
-        _with_new_ids(before.previous_spec, new_ids),
-        _second_version(after.spec_version),
+        _with_new_ids(original.previous_spec, new_ids),
+        _derive_extra_version(updated.spec_version),
     )
-    if previous == after.spec:  # the unfinished update is a rotation too
-        previous, version = before.previous_spec, before.previous_spec_version
+    if previous == updated.spec:  # the unfinished update is a rotation too
+        previous, version = original.previous_spec, original.previous_spec_version
     return replace(
-        after,
+        updated,
         previous_spec=previous,
         previous_spec_version=version,
-        previous_registry_auth=before.previous_registry_auth,
+        previous_registry_auth=original.previous_registry_auth,
     )
 
 
@@ -155,8 +165,8 @@ def _rotate_both_sides(
     then replaces the tasks of both sides.
     """
     version = next_spec_version(service)
-    versions = {rollout.canary: version, rollout.stable: _second_version(version)}
-    after = replace(service, spec=_with_new_ids(service.spec, new_ids), spec_version=version)
+    versions = {rollout.canary: version, rollout.stable: _derive_extra_version(version)}
+    updated = replace(service, spec=_with_new_ids(service.spec, new_ids), spec_version=version)
     previous = service.previous_spec
     for revision in revisions_of(tx, service.id):
         if revision.number not in versions:
@@ -165,12 +175,15 @@ def _rotate_both_sides(
         tx.revisions.update(replace(revision, spec=spec, spec_version=spec_version))
         if previous is not None and _has_same_tasks(previous, revision.spec):
             rotated = _with_new_ids(previous, new_ids)
-            after = replace(after, previous_spec=rotated, previous_spec_version=spec_version)
-    tx.services.update(after)
+            updated = replace(updated, previous_spec=rotated, previous_spec_version=spec_version)
+    tx.services.update(updated)
 
 
-def _second_version(spec_version: int) -> int:
-    """Return a version for a second spec in the same change: negative, unlike any log index."""
+def _derive_extra_version(spec_version: int) -> int:
+    """Return a spec version for a second spec that is written in the same transaction.
+
+    It is negative, so that it cannot collide with ordinary versions, which are log indexes.
+    """
     return -spec_version
 
 

@@ -1,4 +1,7 @@
-"""The `ContentKind` of swarm secrets. Their data is sent only to tasks, never to API clients."""
+"""Adapt swarm secrets to the shared operations in secrets_and_configs.py.
+
+The data of a secret is sent only to tasks, never to API clients.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,7 @@ from msgspec.structs import replace
 from api.types.objects import ObjectVersion
 from api.types.secrets import Secret as ApiSecret
 from api.types.secrets import SecretSpec
-from manager.cluster.secrets_and_configs import ContentKind
+from manager.cluster.secrets_and_configs import SecretOrConfigKind
 from manager.core.objects.secret import Secret
 from manager.core.store.tables import SECRETS
 from manager.core.validate.secrets import check_secret_spec
@@ -24,7 +27,7 @@ def _to_api(secret: Secret) -> ApiSecret:
     )
 
 
-SECRET = ContentKind(
+SECRET = SecretOrConfigKind(
     table=SECRETS,
     spec=SecretSpec,
     make=lambda object_id, spec: Secret(id=object_id, spec=spec),

@@ -1,4 +1,8 @@
-"""Operations that secrets and configs share: create, list, inspect, update labels, remove."""
+"""Operations that secrets and configs share: create, list, inspect, update labels, remove.
+
+A rotation (secret_rotation.py) creates a new version of an object under the same name. The older
+versions are renamed, and carry the original name in their `VERSION_OF` label.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,7 @@ Spec: TypeAlias = SecretSpec | ConfigSpec
 
 
 @dataclass(frozen=True, slots=True)
-class ContentKind(Generic[T]):
+class SecretOrConfigKind(Generic[T]):
     """The differences between secrets and configs.
 
     make:      returns a new object with an id and a spec.
@@ -56,18 +60,20 @@ class ContentKind(Generic[T]):
     is_hidden: Callable[[T], bool]
 
 
-async def create_contents(env: ClusterEnv, kind: ContentKind[T], spec: Spec) -> IDResponse:
+async def create_object(env: ClusterEnv, kind: SecretOrConfigKind[T], spec: Spec) -> IDResponse:
     """Create a secret or config. Errors: InvalidSpec, a NameConflict subclass."""
     kind.check(spec)
     created = kind.make(new_object_id(), spec)
-    await env.store.update(lambda tx: check_https_content(tx, tx.rows(kind.table).create(created)))
+    await env.store.update(
+        lambda tx: check_gateway_tls_use(tx, tx.rows(kind.table).create(created))
+    )
     return IDResponse(created.id)
 
 
-def check_https_content(tx: Transaction, stored: Secret | Config) -> tuple[list[str], list[str]]:
-    """Reject a secret or config that would break the gateway's HTTPS.
+def check_gateway_tls_use(tx: Transaction, stored: Secret | Config) -> tuple[list[str], list[str]]:
+    """Reject a secret or config that would break the HTTP gateway's TLS certificates.
 
-    Returns the names of the services that use it as a certificate, and warnings.
+    Returns two lists: the names of the services that use it as a certificate, and any warnings.
 
     Errors:  InvalidArgument.
     """
@@ -75,8 +81,8 @@ def check_https_content(tx: Transaction, stored: Secret | Config) -> tuple[list[
     return check_certificate_secret(tx, stored) if isinstance(stored, Secret) else ([], [])
 
 
-async def list_contents(
-    env: ClusterEnv, kind: ContentKind[T], filters: Filters
+async def list_objects(
+    env: ClusterEnv, kind: SecretOrConfigKind[T], filters: Filters
 ) -> list[ClusterObject]:
     """Return the matching objects. Errors: InvalidFilter."""
     name_filters = NameFilters(filters)
@@ -88,13 +94,13 @@ async def list_contents(
     ]
 
 
-async def inspect_contents(env: ClusterEnv, kind: ContentKind[T], ref: str) -> ClusterObject:
+async def inspect_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> ClusterObject:
     """Return an object. Errors: a NotFound subclass, AmbiguousRef."""
     return kind.to_api(resolve(kind.table, env.store.view().rows(kind.table), ref))
 
 
-async def update_contents(
-    env: ClusterEnv, kind: ContentKind[T], ref: str, version: int, spec: Spec
+async def update_object(
+    env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str, version: int, spec: Spec
 ) -> None:
     """Replace an object's labels.
 
@@ -116,7 +122,7 @@ async def update_contents(
     await env.store.update(change)
 
 
-async def remove_contents(env: ClusterEnv, kind: ContentKind[T], ref: str) -> None:
+async def remove_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> None:
     """Remove an object that no service, label, running task or unfinished update needs.
 
     The newest version cannot be removed while an older version is in use, because it holds the
@@ -127,7 +133,7 @@ async def remove_contents(env: ClusterEnv, kind: ContentKind[T], ref: str) -> No
     def change(tx: Transaction) -> None:
         rows = tx.rows(kind.table)
         stored: T = resolve(kind.table, rows, ref)
-        ids = {stored.id, *older_version_ids(tx, kind, stored.spec.Name)}
+        ids = {stored.id, *find_older_version_ids(tx, kind, stored.spec.Name)}
         names = [service.spec.Name for service in tx.services if _is_needed_by(tx, service, ids)]
         names += sorted(_find_label_references(tx, stored).difference(names))
         if names:
@@ -138,7 +144,7 @@ async def remove_contents(env: ClusterEnv, kind: ContentKind[T], ref: str) -> No
     await env.store.update(change)
 
 
-def older_version_ids(tx: Transaction, kind: ContentKind[T], name: str) -> list[str]:
+def find_older_version_ids(tx: Transaction, kind: SecretOrConfigKind[T], name: str) -> list[str]:
     """Return the ids of the versions of a secret or config that rotations have replaced."""
     return [version.id for version in tx.rows(kind.table).by(label=f"{VERSION_OF}={name}")]
 

@@ -14,7 +14,7 @@ from manager.ports.manager_status import LocalStatus
 
 
 class ManagerReport(Struct, frozen=True, kw_only=True):
-    """The status of one manager. If it is unreachable, values are 0 and Error has the reason.
+    """The status of one manager. If it is unreachable, the numbers are 0 and `Error` says why.
 
     Lag:     the highest commit index of all managers, minus this manager's applied index.
     Schema:  the newest schema of the cluster's state that it can read.
@@ -37,7 +37,7 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
 
 
 class ClusterStatus(Struct, frozen=True, kw_only=True):
-    """All managers. LeaderID is a node's id, "" for none.
+    """The status of all managers. `LeaderID` is the leader's node id, or "" if there is none.
 
     Schema:  the current schema of the cluster's state.
     """
@@ -51,7 +51,7 @@ class ClusterStatus(Struct, frozen=True, kw_only=True):
     Members: list[ManagerReport]
 
 
-async def cluster_status(env: ManagerEnv) -> ClusterStatus:
+async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
     """Return the status of all managers. Waits up to two seconds for their responses."""
     members = await env.members.list_from_leader()
     local = env.statuses.local_status()

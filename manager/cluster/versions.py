@@ -13,16 +13,17 @@ def effective_version(
     table: Table[T],
     current: T,
     version: int,
-    user_part: Callable[[T], object],
+    get_user_fields: Callable[[T], object],
 ) -> int:
     """Return the version against which to check a client's update.
 
-    A status change also increments an object's version, but a client that missed it does not
-    overwrite another user's change. So if `user_part` is unchanged since `version`, return the
-    current version. Otherwise, or if the store's history no longer covers `version`, return
-    `version` itself, and the update is rejected as out of sequence.
+    A status change also increments an object's version, but a client that missed such a change
+    cannot overwrite another user's update. So if the user-editable fields, which `get_user_fields`
+    returns, are unchanged since `version`, return the current version. Otherwise, or if the store's
+    history no longer covers `version`, return `version` itself, and the update is rejected as out
+    of sequence.
     """
     states = store.states_since(table, current.id, version)
-    if states and all(user_part(state) == user_part(current) for state in states):
+    if states and all(get_user_fields(state) == get_user_fields(current) for state in states):
         return current.meta.version_index
     return version

@@ -4,11 +4,11 @@
        │          │           │
        └──────────┴─────► driver.py: Ready loop ──► transport: appends are sent immediately
                            │         │
-               writer.py ◄─┘         └─► applier.py ──► StateMachine, roster, proposals, barriers
+               writer.py ◄─┘         └─► applier.py ──► StateMachine, members, proposals, barriers
       one fsync per batch;                 a few entries at a time
       then its responses are sent             └─► snapshots.py: save a snapshot, compact the log
 
-The roster (roster.py) holds each member's node id and address.
+The member table (member_table.py) holds each member's node id and address.
 
 Invariants:
 - Nothing is acknowledged before its fsync.

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 
 from manager.consensus.barriers import ReadBarriers
-from manager.consensus.member_table import Roster
+from manager.consensus.member_table import MemberTable
 from manager.consensus.proposals import PendingProposals
 from manager.core.raft.messages import (
     ConfChange,
@@ -32,13 +32,13 @@ class Applier:
         barriers: ReadBarriers,
         apply_conf_change: Callable[[ConfChange], ConfState],
         deliver: Callable[[Message], None],
-        on_roster: Callable[[Roster], None],
+        on_member_table: Callable[[MemberTable], None],
         on_applied: Callable[[SnapshotMeta, int], None],
     ) -> None:
         """Create an applier.
 
-        apply_conf_change:  applies a committed membership change to the core.
-        on_roster:          called with the roster (members and addresses) after that change.
+        apply_conf_change:  applies a committed membership change to the Raft core.
+        on_member_table:    called with the members' node ids and addresses after that change.
         on_applied:         called with the applied index and the total size of applied commands.
         """
         self._machine = machine
@@ -46,11 +46,12 @@ class Applier:
         self._barriers = barriers
         self._apply_conf_change = apply_conf_change
         self._deliver = deliver
-        self._on_roster = on_roster
+        self._on_member_table = on_member_table
         self._on_applied = on_applied
+        # Each item is a message and the offset of its first entry that is not applied yet.
         self._queue: deque[tuple[Message, int]] = deque()
         self.last_applied = SnapshotMeta()
-        self.roster = Roster()
+        self.member_table = MemberTable()
         self._applied_bytes = 0
 
     def put(self, message: Message) -> None:
@@ -74,11 +75,11 @@ class Applier:
         self._on_applied(self.last_applied, self._applied_bytes)
         return True
 
-    def on_restored(self, meta: SnapshotMeta, roster: Roster) -> None:
-        """Reset the applied index and the roster after a snapshot was restored."""
+    def on_restored(self, meta: SnapshotMeta, member_table: MemberTable) -> None:
+        """Reset the applied index and the member table after a snapshot was restored."""
         self.last_applied = meta
-        self.roster = roster
-        self._on_roster(roster)
+        self.member_table = member_table
+        self._on_member_table(member_table)
         self._proposals.on_restored(meta)
         self._barriers.on_applied(meta.index)
         self._on_applied(self.last_applied, self._applied_bytes)
@@ -89,8 +90,8 @@ class Applier:
         if entry.kind is EntryKind.CONF_CHANGE:
             change = decode_conf_change(entry.data)
             conf = self._apply_conf_change(change)
-            self.roster = self.roster.after(change)
-            self._on_roster(self.roster)
+            self.member_table = self.member_table.apply(change)
+            self._on_member_table(self.member_table)
         elif entry.data:
             self._machine.apply(entry.index, entry.data)
         self.last_applied = SnapshotMeta(index=entry.index, term=entry.term, conf=conf)

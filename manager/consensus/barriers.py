@@ -68,7 +68,7 @@ class ReadBarriers:
             if self._in_flight and state.context == self._context:
                 waiters, self._in_flight = self._in_flight, []
                 heapq.heappush(self._confirmed, (state.index, next(self._sequence), waiters))
-                self._release()
+                self._release_readers()
         if self._queued and not self._in_flight:
             self._start_round(now_s)
 
@@ -76,7 +76,7 @@ class ReadBarriers:
         """Wake the readers whose read index has been applied."""
         self._applied_index = index
         if self._confirmed:
-            self._release()
+            self._release_readers()
 
     def tick(self, now_s: float) -> None:
         """Retry unanswered requests: the leader may have changed."""
@@ -94,9 +94,10 @@ class ReadBarriers:
         try:
             self._request_read_index(self._context)
         except ProposalDropped:
+            # There is no leader: requeue the readers, and let `tick` retry.
             self._queued, self._in_flight = self._in_flight, []
 
-    def _release(self) -> None:
+    def _release_readers(self) -> None:
         while self._confirmed and self._confirmed[0][0] <= self._applied_index:
             _, _, waiters = heapq.heappop(self._confirmed)
             for waiter in waiters:

@@ -9,10 +9,10 @@ import structlog
 from api.errors import Conflict
 from manager.consensus.member_table import (
     MemberAddress,
-    Roster,
-    decode_roster,
+    MemberTable,
+    decode_member_table,
+    encode_member_table,
     encode_members,
-    encode_roster,
 )
 from manager.core.raft.bootstrap import first_entries
 from manager.core.raft.members import Configuration, apply_change, from_conf_state
@@ -62,7 +62,9 @@ async def bootstrap_from_snapshot(
         count += 1
     snapshot = StoredSnapshot(
         meta=SnapshotMeta(index=index, term=_FIRST_TERM, conf=ConfState(voters=(stored.raft_id,))),
-        encoded_roster=encode_roster(Roster(members={stored.raft_id: local_member})),
+        encoded_member_table=encode_member_table(
+            MemberTable(members={stored.raft_id: local_member})
+        ),
         chunk_count=count,
         handle=handle,
     )
@@ -84,7 +86,7 @@ async def force_new_cluster(
         )
     term, index = stored.hard_state.term + 1, stored.start.index + len(stored.entries)
     entries: list[Entry] = []
-    for conf_change in _changes_to_single_member(stored, local_member):
+    for conf_change in _plan_single_member_changes(stored, local_member):
         index += 1
         entries.append(
             Entry(
@@ -99,34 +101,37 @@ async def force_new_cluster(
     log.warning("raft.new_cluster_forced", raft_id=stored.raft_id, term=term, index=index)
 
 
-def _changes_to_single_member(stored: StoredLog, local_member: MemberAddress) -> list[ConfChange]:
+def _plan_single_member_changes(stored: StoredLog, local_member: MemberAddress) -> list[ConfChange]:
     """Return the conf changes that reduce the log's membership to the local member."""
     own_id = stored.raft_id
-    members, roster = _replay_membership(stored)
+    config, member_table = _replay_membership(stored)
     changes: list[ConfChange] = []
-    if members.is_joint():
+    if config.is_joint():
         changes.append(ConfChange())
-        members = apply_change(members, changes[-1])
+        config = apply_change(config, changes[-1])
     changes.append(
-        _conf_change(ConfChangeKind.ADD_VOTER, own_id, encode_members({own_id: local_member}))
+        _build_conf_change(ConfChangeKind.ADD_VOTER, own_id, encode_members({own_id: local_member}))
     )
-    others = (members.all_members() | set(roster.members)) - {own_id}
-    changes.extend(_conf_change(ConfChangeKind.REMOVE, other) for other in sorted(others))
+    others = (config.all_members() | set(member_table.members)) - {own_id}
+    changes.extend(_build_conf_change(ConfChangeKind.REMOVE, other) for other in sorted(others))
     return changes
 
 
-def _replay_membership(stored: StoredLog) -> tuple[Configuration, Roster]:
-    """Return the configuration and roster after applying every conf change in the log."""
-    members = from_conf_state(stored.snapshot.meta.conf)
-    roster = decode_roster(stored.snapshot.encoded_roster)
+def _replay_membership(stored: StoredLog) -> tuple[Configuration, MemberTable]:
+    """Return the configuration and member table after applying every conf change in the log."""
+    config = from_conf_state(stored.snapshot.meta.conf)
+    member_table = decode_member_table(stored.snapshot.encoded_member_table)
     for entry in stored.entries:
         if entry.kind is EntryKind.CONF_CHANGE and entry.index > stored.snapshot.meta.index:
             conf_change = decode_conf_change(entry.data)
-            members, roster = apply_change(members, conf_change), roster.after(conf_change)
-    return members, roster
+            config, member_table = (
+                apply_change(config, conf_change),
+                member_table.apply(conf_change),
+            )
+    return config, member_table
 
 
-def _conf_change(kind: ConfChangeKind, raft_id: int, context: bytes = b"") -> ConfChange:
+def _build_conf_change(kind: ConfChangeKind, raft_id: int, context: bytes = b"") -> ConfChange:
     return ConfChange(changes=(ConfChangeSingle(kind=kind, id=raft_id),), context=context)
 
 

@@ -32,16 +32,19 @@ def decompress(entry: Entry) -> Entry:
     return Entry(entry.term, entry.index, entry.kind, zlib.decompress(entry.data), entry.key)
 
 
-def data_bytes(entry: Entry) -> int:
+def uncompressed_size(entry: Entry) -> int:
     """Return the uncompressed length of an entry's data."""
     return entry.size_bytes if isinstance(entry, CompressedEntry) else len(entry.data)
 
 
-def decompress_within(entries: list[Entry], max_bytes: int) -> list[Entry]:
-    """Return the longest prefix within max_bytes, decompressed; at least one entry, if any."""
+def decompress_entries(entries: list[Entry], max_bytes: int) -> list[Entry]:
+    """Decompress and return the leading entries whose total size fits in `max_bytes`.
+
+    The first entry is always included, even if it is larger.
+    """
     size, count = 0, 0
     for entry in entries:
-        size += ENTRY_OVERHEAD_BYTES + data_bytes(entry) + len(entry.key)
+        size += ENTRY_OVERHEAD_BYTES + uncompressed_size(entry) + len(entry.key)
         if size > max_bytes and count:
             break
         count += 1

@@ -13,7 +13,7 @@ from manager.consensus.driver import RaftDriver
 from manager.consensus.inbound import Inbound
 from manager.consensus.leadership import LeaderState, LeaderTracker
 from manager.consensus.log_cache import LogCache
-from manager.consensus.member_table import MemberAddress, Roster, decode_roster
+from manager.consensus.member_table import MemberAddress, MemberTable, decode_member_table
 from manager.consensus.membership import MembershipManager
 from manager.consensus.proposals import PendingProposals
 from manager.consensus.settings import ConsensusSettings
@@ -64,7 +64,7 @@ class Consensus:
         self._machine = machine
         self._clock = clock
         self._cache = LogCache(stored)
-        self._raft = Raft(_raft_config(stored.raft_id, random_below, settings), self._cache)
+        self._raft = Raft(_build_raft_config(stored.raft_id, random_below, settings), self._cache)
         self._proposals = PendingProposals()
         self._leadership = LeaderTracker()
         self._barriers = self._create_barriers(random_below)
@@ -100,7 +100,7 @@ class Consensus:
             self._barriers,
             apply_conf_change=self._raft.apply_conf_change,
             deliver=self._deliver,
-            on_roster=self._on_roster,
+            on_member_table=self._on_member_table,
             on_applied=self._on_applied,
         )
 
@@ -134,7 +134,7 @@ class Consensus:
             proposals=self._proposals,
             leadership=self._leadership,
             inbound=self._inbound,
-            roster=lambda: self._applier.roster,
+            member_table=lambda: self._applier.member_table,
             wake=self._driver.wake,
             clock=self._clock,
             settings=self._settings,
@@ -253,7 +253,7 @@ class Consensus:
     # Implementation of `TransportEvents`
 
     def on_unreachable(self, raft_id: int) -> None:
-        """Report to consensus that messages to a member were lost."""
+        """Report to the Raft core that messages to a member were lost."""
         self._raft.report_unreachable(raft_id)
         self._driver.wake()
 
@@ -290,16 +290,16 @@ class Consensus:
         chunks = [chunk async for chunk in self._snapshots.read_chunks(snapshot)]
         install = await asyncio.to_thread(self._machine.load, chunks)
         install(snapshot.meta.index)
-        self._applier.on_restored(snapshot.meta, decode_roster(snapshot.encoded_roster))
+        self._applier.on_restored(snapshot.meta, decode_member_table(snapshot.encoded_member_table))
         await self._snapshots.on_received(snapshot)
 
-    def _capture_state(self) -> tuple[SnapshotMeta, Roster, Iterator[bytes]]:
-        return self._applier.last_applied, self._applier.roster, self._machine.snapshot()
+    def _capture_state(self) -> tuple[SnapshotMeta, MemberTable, Iterator[bytes]]:
+        return self._applier.last_applied, self._applier.member_table, self._machine.snapshot()
 
     def _is_snapshot_outdated(self, snapshot: Snapshot) -> bool:
         conf = snapshot.meta.conf
         in_snapshot = {*conf.voters, *conf.voters_outgoing, *conf.learners}
-        return not in_snapshot.issuperset(self._applier.roster.members)
+        return not in_snapshot.issuperset(self._applier.member_table.members)
 
     def _deliver(self, message: Message) -> None:
         self._driver.deliver(message)
@@ -345,10 +345,10 @@ class Consensus:
         if self._is_only_voter and not self._leadership.state.is_ready_leader:
             self._campaign_as_only_voter()
 
-    def _on_roster(self, roster: Roster) -> None:
-        self._inbound.on_roster(roster)
+    def _on_member_table(self, member_table: MemberTable) -> None:
+        self._inbound.on_member_table(member_table)
         self._is_only_voter = self._raft.status().conf.voters == (self._raft_id,)
-        if self._raft_id in roster.removed:
+        if self._raft_id in member_table.removed:
             self._mark_removed()
 
     def _campaign_as_only_voter(self) -> None:
@@ -367,7 +367,7 @@ class Consensus:
             self._failure.set_exception(error)
 
 
-def _raft_config(
+def _build_raft_config(
     raft_id: int, random_below: Callable[[int], int], settings: ConsensusSettings
 ) -> MemberConfig:
     return MemberConfig(

@@ -8,7 +8,7 @@ import structlog
 
 from api.errors import Conflict, Forbidden, InvalidArgument
 from manager.consensus.applier import Applier
-from manager.consensus.member_table import Roster
+from manager.consensus.member_table import MemberTable
 from manager.core.raft.messages import Message, MessageKind, SnapshotMeta
 from manager.core.raft.raft import Raft
 from manager.ports.raft_storage import RaftStorage, StoredSnapshot
@@ -65,9 +65,9 @@ class Inbound:
         """
         if receiver != self._raft_id:
             raise WrongMember(receiver)
-        roster = self._applier.roster
+        member_table = self._applier.member_table
         self._reject_if_removed(sender)
-        member = roster.members.get(sender)
+        member = member_table.members.get(sender)
         if member is not None and node_id and member.node_id != node_id:
             raise Forbidden(f"raft member {sender} is not node {node_id}")
         if address and sender != self._raft_id and self.address(sender) != address:
@@ -117,22 +117,25 @@ class Inbound:
         assert received.meta == meta, "the accepted snapshot is not the received one"
         return received
 
-    def on_roster(self, roster: Roster) -> None:
-        """Update the transport's addresses, keeping those announced by members not yet applied."""
+    def on_member_table(self, member_table: MemberTable) -> None:
+        """Update the transport's addresses from a new member table.
+
+        An address that a peer announced in its greeting takes precedence until the table has it.
+        """
         self._announced_addresses = {
             sender: address
             for sender, address in self._announced_addresses.items()
-            if sender not in roster.removed and roster.address(sender) != address
+            if sender not in member_table.removed and member_table.address(sender) != address
         }
-        self._transport.set_addresses({**roster.addresses(), **self._announced_addresses})
+        self._transport.set_addresses({**member_table.addresses(), **self._announced_addresses})
 
     def address(self, raft_id: int) -> str | None:
-        """Return the address that a member announced, or else its address in the roster."""
-        return self._announced_addresses.get(raft_id) or self._applier.roster.address(raft_id)
+        """Return the address that a member announced, or else its address in the member table."""
+        return self._announced_addresses.get(raft_id) or self._applier.member_table.address(raft_id)
 
     def changed_addresses(self) -> dict[int, str]:
-        """Return the announced addresses that differ from the roster, by Raft id."""
-        members = self._applier.roster.members
+        """Return the announced addresses that differ from the member table, by Raft id."""
+        members = self._applier.member_table.members
         return {
             sender: address
             for sender, address in self._announced_addresses.items()
@@ -144,17 +147,17 @@ class Inbound:
         return self._clock.now_s() - self._last_contact_s.get(raft_id, float("-inf")) <= seconds
 
     def _reject_if_removed(self, sender: int) -> None:
-        if sender in self._applier.roster.removed:
+        if sender in self._applier.member_table.removed:
             raise MemberRemoved(sender)
 
     async def _drop_unused_snapshot(self) -> None:
-        """Delete an earlier snapshot that consensus did not use."""
+        """Delete a previously staged snapshot that the Raft core did not accept."""
         if self._staged is not None and not self._raft.has_ready():
             received, self._staged = self._staged, None
             await self._storage.drop(received.handle)
 
     async def _stage_snapshot(
-        self, meta: SnapshotMeta, encoded_roster: bytes, chunks: AsyncIterator[bytes]
+        self, meta: SnapshotMeta, encoded_member_table: bytes, chunks: AsyncIterator[bytes]
     ) -> StoredSnapshot:
         handle, count = await self._storage.stage_snapshot(), 0
         try:
@@ -165,5 +168,5 @@ class Inbound:
             await self._storage.drop(handle)
             raise
         return StoredSnapshot(
-            meta=meta, encoded_roster=encoded_roster, chunk_count=count, handle=handle
+            meta=meta, encoded_member_table=encoded_member_table, chunk_count=count, handle=handle
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from manager.consensus.compression import compress, data_bytes, decompress_within
+from manager.consensus.compression import compress, decompress_entries, uncompressed_size
 from manager.core.raft.errors import SnapshotUnavailable
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import Entry, Snapshot
@@ -29,7 +29,7 @@ class LogCache(MemoryLog):
     def __init__(self, stored: StoredLog) -> None:
         super().__init__(
             hard_state=stored.hard_state,
-            snapshot=Snapshot(meta=stored.snapshot.meta, data=stored.snapshot.encoded_roster),
+            snapshot=Snapshot(meta=stored.snapshot.meta, data=stored.snapshot.encoded_member_table),
             entries=stored.entries,
             start=stored.start,
         )
@@ -53,8 +53,8 @@ class LogCache(MemoryLog):
         return snapshot
 
     def entries(self, lo: int, hi: int, max_bytes: int) -> list[Entry]:
-        """Return entries lo to hi-1 within max_bytes, at least one."""
-        return decompress_within(super().entries(lo, hi, max_bytes), max_bytes)
+        """Return the entries with lo <= index < hi, limited to `max_bytes` but at least one."""
+        return decompress_entries(super().entries(lo, hi, max_bytes), max_bytes)
 
     def append(self, entries: Sequence[Entry]) -> None:
         """Append entries, first truncating the log at the index of the first new entry."""
@@ -66,7 +66,7 @@ class LogCache(MemoryLog):
     def size_between(self, after: int, to: int) -> int:
         """Return the uncompressed size of the entries with after < index <= to."""
         base = self._start_index
-        return sum(data_bytes(entry) for entry in self._entries[after - base : to - base])
+        return sum(uncompressed_size(entry) for entry in self._entries[after - base : to - base])
 
     def _compress_old(self, max_count: int) -> None:
         """Compress up to `max_count` of the oldest uncompressed entries, excluding the tail."""

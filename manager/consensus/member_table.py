@@ -1,4 +1,8 @@
-"""The roster: each Raft member's node id and address, replicated in conf change contexts."""
+"""The member table maps each Raft id to a node id and an address.
+
+The table is replicated: each conf change carries its new or updated members in its context, and
+each snapshot carries the whole table.
+"""
 
 from __future__ import annotations
 
@@ -10,13 +14,13 @@ from manager.core.raft.messages import ConfChange, ConfChangeKind
 
 
 class MemberAddress(msgspec.Struct, frozen=True, array_like=True):
-    """A member's node and address, `host:port`."""
+    """A member's node id and its address (`host:port`)."""
 
     node_id: str
     address: str
 
 
-class Roster(msgspec.Struct, frozen=True, array_like=True):
+class MemberTable(msgspec.Struct, frozen=True, array_like=True):
     """The members by Raft id, and the ids of removed members, which may never rejoin."""
 
     members: dict[int, MemberAddress] = msgspec.field(name="seats", default_factory=dict)
@@ -36,18 +40,18 @@ class Roster(msgspec.Struct, frozen=True, array_like=True):
         matches = (raft_id for raft_id, member in self.members.items() if member.node_id == node_id)
         return next(matches, None)
 
-    def after(self, change: ConfChange) -> Roster:
-        """Return the roster with a conf change applied."""
+    def apply(self, change: ConfChange) -> MemberTable:
+        """Return a new table with the conf change applied."""
         members = {**self.members, **decode_members(change.context)}
         removed = {single.id for single in change.changes if single.kind is ConfChangeKind.REMOVE}
         remaining = {
             raft_id: member for raft_id, member in members.items() if raft_id not in removed
         }
-        return Roster(members=remaining, removed=self.removed | removed)
+        return MemberTable(members=remaining, removed=self.removed | removed)
 
 
 _MEMBERS = msgspec.msgpack.Decoder(dict[int, MemberAddress])
-_ROSTER = msgspec.msgpack.Decoder(Roster)
+_MEMBER_TABLE = msgspec.msgpack.Decoder(MemberTable)
 
 
 def encode_members(members: Mapping[int, MemberAddress]) -> bytes:
@@ -60,11 +64,11 @@ def decode_members(context: bytes) -> dict[int, MemberAddress]:
     return _MEMBERS.decode(context) if context else {}
 
 
-def encode_roster(roster: Roster) -> bytes:
-    """Return a roster as bytes, for a snapshot's metadata."""
-    return msgspec.msgpack.encode(roster)
+def encode_member_table(member_table: MemberTable) -> bytes:
+    """Encode a member table for storage in a snapshot's metadata."""
+    return msgspec.msgpack.encode(member_table)
 
 
-def decode_roster(data: bytes) -> Roster:
-    """Return the roster of a snapshot. Errors: msgspec.DecodeError."""
-    return _ROSTER.decode(data) if data else Roster()
+def decode_member_table(data: bytes) -> MemberTable:
+    """Decode the member table of a snapshot. Errors: msgspec.DecodeError."""
+    return _MEMBER_TABLE.decode(data) if data else MemberTable()

@@ -11,11 +11,11 @@ from api.cluster_errors import QuorumLoss
 from api.errors import Conflict, NotFound, Unavailable
 from manager.consensus.inbound import Inbound
 from manager.consensus.leadership import LeaderTracker
-from manager.consensus.member_table import MemberAddress, Roster, encode_members
+from manager.consensus.member_table import MemberAddress, MemberTable, encode_members
 from manager.consensus.proposals import PendingProposals
 from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.errors import ProposalDropped
-from manager.core.raft.messages import ConfChange, ConfChangeKind, ConfChangeSingle
+from manager.core.raft.messages import NONE, ConfChange, ConfChangeKind, ConfChangeSingle
 from manager.core.raft.raft import Raft
 from manager.core.raft.status import PeerStatus, ProgressKind
 from manager.ports.members import RaftMember
@@ -40,7 +40,7 @@ class MembershipManager:
         proposals: PendingProposals,
         leadership: LeaderTracker,
         inbound: Inbound,
-        roster: Callable[[], Roster],
+        member_table: Callable[[], MemberTable],
         wake: Callable[[], None],
         clock: Clock,
         settings: ConsensusSettings,
@@ -51,7 +51,7 @@ class MembershipManager:
         self._proposals = proposals
         self._leadership = leadership
         self._inbound = inbound
-        self._roster = roster
+        self._member_table = member_table
         self._wake = wake
         self._clock = clock
         self._settings = settings
@@ -65,7 +65,7 @@ class MembershipManager:
     @property
     def removed(self) -> frozenset[int]:
         """The Raft ids of the removed members."""
-        return self._roster().removed
+        return self._member_table().removed
 
     def list_local(self) -> Sequence[RaftMember]:
         """Return the members in this manager's log; only the leader knows their progress."""
@@ -80,7 +80,7 @@ class MembershipManager:
                 is_learner=raft_id in status.conf.learners,
                 match_index=status.peers[raft_id].match if raft_id in status.peers else 0,
             )
-            for raft_id, member in sorted(self._roster().members.items())
+            for raft_id, member in sorted(self._member_table().members.items())
         ]
 
     def resolve(self, raft_id: int) -> str:
@@ -95,11 +95,11 @@ class MembershipManager:
 
         Idempotent. Errors: NotLeader, NotDone, OutcomeUnknown, Conflict.
         """
-        roster = self._roster()
-        if raft_id in roster.removed:
+        member_table = self._member_table()
+        if raft_id in member_table.removed:
             raise Conflict(f"raft member {raft_id} was removed: join with a new one")
-        previous_id = roster.find_raft_id(member.node_id)
-        if previous_id == raft_id and roster.members[raft_id] == member:
+        previous_id = member_table.find_raft_id(member.node_id)
+        if previous_id == raft_id and member_table.members[raft_id] == member:
             return
         if previous_id is not None and previous_id != raft_id:
             await self.remove(previous_id)
@@ -116,7 +116,7 @@ class MembershipManager:
         """
         if not self._leadership.state.is_ready_leader:
             raise NotLeader
-        if raft_id not in self._roster().members:
+        if raft_id not in self._member_table().members:
             return
         while not self._keeps_quorum_without(raft_id):
             if not self._is_newly_elected:
@@ -145,7 +145,7 @@ class MembershipManager:
         try:
             async with asyncio.timeout(self._contact_timeout_s):
                 async for state in self._leadership.changes():
-                    if state.leader not in {0, self._raft_id}:
+                    if state.leader not in {NONE, self._raft_id}:
                         return
         except TimeoutError as error:
             raise Unavailable("no other manager took over leadership") from error
@@ -167,7 +167,7 @@ class MembershipManager:
             if peer.is_learner and self._is_caught_up(raft_id, peer, status.last_index):
                 await self._commit_conf_change(ConfChangeKind.ADD_VOTER, raft_id, None)
                 return
-        for raft_id, member in self._roster().members.items():
+        for raft_id, member in self._member_table().members.items():
             address = self._inbound.changed_addresses().get(raft_id)
             if raft_id == self._raft_id:
                 address = self._local_member.address

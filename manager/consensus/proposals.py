@@ -6,8 +6,7 @@ import asyncio
 from collections.abc import Coroutine, Sequence
 
 from manager.core.raft.messages import Entry, EntryId, SnapshotMeta
-from manager.core.raft.proposals import ProposalOutcome
-from manager.core.raft.proposals import ProposalTracker as Places
+from manager.core.raft.proposals import ProposalOutcome, ProposalTracker
 from manager.ports.outcomes import NotDone, OutcomeUnknown
 
 _Waiter = asyncio.Future[None]
@@ -24,11 +23,11 @@ class PendingProposals:
     """The proposals of this member whose outcome is not known yet."""
 
     def __init__(self) -> None:
-        self._tracker: Places[_Waiter] = Places()
+        self._tracker: ProposalTracker[_Waiter] = ProposalTracker()
         self._deadline_s: float | None = None
 
     def wait(self, entry_id: EntryId) -> Coroutine[None, None, int]:
-        """Register a proposal; return a coroutine that gives its index once applied.
+        """Register a proposal; return a coroutine that returns its index once it is applied.
 
         Errors:  Superseded, OutcomeUnknown.
         """

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-MAX_ENTRY_BYTES = 3 << 19
+MAX_ENTRY_BYTES = 1536 << 10
 """Maximum size of an entry. The store rejects commands above 1.5 MiB before proposing them."""
 
 

@@ -11,14 +11,14 @@ from dataclasses import replace
 import structlog
 
 from manager.consensus.log_cache import LogCache
-from manager.consensus.member_table import Roster, encode_roster
+from manager.consensus.member_table import MemberTable, encode_member_table
 from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.messages import EntryId, SnapshotMeta
 from manager.ports.raft_storage import RaftStorage, StoredSnapshot
 
 log = structlog.get_logger(__name__)
 
-CaptureState = Callable[[], tuple[SnapshotMeta, Roster, Iterator[bytes]]]
+CaptureState = Callable[[], tuple[SnapshotMeta, MemberTable, Iterator[bytes]]]
 
 
 class Snapshots:
@@ -32,7 +32,7 @@ class Snapshots:
         current: StoredSnapshot,
         capture: CaptureState,
     ) -> None:
-        """`capture` returns the applied index, the roster, and the encoded state in chunks."""
+        """`capture` returns the applied index, the member table, and the state in chunks."""
         self._storage = storage
         self._cache = cache
         self._settings = settings
@@ -78,21 +78,23 @@ class Snapshots:
     async def take(self) -> None:
         """Take a snapshot and compact the log, unless the newest snapshot is up to date."""
         async with self._snapshot_lock:
-            meta, roster, chunks = self._capture()
+            meta, member_table, chunks = self._capture()
             if meta.index > self.current.meta.index:
-                await self._store(meta, roster, chunks)
+                await self._store(meta, member_table, chunks)
                 await self._compact()
 
-    async def _store(self, meta: SnapshotMeta, roster: Roster, chunks: Iterator[bytes]) -> None:
+    async def _store(
+        self, meta: SnapshotMeta, member_table: MemberTable, chunks: Iterator[bytes]
+    ) -> None:
         handle, count = await self._storage.stage_snapshot(), 0
         while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
             await self._storage.write_chunk(handle, count, chunk)
             count += 1
-        stored = StoredSnapshot(meta, encode_roster(roster), count, handle)
+        stored = StoredSnapshot(meta, encode_member_table(member_table), count, handle)
         if not await self._storage.save_snapshot(stored) or meta.index <= self.current.meta.index:
             await self._storage.drop(handle)
             return
-        self._cache.create_snapshot(meta.index, meta.conf, stored.encoded_roster)
+        self._cache.create_snapshot(meta.index, meta.conf, stored.encoded_member_table)
         log.info("raft.dump_taken", index=meta.index, pieces=count)
         await self._set_current(stored)
 
@@ -133,9 +135,16 @@ class Snapshots:
             await self._storage.compact(EntryId(index=index, term=term))
 
     def _compaction_index(self) -> int:
-        """Return the last index to delete: keep a tail, and all entries after pinned snapshots."""
-        end = self.current.meta.index
-        index = max(end - self._settings.trailing_entries, self._cache.first_index() - 1)
-        while index < end and self._cache.size_between(index, end) > self._settings.trailing_bytes:
-            index += max(1, (end - index) // 2)
+        """Return the last index to delete.
+
+        The trailing entries are kept for slow followers, as are all entries after a pinned
+        snapshot.
+        """
+        snapshot_index = self.current.meta.index
+        index = max(snapshot_index - self._settings.trailing_entries, self._cache.first_index() - 1)
+        while (
+            index < snapshot_index
+            and self._cache.size_between(index, snapshot_index) > self._settings.trailing_bytes
+        ):
+            index += max(1, (snapshot_index - index) // 2)
         return min([index, *self._pinned_indexes.values()])

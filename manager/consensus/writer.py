@@ -32,11 +32,11 @@ class LogWriter:
     ) -> None:
         """Create a writer.
 
-        cache:         the log in memory, updated after each write to disk.
+        cache:                 the log in memory, updated after each write to disk.
         take_staged_snapshot:  returns a received snapshot whose chunks are already on disk.
-        restore:       loads a received snapshot into the state machine, once it is durable and
-                       before its responses are sent.
-        on_responded:  called when the responses to a write have been delivered.
+        restore:               loads a received snapshot into the state machine, once it is durable
+                               and before its responses are sent.
+        on_responded:          called when the responses to a write have been delivered.
         """
         self._log = log
         self._cache = cache
@@ -82,7 +82,7 @@ class LogWriter:
     async def _write(self, messages: Sequence[Message]) -> None:
         if not any(self._needs_write(message) for message in messages):
             return
-        snapshot, entries = merge(messages)
+        snapshot, entries = merge_writes(messages)
         stored = self._take_staged_snapshot(snapshot.meta) if snapshot else None
         hard_state = self._latest_hard_state
         await self._log.write(WriteBatch(entries=entries, hard_state=hard_state, snapshot=stored))
@@ -104,7 +104,7 @@ class LogWriter:
             self._deliver(response)
 
 
-def merge(messages: Sequence[Message]) -> tuple[Snapshot | None, list[Entry]]:
+def merge_writes(messages: Sequence[Message]) -> tuple[Snapshot | None, list[Entry]]:
     """Merge several writes into one: the last snapshot, and the entries after it.
 
     Where entries overlap, the later write truncates the earlier write.

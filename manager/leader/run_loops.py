@@ -33,7 +33,7 @@ class LeadershipTerms(Protocol):
         ...
 
 
-class Term:
+class TermLoops:
     """The loops of one leadership term, and a `close` callback for when the term ends."""
 
     def __init__(self, loops: Mapping[str, Loop], close: Callable[[], None]) -> None:
@@ -42,7 +42,7 @@ class Term:
 
 
 async def run_leader_loops(
-    terms: LeadershipTerms, start_term: Callable[[], Term], clock: Clock
+    terms: LeadershipTerms, start_term: Callable[[], TermLoops], clock: Clock
 ) -> None:
     """Run the leader's loops whenever this manager is the leader, until cancelled.
 
@@ -59,7 +59,7 @@ async def run_leader_loops(
             log.info("leader.stepped_down", term=term_number)
 
 
-async def _run_term(term: Term, deposed: Awaitable[None], clock: Clock) -> None:
+async def _run_term(term: TermLoops, deposed: Awaitable[None], clock: Clock) -> None:
     async with asyncio.TaskGroup() as group:
         tasks = [
             group.create_task(_supervise(name, loop, clock)) for name, loop in term.loops.items()

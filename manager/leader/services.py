@@ -14,7 +14,7 @@ from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
-from manager.leader.run_loops import Loop, Term
+from manager.leader.run_loops import Loop, TermLoops
 from manager.leader.service_loops import create_service_loops
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
@@ -56,7 +56,7 @@ class LeaderEnv:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaderServices:
-    """The services of one term that gRPC methods and routes call, and all loops by name."""
+    """The components of one term that gRPC methods and routes call, and its loops by name."""
 
     sessions: AgentSessions
     dispatch: DispatchLoop
@@ -74,7 +74,7 @@ class CurrentLeaderServices:
         self._env = env
         self._services: LeaderServices | None = None
 
-    def start_term(self) -> Term:
+    def start_term(self) -> TermLoops:
         """Create the services of a new term. They are current until the term is closed."""
         self._services = services = _create_services(self._env)
 
@@ -83,9 +83,9 @@ class CurrentLeaderServices:
             services.log_broker.close()
             services.sessions.close()
 
-        return Term(services.loops, close)
+        return TermLoops(services.loops, close)
 
-    def getter(self, select: Callable[[LeaderServices], T]) -> Callable[[], T | None]:
+    def create_getter(self, select: Callable[[LeaderServices], T]) -> Callable[[], T | None]:
         """Return a getter for one component of the current term; it returns None on a follower."""
         return lambda: None if self._services is None else select(self._services)
 

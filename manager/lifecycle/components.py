@@ -17,7 +17,7 @@ from manager.adapters.membership_client import MembershipClient
 from manager.consensus.consensus import Consensus
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import WatchFilter
-from manager.leader.run_loops import Term, run_leader_loops
+from manager.leader.run_loops import TermLoops, run_leader_loops
 from manager.ports.proposer import Proposer
 from manager.ports.raft_storage import RaftStorage
 from manager.routes.local_call import serve_local
@@ -37,8 +37,8 @@ from process.clock import Clock
 from process.tasks import wait_first
 
 _TRANSFER_TIMEOUT_S = 1.5
-# How long a removed manager keeps running: long enough for its daemon to stop it after a demotion,
-# and for it to respond to a leave request.
+# How long a removed manager keeps running. This gives the node's daemon time to stop it after a
+# demotion, and lets the manager respond to a pending leave request.
 _EXIT_DELAY_S = 10.0
 # A standalone manager rejoins when it is restarted. An operator who removes it permanently has
 # this long to stop it.
@@ -75,7 +75,7 @@ class ManagerComponents:
     open_channel: Callable[[str], grpc.aio.Channel]
     app: ASGIApp
     grpc_services: GrpcServices
-    start_term: Callable[[], Term]
+    start_term: Callable[[], TermLoops]
 
     @property
     def node_id(self) -> str:
@@ -121,14 +121,14 @@ class ManagerComponents:
         raise RemovedFromCluster
 
     async def _enter_cluster(self) -> None:
-        """Join or initialise the cluster, and wait until a new member has the cluster object."""
-        log, options = self.bootstrap.log, self.options
-        if log.is_joining:
+        """Join or initialise the cluster. A new member then waits to receive the cluster object."""
+        raft_log, options = self.bootstrap.log, self.options
+        if raft_log.is_joining:
             await join_cluster(
                 self.membership_client,
                 options.join,
-                log.stored.raft_id,
-                log.local_member,
+                raft_log.stored.raft_id,
+                raft_log.local_member,
                 self.clock,
             )
         if self.bootstrap.first_change is not None:
@@ -136,7 +136,7 @@ class ManagerComponents:
             await self.store.update(self.bootstrap.first_change)
         # A restarted standalone manager also has `options.join` set, but must not wait here: it has
         # to serve its API even without a quorum.
-        is_new = log.is_joining or not options.peers
+        is_new = raft_log.is_joining or not options.peers
         if options.init or (options.join and is_new):
             await self._wait_for_cluster_object()
 

@@ -17,9 +17,9 @@ from manager.server.listeners import (
     listen_on_socket,
     serve_http,
 )
-from manager.standalone.api import DockerApiApp, HealthOnlyApp, bootstrap_app
+from manager.standalone.api import DockerApiApp, HealthOnlyApp, create_bootstrap_app
 from manager.standalone.bootstrap import choose_start_mode, load_init_config
-from manager.standalone.unlock import unlock_by_file
+from manager.standalone.unlock import unlock_from_file
 from manager.startup.autolock import Unlocker
 from manager.startup.gc_tuning import tuned_gc
 from manager.startup.options import InitConfig, ManagerOptions
@@ -55,7 +55,7 @@ async def run_process(
              others if it cannot continue; RemovedFromCluster.
     """
     unlocker = Unlocker(state.keys)
-    api = SwitchableApp(bootstrap_app() if options.health else unlocker.app)
+    api = SwitchableApp(create_bootstrap_app() if options.health else unlocker.app)
     async with AsyncExitStack() as stack:
         stack.callback(state.roll_back)
         # The health port opens first: liveness probes must pass while a manager waits to join.
@@ -114,6 +114,7 @@ async def _wait_unlocked(unlocker: Unlocker, options: ManagerOptions, clock: Clo
     """Wait until a client's request, or the key in a file, unlocks the keys."""
     if options.unlock_key_file is not None:
         await wait_first(
-            unlocker.opened.wait(), unlock_by_file(options.unlock_key_file, unlocker.unlock, clock)
+            unlocker.opened.wait(),
+            unlock_from_file(options.unlock_key_file, unlocker.unlock, clock),
         )
     return await unlocker.opened.wait()

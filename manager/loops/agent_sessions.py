@@ -43,11 +43,11 @@ from process.error_groups import first_error
 
 log = structlog.get_logger(__name__)
 
-# How long after its connection breaks a node is marked down. A restarting agent reconnects sooner.
+# A node is marked down this long after its connection breaks. A restarting agent reconnects sooner.
 LOST_GRACE_S = 3.5
 _CHECK_INTERVAL_S = 0.5
 _MIN_SLEEP_S = 0.01
-_NS = 1_000_000_000
+_NS_PER_S = 1_000_000_000
 
 
 class NoSession(NotFound):
@@ -79,6 +79,7 @@ class AgentSessions:
         is_host_up: returns whether the host at an address is up, even if its daemon is not.
         """
         self._is_host_up = is_host_up
+        # The (node id, session id) of each broken connection whose host has yet to be probed.
         self._disconnected: list[tuple[str, str]] = []
         self._node_id = node_id
         self._unreachable_managers = unreachable_managers
@@ -94,12 +95,12 @@ class AgentSessions:
 
     @property
     def period_s(self) -> float:
-        """Seconds from one heartbeat to the next."""
+        """The heartbeat period, in seconds."""
         return self._table.period_s
 
     async def run(self) -> None:
         """Expire sessions, and send session messages on store changes, until cancelled."""
-        await self._expect_live_nodes()
+        await self._mark_live_nodes_unknown()
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._watch_store())
@@ -158,7 +159,7 @@ class AgentSessions:
         await self._update_nodes([node_id], pause_if_current)
 
     def has(self, node_id: str) -> bool:
-        """Return whether a node has a session, even with a broken connection."""
+        """Return whether a node has a session, even if its connection is broken."""
         return self._table.has(node_id)
 
     def attach(
@@ -183,20 +184,20 @@ class AgentSessions:
         mailbox = self._mailboxes[node_id]
         last: SessionInfo | None = None
         while True:
-            info = self._session_info(node_id)
+            info = self._build_session_info(node_id)
             if info != last:
                 yield info
                 last = info
             await mailbox.wait()
 
-    def _session_info(self, node_id: str) -> SessionInfo:
+    def _build_session_info(self, node_id: str) -> SessionInfo:
         view = self._store.view()
         node = view.nodes.get(node_id)
         if node is None:
             raise NoSession
-        return build_session_info(node, self._cluster_info(view))
+        return build_session_info(node, self._get_cluster_info(view))
 
-    def _cluster_info(self, view: View) -> ClusterSessionInfo:
+    def _get_cluster_info(self, view: View) -> ClusterSessionInfo:
         """Return the session info that all nodes share, cached until its inputs change."""
         cluster = _get_cluster_or_default(view)
         managers = view.nodes.by(membership="manager")
@@ -212,7 +213,7 @@ class AgentSessions:
 
     def _configured_period_s(self) -> float:
         configured_ns = _get_cluster_or_default(self._store.view()).spec.Dispatcher.HeartbeatPeriod
-        return (configured_ns if configured_ns > 0 else DEFAULT_HEARTBEAT_NS) / _NS
+        return (configured_ns if configured_ns > 0 else DEFAULT_HEARTBEAT_NS) / _NS_PER_S
 
     async def _watch_store(self) -> None:
         """Notify the sessions of changes."""
@@ -249,7 +250,7 @@ class AgentSessions:
         if mailbox is not None:
             mailbox.close(NoSession())
 
-    async def _expect_live_nodes(self) -> None:
+    async def _mark_live_nodes_unknown(self) -> None:
         """Mark live nodes as unknown, and give each a deadline to register with this leader."""
         now_s = self._clock.now_s()
         expected = [node for node in self._store.view().nodes if is_live(node)]
@@ -311,8 +312,8 @@ class AgentSessions:
         def change(tx: Transaction) -> None:
             for node_id in node_ids:
                 node = tx.nodes.get(node_id)
-                if node is not None and (after := update(node)) is not node:
-                    tx.nodes.update(after)
+                if node is not None and (updated := update(node)) is not node:
+                    tx.nodes.update(updated)
 
         if node_ids:
             await self._store.update(change)

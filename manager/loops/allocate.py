@@ -41,6 +41,7 @@ class AllocateLoop:
         self._clock = clock
         self._allocation = Allocation(store.view())
         self._gateways = GatewayAllocator(store.view(), self._allocation, clock)
+        # These dicts serve as ordered sets of ids.
         self._pending_services: dict[str, None] = {}
         self._pending_tasks: dict[str, None] = {}
         self._pending_nodes: dict[str, None] = {}
@@ -97,15 +98,15 @@ class AllocateLoop:
         """Allocate for the enqueued nodes, services and tasks."""
         if self._pending_nodes:
             nodes, self._pending_nodes = self._pending_nodes, {}
-            await self._store.batch(self._node_changes(nodes))
+            await self._store.batch(self._plan_node_changes(nodes))
         if self._pending_services:
             services, self._pending_services = self._pending_services, {}
-            await self._store.batch(self._service_changes(services))
+            await self._store.batch(self._plan_service_changes(services))
         if gateways := self._gateways.allocate_pending(self._store.view()):
             await self._store.batch(gateways)
         if self._pending_tasks:
             tasks, self._pending_tasks = [*self._pending_tasks], {}
-            await self._store.batch(self._task_change(chunk) for chunk in _chunks(tasks))
+            await self._store.batch(self._build_task_change(chunk) for chunk in _chunks(tasks))
         return _GATEWAY_RETRY_S if self._gateways.is_waiting else NEVER
 
     def _enqueue_services(self, view: View) -> None:
@@ -134,8 +135,11 @@ class AllocateLoop:
         tasks = self._store.view().tasks.by(service=service_id)
         self._pending_tasks.update((task.id, None) for task in tasks if _is_new(task))
 
-    def _service_changes(self, ids: Iterable[str]) -> Iterator[Callable[[Transaction], None]]:
-        """Yield a change that allocates each service's endpoint; record an error if that fails."""
+    def _plan_service_changes(self, ids: Iterable[str]) -> Iterator[Callable[[Transaction], None]]:
+        """Yield one store transaction function per service, which stores its ports and VIPs.
+
+        If the allocation fails, record the error instead.
+        """
         view = self._store.view()
         for service_id in ids:
             service = view.services.get(service_id)
@@ -151,27 +155,27 @@ class AllocateLoop:
                 self._record_failure(service_id, error)
                 self._enqueue_tasks(service_id)
                 continue
-            yield _service_change(service, endpoint)
+            yield _build_service_change(service, endpoint)
 
     def _record_failure(self, service_id: str, error: SkepError) -> None:
         if self._service_errors.get(service_id) != error.message:
             log.warning("service.not_allocated", service_id=service_id, reason=error.message)
         self._service_errors[service_id] = error.message
 
-    def _node_changes(self, ids: Iterable[str]) -> Iterator[Callable[[Transaction], None]]:
+    def _plan_node_changes(self, ids: Iterable[str]) -> Iterator[Callable[[Transaction], None]]:
         view = self._store.view()
         for node_id in ids:
             node = view.nodes.get(node_id)
             if node is None or self._allocation.is_node_allocated(node):
                 continue
             try:
-                yield _node_change(node_id, self._allocation.plan_node(node))
+                yield _build_node_change(node_id, self._allocation.plan_node(node))
             except SkepError as error:
                 if self._node_errors.get(node_id) != error.message:
                     log.warning("node.not_allocated", node_id=node_id, reason=error.message)
                 self._node_errors[node_id] = error.message
 
-    def _task_change(self, ids: list[str]) -> Callable[[Transaction], None]:
+    def _build_task_change(self, ids: list[str]) -> Callable[[Transaction], None]:
         def change(tx: Transaction) -> None:
             for task_id in ids:
                 task = tx.tasks.get(task_id)
@@ -179,13 +183,13 @@ class AllocateLoop:
                     continue
                 service = tx.services.get(task.service_id)
                 if service is not None:
-                    after = self._allocate_task(task, service)
+                    updated = self._allocate_task(task, service)
                 elif not task.service_id:
-                    after = self._allocate_attachment(task)
+                    updated = self._allocate_attachment(task)
                 else:
                     continue
-                if after is not task:
-                    tx.tasks.update(after)
+                if updated is not task:
+                    tx.tasks.update(updated)
 
         return change
 
@@ -215,7 +219,7 @@ def _is_new(task: Task) -> bool:
     return task.status.State is TaskState.NEW and task.desired_state <= TaskState.COMPLETE
 
 
-def _service_change(planned: Service, endpoint: Endpoint) -> Callable[[Transaction], None]:
+def _build_service_change(planned: Service, endpoint: Endpoint) -> Callable[[Transaction], None]:
     def change(tx: Transaction) -> None:
         service = tx.services.get(planned.id)
         if service is not None and service.spec.EndpointSpec == planned.spec.EndpointSpec:
@@ -224,7 +228,7 @@ def _service_change(planned: Service, endpoint: Endpoint) -> Callable[[Transacti
     return change
 
 
-def _node_change(node_id: str, networks: list[TaskNetwork]) -> Callable[[Transaction], None]:
+def _build_node_change(node_id: str, networks: list[TaskNetwork]) -> Callable[[Transaction], None]:
     def change(tx: Transaction) -> None:
         node = tx.nodes.get(node_id)
         if node is not None and node.networks != networks:

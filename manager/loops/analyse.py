@@ -1,7 +1,8 @@
 """Canary analysis: run a rollout's smoke test, Prometheus checks and webhook.
 
-The checks run periodically while a step holds its share, the percentage of traffic that goes to the
-canary. A failed check fails the rollout; an inconclusive check pauses it.
+Each step of a rollout sends a percentage of the traffic, its share, to the canary for some time.
+The checks run periodically during that time. A failed check fails the rollout; an inconclusive
+check pauses it.
 """
 
 from __future__ import annotations
@@ -53,8 +54,8 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_NS = 1e9
-_FULL_SHARE = 100
+_NS_PER_S = 1e9
+_ALL_TRAFFIC_PERCENT = 100
 PASSED = Verdict()
 _SMOKE_POLL_S = 0.5
 
@@ -88,7 +89,8 @@ class AnalysisLoop:
             for rollout in view.rollouts
             if rollout.analysis is not None
             and rollout.analysis.is_required
-            # A global service's canary gets traffic while a step is still starting, maybe for long.
+            # The canary of a global service already gets traffic while a step is starting, which
+            # may take a long time.
             and (counts_failed_checks(rollout) if rollout.is_global else is_monitored(rollout))
         ]
         self._due_s = {service_id: self._due_s.get(service_id, 0.0) for service_id in watched}
@@ -114,7 +116,7 @@ class AnalysisLoop:
         rollout = view.rollouts.get(service_id)
         if rollout is None or rollout.analysis is None:
             return  # the rollout has changed since it was scheduled
-        self._due_s[service_id] = self._clock.now_s() + rollout.analysis.interval_ns / _NS
+        self._due_s[service_id] = self._clock.now_s() + rollout.analysis.interval_ns / _NS_PER_S
         try:
             verdict = await self._evaluate(view, rollout, rollout.analysis)
             if verdict is None:
@@ -131,15 +133,19 @@ class AnalysisLoop:
     async def _evaluate(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict | None:
         """Return the result of the smoke test and the checks; None while the test runs."""
         if needs_smoke_test(rollout):
-            smoke = smoke_verdict(view, rollout, analysis.smoke)
-            self._check_results.record(rollout, smoke_result(analysis.smoke, smoke))
+            smoke_outcome = smoke_verdict(view, rollout, analysis.smoke)
+            self._check_results.record(rollout, smoke_result(analysis.smoke, smoke_outcome))
             # A user may pause before the new tasks are ready to be tested.
-            if smoke is None and not has_started(rollout) and rollout.state is RolloutState.HOLDING:
+            if (
+                smoke_outcome is None
+                and not has_started(rollout)
+                and rollout.state is RolloutState.HOLDING
+            ):
                 await self._store.update(
                     partial(start_smoke_test, rollout=rollout, name=analysis.smoke)
                 )
-            if smoke != PASSED:
-                return smoke
+            if smoke_outcome != PASSED:
+                return smoke_outcome
         try:
             return await self._run_checks(view, rollout, analysis)
         except Exception as error:  # the rollout pauses with a reason, instead of hanging
@@ -162,22 +168,22 @@ class AnalysisLoop:
         return combine(
             [
                 *(outcome.verdict for outcome in outcomes),
-                self._connection_verdict(rollout, analysis),
+                self._get_connection_verdict(rollout, analysis),
             ]
         )
 
-    def _connection_verdict(self, rollout: Rollout, analysis: Analysis) -> Verdict:
+    def _get_connection_verdict(self, rollout: Rollout, analysis: Analysis) -> Verdict:
         """Return the verdict on failed connections; it passes while the canary has no traffic."""
         if analysis.connections is None or not rollout.share:
             return PASSED
-        early = Verdict(is_pending=analysis.connections.is_required)
-        return self._connections.verdicts.get(rollout.id, early)
+        default_verdict = Verdict(is_pending=analysis.connections.is_required)
+        return self._connections.verdicts.get(rollout.id, default_verdict)
 
     async def _run_check(
         self, view: View, rollout: Rollout, analysis: Analysis, check: Check
     ) -> CheckOutcome:
         name = result_name(check)
-        if rollout.share == _FULL_SHARE and uses_stable(check):
+        if rollout.share == _ALL_TRAFFIC_PERCENT and uses_stable(check):
             return skipped_outcome(name, "the old tasks have no traffic to compare with")
         service = view.services.need(rollout.id)
         canary_tasks, stable_tasks = (

@@ -54,23 +54,26 @@ class ConnectionAnalysisLoop:
         await run_controller(self, self._store, self._clock, WatchFilter(ROLLOUTS))
 
     def resync(self, view: View) -> None:
-        """Select the services whose connections are counted; reset counts on a state change."""
-        watched = [
+        """Select the services whose connections the nodes must count.
+
+        The statistics of a rollout are reset whenever its state changes.
+        """
+        rollouts = [
             rollout
             for rollout in view.rollouts
             if not rollout.is_over and rollout.analysis is not None and rollout.analysis.connections
         ]
-        self._reports.services = tuple(rollout.id for rollout in watched)
-        evaluated = {
+        self._reports.services = tuple(rollout.id for rollout in rollouts)
+        since_ns_by_service = {
             rollout.id: rollout.since_ns
-            for rollout in watched
+            for rollout in rollouts
             if is_monitored(rollout) and rollout.share
         }
         for service_id, stats in [*self._stats.items()]:
-            if evaluated.get(service_id) != stats.since_ns:
+            if since_ns_by_service.get(service_id) != stats.since_ns:
                 del self._stats[service_id]
                 self._reports.verdicts.pop(service_id, None)
-        for service_id, since_ns in evaluated.items():
+        for service_id, since_ns in since_ns_by_service.items():
             self._stats.setdefault(service_id, ConnectionStats(since_ns))
 
     def on_event(self, event: StoreEvent) -> None:
@@ -97,13 +100,13 @@ class ConnectionAnalysisLoop:
         if rollout.analysis is None or rollout.analysis.connections is None:
             return
         now_ns = self._now_ns()
-        groups = _group_tasks(view, rollout, rollout.analysis, now_ns)
-        tally = self._reports.tallies.setdefault((service_id, rollout.canary), ConnectionTally())
-        tally.add(self._reports, groups, rollout.share, now_ns)
+        task_groups = _group_tasks(view, rollout, rollout.analysis, now_ns)
+        counts = self._reports.tallies.setdefault((service_id, rollout.canary), ConnectionTally())
+        counts.add(self._reports, task_groups, rollout.share, now_ns)
         stats = self._stats.get(service_id)
         if stats is None or stats.since_ns != rollout.since_ns:
             return
-        verdict = stats.judge(rollout.analysis, self._reports, groups, now_ns)
+        verdict = stats.judge(rollout.analysis, self._reports, task_groups, now_ns)
         self._check_results.record(rollout, stats.result(rollout.analysis.connections))
         self._reports.verdicts[service_id] = verdict
         if verdict.failure:

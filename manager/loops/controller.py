@@ -45,7 +45,8 @@ async def run_controller(
 ) -> None:
     """Pass changes to a controller and let it reconcile, until cancelled.
 
-    An idle controller reconciles immediately; changes that arrive meanwhile are passed on together.
+    An idle controller reconciles immediately after a change. Changes that arrive during a
+    reconciliation are passed to it together afterwards.
     """
     while True:
         try:
@@ -70,13 +71,13 @@ async def _wait_for_events(changes: StoreWatch, clock: Clock, delay_s: float) ->
     if delay_s == NEVER:
         return await anext(changes)
     # `wait_first` cancels the pending read before it returns, so that no event is lost to it.
-    return await wait_first(_next_events(changes), _no_events_after(clock, delay_s))
+    return await wait_first(_next_events(changes), _sleep_without_events(clock, delay_s))
 
 
 async def _next_events(changes: StoreWatch) -> list[StoreEvent]:
     return await anext(changes)
 
 
-async def _no_events_after(clock: Clock, delay_s: float) -> list[StoreEvent]:
+async def _sleep_without_events(clock: Clock, delay_s: float) -> list[StoreEvent]:
     await clock.sleep(delay_s)
     return []

@@ -25,7 +25,7 @@ from process.times import to_api_time
 
 log = structlog.get_logger(__name__)
 
-_NS = 1e9
+_NS_PER_S = 1e9
 _STOPPED_PREFIX = "schedule stopped: "
 
 
@@ -37,7 +37,7 @@ class CronJobLoop:
         self._clock = clock
         self._now_ns = now_ns
         self._schedules: dict[str, CronSchedule] = {}
-        self._to_report: set[str] = set()
+        self._pending_error_updates: set[str] = set()
 
     async def run(self) -> None:
         """Start runs until cancelled."""
@@ -52,14 +52,17 @@ class CronJobLoop:
             self._update_schedule(service)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Reload a changed service's schedule. Task events only wake the loop, for waiting runs."""
+        """Reload the schedule of a changed service.
+
+        A task event only wakes the loop, since a run may be waiting for the previous run to end.
+        """
         if isinstance(event.object, Service):
             self._update_schedule(event.object)
 
     def _update_schedule(self, service: Service) -> None:
         schedule, error_message = _parse_schedule(service)
-        if error_message != _reported_error(service):
-            self._to_report.add(service.id)
+        if error_message != _get_reported_error(service):
+            self._pending_error_updates.add(service.id)
             if error_message:
                 log.warning("schedule.stopped", service_id=service.id, reason=error_message)
         if schedule is None:
@@ -69,10 +72,10 @@ class CronJobLoop:
 
     async def reconcile(self) -> float:
         """Start the runs that are due; return the seconds until the next one."""
-        while self._to_report:
-            service_id = self._to_report.pop()
+        while self._pending_error_updates:
+            service_id = self._pending_error_updates.pop()
             with isolate("service", service_id):
-                await self._store.update(_report_change(service_id))
+                await self._store.update(_build_error_status_change(service_id))
         delay_s, now_ns = NEVER, self._now_ns()
         for service_id, schedule in [*self._schedules.items()]:
             wait_s = RETRY_S
@@ -90,8 +93,8 @@ class CronJobLoop:
             return NEVER
         next_ns = due_ns(schedule, service.job, now_ns)
         if next_ns > now_ns:
-            return (next_ns - now_ns) / _NS
-        if next_ns and await self._store.update(_start_run_change(service_id, schedule)):
+            return (next_ns - now_ns) / _NS_PER_S
+        if next_ns and await self._store.update(_build_start_run_change(service_id, schedule)):
             return 0.0
         return NEVER
 
@@ -110,12 +113,12 @@ def _parse_schedule(service: Service) -> tuple[CronSchedule | None, str]:
         return None, _STOPPED_PREFIX + error.reason
 
 
-def _reported_error(service: Service) -> str:
+def _get_reported_error(service: Service) -> str:
     message = "" if service.update_status is None else service.update_status.Message
     return message if message.startswith(_STOPPED_PREFIX) else ""
 
 
-def _report_change(service_id: str) -> Callable[[Transaction], None]:
+def _build_error_status_change(service_id: str) -> Callable[[Transaction], None]:
     """Return a change that sets or clears the schedule's error in the job's update status."""
 
     def change(tx: Transaction) -> None:
@@ -123,7 +126,7 @@ def _report_change(service_id: str) -> Callable[[Transaction], None]:
         if service is None:
             return
         _, error_message = _parse_schedule(service)
-        if error_message == _reported_error(service):
+        if error_message == _get_reported_error(service):
             return
         status = UpdateStatus(
             State=UpdateState.PAUSED.value, StartedAt=to_api_time(tx.now_ns), Message=error_message
@@ -133,7 +136,9 @@ def _report_change(service_id: str) -> Callable[[Transaction], None]:
     return change
 
 
-def _start_run_change(service_id: str, schedule: CronSchedule) -> Callable[[Transaction], bool]:
+def _build_start_run_change(
+    service_id: str, schedule: CronSchedule
+) -> Callable[[Transaction], bool]:
     """Return a change that starts a run or skips it, and returns whether it did either."""
 
     def change(tx: Transaction) -> bool:
@@ -145,10 +150,10 @@ def _start_run_change(service_id: str, schedule: CronSchedule) -> Callable[[Tran
             task.job_iteration == run.iteration and task.status.State <= TaskState.RUNNING
             for task in tx.tasks.by(service=service_id)
         )
-        after = next_run(schedule, run, is_running=is_running, now_ns=tx.now_ns)
-        if after == run:
+        new_run = next_run(schedule, run, is_running=is_running, now_ns=tx.now_ns)
+        if new_run == run:
             return False
-        tx.services.update(replace(service, job=after))
+        tx.services.update(replace(service, job=new_run))
         return True
 
     return change

@@ -110,13 +110,13 @@ class DispatchLoop:
         self._sessions.heartbeat(node_id, session_id)  # a report counts as a heartbeat
         for task_id, status in reports:
             check_report(task_id, status)
-        await self._store.batch(_status_change(node_id, chunk) for chunk in _chunks(reports))
+        await self._store.batch(_build_status_change(node_id, chunk) for chunk in _chunks(reports))
 
 
 class _Outbox:
     """The ids of the changed tasks that are waiting to be sent on one stream.
 
-    woken_s is the time of the last wake-up, by the loop's clock.
+    `woken_s` is the monotonic time at which the stream was last woken to send them.
     """
 
     def __init__(self) -> None:
@@ -156,14 +156,16 @@ def _chunks(reports: Sequence[StatusReport]) -> Iterator[Sequence[StatusReport]]
         yield reports[start : start + _CHUNK_SIZE]
 
 
-def _status_change(node_id: str, reports: Sequence[StatusReport]) -> Callable[[Transaction], None]:
+def _build_status_change(
+    node_id: str, reports: Sequence[StatusReport]
+) -> Callable[[Transaction], None]:
     def change(tx: Transaction) -> None:
         for task_id, status in reports:
             task = tx.tasks.get(task_id)
             if (
                 task is not None
-                and (after := apply_report(task, node_id, status, tx.now_ns)) is not task
+                and (updated := apply_report(task, node_id, status, tx.now_ns)) is not task
             ):
-                tx.tasks.update(after)
+                tx.tasks.update(updated)
 
     return change

@@ -53,9 +53,11 @@ class ConstraintEnforcerLoop:
         """Shut down the tasks on the enqueued nodes that no longer satisfy their constraints."""
         if not self._changed_nodes:
             return NEVER
-        changed, self._changed_nodes = self._changed_nodes, {}
-        rejected = await self._store.batch(_enforce_change(node_id) for node_id in changed)
-        for node_id, count in zip(changed, rejected, strict=True):
+        node_ids, self._changed_nodes = self._changed_nodes, {}
+        stopped_counts = await self._store.batch(
+            _build_enforce_change(node_id) for node_id in node_ids
+        )
+        for node_id, count in zip(node_ids, stopped_counts, strict=True):
             if count:
                 log.info("node.no_longer_fits", node_id=node_id, tasks=count)
         return NEVER
@@ -70,7 +72,9 @@ def _get_constraining_service(tx: Transaction, service_id: str) -> Service | Non
     return None if rollout is not None and rollout.is_global else tx.services.get(service_id)
 
 
-def _enforce_change(node_id: str) -> Callable[[Transaction], int]:
+def _build_enforce_change(node_id: str) -> Callable[[Transaction], int]:
+    """Return a change that stops a node's misplaced tasks, and returns their number."""
+
     def change(tx: Transaction) -> int:
         node: Node | None = tx.nodes.get(node_id)
         if node is None:

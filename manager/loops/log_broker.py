@@ -91,7 +91,7 @@ class LogBroker:
         self._clock = clock
         self._sessions = sessions
         self._subscriptions: dict[str, _Subscription] = {}
-        self._nodes: dict[str, _Listener] = {}
+        self._listeners: dict[str, _Listener] = {}
 
     async def run(self) -> None:
         """Extend subscriptions to new tasks, until cancelled."""
@@ -101,12 +101,12 @@ class LogBroker:
         """Add any missing tasks to the subscriptions in follow mode."""
         for subscription in self._subscriptions.values():
             if subscription.options.follow:
-                self._subscribe(subscription, subscription.selection.tasks(view))
+                self._subscribe(subscription, subscription.selector.tasks(view))
 
     def on_event(self, event: StoreEvent) -> None:
         """Add a newly assigned task to subscriptions in follow mode; drop a deleted task."""
         for subscription in self._subscriptions.values():
-            if not subscription.options.follow or not subscription.selection.has(event.object):
+            if not subscription.options.follow or not subscription.selector.has(event.object):
                 continue
             if event.action is Action.REMOVE:
                 subscription.drop_task(event.object)
@@ -125,7 +125,7 @@ class LogBroker:
 
     async def read(
         self,
-        selection: LogSelector,
+        selector: LogSelector,
         options: LogOptions,
         positions: Mapping[str, LogPosition] = MappingProxyType({}),
     ) -> AsyncGenerator[LogChunk, None]:
@@ -134,10 +134,10 @@ class LogBroker:
         positions: the log position from which to resume, by task id.
         Errors:  NotLeader when leadership is lost.
         """
-        subscription = _Subscription(new_object_id(), selection, options, positions=dict(positions))
+        subscription = _Subscription(new_object_id(), selector, options, positions=dict(positions))
         self._subscriptions[subscription.id] = subscription
         try:
-            self._subscribe(subscription, selection.tasks(self._store.view()))
+            self._subscribe(subscription, selector.tasks(self._store.view()))
             subscription.end_if_complete()
             while (data := await subscription.pipe.read()) is not None:
                 # The pipe is empty, so the reader has everything up to these positions.
@@ -150,7 +150,7 @@ class LogBroker:
             subscription.pipe.end()
             del self._subscriptions[subscription.id]
             for node_id in subscription.tasks_by_node:
-                if (listener := self._nodes.get(node_id)) is not None:
+                if (listener := self._listeners.get(node_id)) is not None:
                     listener.send(SubscriptionMessage(subscription.id, options, is_close=True))
 
     async def listen(self, node_id: str, session_id: str) -> AsyncIterator[SubscriptionMessage]:
@@ -160,9 +160,9 @@ class LogBroker:
         """
         listener = _Listener(session_id)
         self._sessions.attach(node_id, session_id, listener.close)
-        if node_id in self._nodes:
+        if node_id in self._listeners:
             self._on_node_lost(node_id)
-        self._nodes[node_id] = listener
+        self._listeners[node_id] = listener
         try:
             for subscription in self._subscriptions.values():
                 self._resubscribe(subscription, node_id)
@@ -170,8 +170,8 @@ class LogBroker:
                 for message in await listener.next_messages():
                     yield message
         finally:
-            if self._nodes.get(node_id) is listener:
-                del self._nodes[node_id]
+            if self._listeners.get(node_id) is listener:
+                del self._listeners[node_id]
                 self._on_node_lost(node_id)
 
     async def publish(self, node_id: str, messages: AsyncIterator[PublishedLogs]) -> None:
@@ -213,7 +213,7 @@ class LogBroker:
 
     def _is_current_session(self, node_id: str, session_id: str) -> bool:
         """Return whether output belongs to the session that received the subscription."""
-        listener = self._nodes.get(node_id)
+        listener = self._listeners.get(node_id)
         return listener is not None and listener.session_id == session_id
 
     def _on_node_lost(self, node_id: str) -> None:
@@ -229,7 +229,7 @@ class LogBroker:
                 subscribed.add(task.id)
                 new_tasks.setdefault(task.node_id, []).append(task.id)
         for node_id, task_ids in new_tasks.items():
-            if node_id in self._nodes:
+            if node_id in self._listeners:
                 self._send_subscription(subscription, node_id, task_ids)
             else:
                 subscription.on_node_unavailable(node_id)
@@ -250,7 +250,7 @@ class LogBroker:
             subscription.id, subscription.options, tuple(task_ids), positions=positions
         )
         subscription.pending[node_id] = subscription.pending.get(node_id, 0) + 1
-        self._nodes[node_id].send(message)
+        self._listeners[node_id].send(message)
 
 
 @dataclass(slots=True)
@@ -265,7 +265,7 @@ class _Subscription:
     """
 
     id: str
-    selection: LogSelector
+    selector: LogSelector
     options: LogOptions
     pipe: Pipe = field(default_factory=lambda: Pipe(PIPE_BYTES, STALL_TIMEOUT_S))
     tasks_by_node: dict[str, set[str]] = field(default_factory=dict)

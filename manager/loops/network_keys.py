@@ -19,13 +19,16 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_NS = 1_000_000_000
+_NS_PER_S = 1_000_000_000
 # The wall clock may jump while the loop sleeps.
 _MAX_SLEEP_S = 60.0
 
 
 class NetworkKeyLoop:
-    """Rotates the keys. `now_ns` returns the wall-clock time, `new_secret` random key bytes."""
+    """Rotates the keys.
+
+    `now_ns` returns the wall-clock time, and `new_secret` returns the random bytes of a new key.
+    """
 
     def __init__(
         self,
@@ -78,6 +81,7 @@ class NetworkKeyLoop:
 
 
 def _rotate_if_due(tx: Transaction, secrets: Sequence[bytes], *, is_overused: bool) -> int:
+    """Rotate the keys if that is due; return the keys' logical (Lamport) clock."""
     cluster = next(iter(tx.clusters))
     is_needed = _has_encrypted_network(tx)
     if _seconds_until_due(cluster, tx.now_ns, is_needed=is_needed, is_overused=is_overused) <= 0:
@@ -90,7 +94,7 @@ def _seconds_until_due(
     cluster: Cluster, now_ns: int, *, is_needed: bool, is_overused: bool = False
 ) -> float:
     at_ns = due_ns(cluster, is_needed=is_needed, is_overused=is_overused)
-    return NEVER if at_ns == NEVER_NS else (at_ns - now_ns) / _NS
+    return NEVER if at_ns == NEVER_NS else (at_ns - now_ns) / _NS_PER_S
 
 
 def _has_encrypted_network(state: View | Transaction) -> bool:

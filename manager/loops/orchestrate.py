@@ -1,4 +1,8 @@
-"""The orchestrator loop: reconcile each service's tasks with its spec after relevant changes."""
+"""The orchestrator loop: reconcile each service's tasks with its spec after relevant changes.
+
+As in SwarmKit, a slot is one replica of a service, which a series of tasks fills over time. For a
+global service, each node is a slot.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +47,7 @@ log = structlog.get_logger(__name__)
 # Maximum number of actions per transaction, and per call of `reconcile`.
 _CHUNK_SIZE = 100
 _MAX_ACTIONS = 1000
-_NS = 1e9
+_NS_PER_S = 1e9
 _FINISHED_STATES = frozenset({UpdateState.COMPLETED.value, UpdateState.ROLLBACK_COMPLETED.value})
 
 
@@ -66,6 +70,7 @@ class OrchestrateLoop:
         self._have_nodes_changed = False
         self._updating_cache_version = -1
         self._updating_cache: dict[str, bool] = {}
+        # The ids of the services that depend on other services (the label `DEPENDS_ON`).
         self._dependents: set[str] = set()
 
     async def run(self) -> None:
@@ -160,10 +165,10 @@ class OrchestrateLoop:
         now_s = self._clock.now_s()
         self._queue.cool_down(service_id, started_s, now_s)
         if plan.wake_ns:
-            self._queue.add(service_id, now_s + max(plan.wake_ns - now_ns, 0) / _NS)
+            self._queue.add(service_id, now_s + max(plan.wake_ns - now_ns, 0) / _NS_PER_S)
         if plan.actions:
             log.debug("service.reconciled", service_id=service_id, actions=len(plan.actions))
-        return [_actions_change(service_id, stored, chunk) for chunk in _chunks(plan.actions)]
+        return [_build_actions_change(service_id, stored, chunk) for chunk in _chunks(plan.actions)]
 
     def _is_relevant(self, action: Change, old: Task | None, task: Task) -> bool:
         """Return whether a task's change may require work on its service.
@@ -172,9 +177,9 @@ class OrchestrateLoop:
         """
         if action is Change.REMOVE:
             return self._is_service_removed(task)
-        before = old.status.State if old is not None else TaskState.NEW
+        old_state = old.status.State if old is not None else TaskState.NEW
         state = task.status.State
-        if state is before:
+        if state is old_state:
             return False
         if state > TaskState.RUNNING:
             return task.desired_state <= TaskState.COMPLETE or self._has_waiting_successor(task)
@@ -185,9 +190,10 @@ class OrchestrateLoop:
         return self._is_updating(task.service_id) or self._has_running_predecessor(task)
 
     def _has_running_predecessor(self, task: Task) -> bool:
-        """Return whether an older task in the slot runs until this task is up (start-first).
+        """Return whether an older task in the slot is kept running until this task is up.
 
-        The update that created this task may already have finished.
+        This is the case with `--update-order start-first`. The update that created this task may
+        already have finished.
         """
         return any(
             other.id != task.id and other.desired_state is TaskState.RUNNING
@@ -232,7 +238,7 @@ class OrchestrateLoop:
         return is_updating
 
     def _on_service_event(self, service: Service) -> None:
-        """Enqueue a service, and all services that have dependencies."""
+        """Enqueue a service, and every service that depends on another service."""
         if DEPENDS_ON in service.spec.Labels:
             self._dependents.add(service.id)
         else:
@@ -269,13 +275,13 @@ class OrchestrateLoop:
                 self._queue.add(service.id)
 
 
-def is_equivalent(before: Node, after: Node) -> bool:
+def is_equivalent(old: Node, new: Node) -> bool:
     """Return whether two versions of a node are equivalent for task placement."""
     return (
-        before.status.State == after.status.State
-        and before.spec == after.spec
-        and before.role is after.role
-        and before.description == after.description
+        old.status.State == new.status.State
+        and old.spec == new.spec
+        and old.role is new.role
+        and old.description == new.description
     )
 
 
@@ -300,7 +306,7 @@ def _chunks(actions: list[Action]) -> Iterator[list[Action]]:
         yield actions[start : start + _CHUNK_SIZE]
 
 
-def _actions_change(
+def _build_actions_change(
     service_id: str, planned: Service | None, actions: list[Action]
 ) -> Callable[[Transaction], None]:
     """Return a change that carries out these actions if the service is unchanged."""

@@ -31,7 +31,7 @@ ORPHANED_MESSAGE = "task orphaned: its node is gone"
 _DOWN_TIMEOUT_S = 24 * 3600.0
 # A new leader waits at least this long, in case clock skew overstates how long a node was down.
 _MIN_DOWN_TIMEOUT_S = 600.0
-_NS = 1_000_000_000
+_NS_PER_S = 1_000_000_000
 
 
 class OrphanLoop:
@@ -48,11 +48,14 @@ class OrphanLoop:
         await run_controller(self, self._store, self._clock, WatchFilter(NODES))
 
     def resync(self, view: View) -> None:
-        """Set deadlines for down nodes, counted from their last update, and for removed nodes."""
+        """Set a deadline for each node that is down or was removed.
+
+        The time that a node has been down is counted from its last update.
+        """
         self._deadlines_s = {}
         for node in view.nodes:
             if node.status.State == NodeState.DOWN:
-                down_s = max(self._now_ns() - node.meta.updated_ns, 0) / _NS
+                down_s = max(self._now_ns() - node.meta.updated_ns, 0) / _NS_PER_S
                 self._set_deadline(node.id, max(_DOWN_TIMEOUT_S - down_s, _MIN_DOWN_TIMEOUT_S))
         for task in view.tasks:
             if task.node_id and task.node_id not in view.nodes and _may_still_be_running(task):
@@ -74,7 +77,7 @@ class OrphanLoop:
         for node_id in [down_id for down_id, at_s in self._deadlines_s.items() if at_s <= now_s]:
             del self._deadlines_s[node_id]
             with isolate("node", node_id, lambda failed: self._set_deadline(failed, RETRY_S)):
-                if count := await self._store.update(_orphan_change(node_id)):
+                if count := await self._store.update(_build_orphan_change(node_id)):
                     log.warning("tasks.orphaned", node_id=node_id, tasks=count)
         return min(self._deadlines_s.values(), default=NEVER) - now_s
 
@@ -86,7 +89,9 @@ def _may_still_be_running(task: Task) -> bool:
     return TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
 
 
-def _orphan_change(node_id: str) -> Callable[[Transaction], int]:
+def _build_orphan_change(node_id: str) -> Callable[[Transaction], int]:
+    """Return a change that orphans the tasks of a lost node, and returns their number."""
+
     def change(tx: Transaction) -> int:
         node = tx.nodes.get(node_id)
         if node is not None and node.status.State != NodeState.DOWN:

@@ -1,4 +1,4 @@
-"""Send canary weights, services, members and keys of overlay networks to the nodes.
+"""Send the services, members, canary weights and IPsec keys of overlay networks to the nodes.
 
 Each node watches one stream of updates, and confirms each update by its sequence number once it is
 applied. A change has *settled* when all nodes have confirmed it. A *target* is a task that receives
@@ -103,8 +103,8 @@ class OverlayLoop:
                     self._enqueue({network.id: DirtySet()})
             case Node() as node:
                 is_deleted = event.action is Action.REMOVE
-                before, after = (node, None) if is_deleted else (event.old, node)
-                self._enqueue(dirty_sets_for_gateway(before, after), node.id)
+                old_node, new_node = (node, None) if is_deleted else (event.old, node)
+                self._enqueue(dirty_sets_for_gateway(old_node, new_node), node.id)
                 self._on_node_event(None if is_deleted else event.old, node)
             case Cluster() as cluster if keys_of(cluster) != keys_of(event.old):
                 networks = self._store.view().networks

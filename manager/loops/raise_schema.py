@@ -45,15 +45,15 @@ class SchemaLoop:
     async def run(self) -> None:
         """Raise the schema when all managers are ready, until cancelled."""
         while (current := self._store.view().schema) < self._newest:
-            supported = await self._common_schema(current)
-            if supported > current:
-                await self._store.update(partial(Transaction.raise_schema, schema=supported))
-                log.info("schema.raised", before=current, now=supported)
+            common_schema = await self._find_common_schema(current)
+            if common_schema > current:
+                await self._store.update(partial(Transaction.raise_schema, schema=common_schema))
+                log.info("schema.raised", before=current, now=common_schema)
             else:
                 await self._clock.sleep(_POLL_S)
         await asyncio.Event().wait()
 
-    async def _common_schema(self, current: int) -> int:
+    async def _find_common_schema(self, current: int) -> int:
         """Return the newest schema version that all managers are known to support."""
         members = self._members.list_local()
         schemas = await asyncio.gather(*(self._query_schema(member, current) for member in members))

@@ -1,4 +1,7 @@
-"""The task reaper: delete terminated tasks of removed services, and history beyond its limit."""
+"""The task reaper: delete the terminated tasks of removed services, and old task history.
+
+`--task-history-limit` sets how many terminated tasks are kept for each replica.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +75,7 @@ class ReapLoop:
         actions = reap(build_service_view(self._store.view(), service_id, {}))
         self._queue.cool_down(service_id, started_s, self._clock.now_s())
         if actions:
-            await self._store.batch(map(_delete_change, _chunks(actions)))
+            await self._store.batch(map(_build_delete_change, _chunks(actions)))
 
     def _retry(self, service_id: str) -> None:
         self._queue.add(service_id, self._clock.now_s() + RETRY_S)
@@ -94,7 +97,7 @@ def _chunks(actions: list[DeleteTask]) -> Iterator[list[DeleteTask]]:
         yield actions[start : start + _CHUNK_SIZE]
 
 
-def _delete_change(actions: list[DeleteTask]) -> Callable[[Transaction], None]:
+def _build_delete_change(actions: list[DeleteTask]) -> Callable[[Transaction], None]:
     """Return a change that deletes tasks. No recheck is needed: a task never restarts."""
 
     def change(tx: Transaction) -> None:

@@ -86,8 +86,8 @@ class RoleLoop:
     async def _mark_demoted(self, node_id: str) -> None:
         def change(tx: Transaction) -> None:
             node = tx.nodes.get(node_id)
-            if node is not None and (after := demote(node)) != node:
-                tx.nodes.update(after)
+            if node is not None and (updated := demote(node)) != node:
+                tx.nodes.update(updated)
 
         await self._store.update(change)
 
@@ -96,8 +96,8 @@ class RoleLoop:
 
         def change(tx: Transaction) -> None:
             node = tx.nodes.get(node_id)
-            if node is not None and (after := reconcile_role(node, members.get(node_id))) != node:
-                tx.nodes.update(after)
+            if node is not None and (updated := reconcile_role(node, members.get(node_id))) != node:
+                tx.nodes.update(updated)
 
         await self._store.update(change)
 

@@ -32,7 +32,7 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _RETRY_S = 5.0
-_NS = 1e9
+_NS_PER_S = 1e9
 
 
 class RolloutLoop:
@@ -90,14 +90,14 @@ class RolloutLoop:
         if rollout is None or rollout.is_over or service_id not in view.services:
             return NEVER
         now_ns = self._now_ns()
-        requests = self._reports.evaluate_step(view, rollout, now_ns)
-        after, due_ns = advance(
-            rollout, replace(count_tasks(view, rollout), requests=requests), now_ns
+        request_verdict = self._reports.evaluate_step(view, rollout, now_ns)
+        advanced, due_ns = advance(
+            rollout, replace(count_tasks(view, rollout), requests=request_verdict), now_ns
         )
-        if after is rollout:
-            return max(due_ns - now_ns, 0) / _NS if due_ns else NEVER
-        log.info("rollout.changed", service_id=service_id, state=describe(after))
-        await self._store.update(partial(store_rollout, rollout=after))
+        if advanced is rollout:
+            return max(due_ns - now_ns, 0) / _NS_PER_S if due_ns else NEVER
+        log.info("rollout.changed", service_id=service_id, state=describe(advanced))
+        await self._store.update(partial(store_rollout, rollout=advanced))
         return 0.0
 
 
@@ -114,9 +114,8 @@ def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
         node_ids = {node.id for node in rollout_nodes(service, view.nodes)}
         replicas = len(node_ids)
         ready = len(node_ids & {task.node_id for task in canary_tasks if is_target(task)})
-        failed = [
-            task for task in failed if task.status.Err != CONSTRAINTS_NOT_MET
-        ]  # not the task's fault
+        # A task that was stopped by the constraint enforcer does not count as a failure.
+        failed = [task for task in failed if task.status.Err != CONSTRAINTS_NOT_MET]
     ratio = update_policy(service.spec, is_rollback=False).max_failure_ratio
     exceeds_failure_ratio = len({slot_of(task) for task in failed}) > ratio * desired_canaries(
         rollout, replicas

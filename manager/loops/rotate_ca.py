@@ -58,8 +58,8 @@ class RootRotationLoop:
                     if changed:
                         await self.reconcile(changed)
 
-    async def reconcile(self, changed: Iterable[str]) -> None:
-        """Advance the rotation after the nodes in `changed`, or the root CA, have changed.
+    async def reconcile(self, changed_node_ids: Iterable[str]) -> None:
+        """Advance the rotation after the nodes in `changed_node_ids`, or the root CA, have changed.
 
         Does nothing if no rotation is in progress and the root has signed all node certificates.
         """
@@ -70,26 +70,30 @@ class RootRotationLoop:
         root = cluster.root
         if root != self._root:
             self._root, self._pending_nodes = root, set()
-            status = self._check_progress(view.nodes, root)
+            progress = self._check_progress(view.nodes, root)
         else:
-            nodes = [node for node_id in changed if (node := view.nodes.get(node_id)) is not None]
-            status = self._check_progress(nodes, root)
-            self._pending_nodes.difference_update(changed)
-        self._pending_nodes.update(status.waiting)
-        if status.to_renew:
-            log.info("rotation.asking", nodes=len(status.to_renew))
+            nodes = [
+                node
+                for node_id in changed_node_ids
+                if (node := view.nodes.get(node_id)) is not None
+            ]
+            progress = self._check_progress(nodes, root)
+            self._pending_nodes.difference_update(changed_node_ids)
+        self._pending_nodes.update(progress.waiting)
+        if progress.to_renew:
+            log.info("rotation.asking", nodes=len(progress.to_renew))
             await self._store.batch(
-                self._renewal_change(node_id, root) for node_id in status.to_renew
+                self._build_renewal_change(node_id, root) for node_id in progress.to_renew
             )
         elif root.rotation is not None and not self._pending_nodes:
             await self._finish(root)
 
-    def _renewal_change(self, node_id: str, root: RootCA) -> Callable[[Transaction], None]:
+    def _build_renewal_change(self, node_id: str, root: RootCA) -> Callable[[Transaction], None]:
         certificate = signer_of(root).certificate
 
         def change(tx: Transaction) -> None:
             node = tx.nodes.get(node_id)
-            if node is not None and not self._is_issued(certificate, node):
+            if node is not None and not self._is_signed_by(certificate, node):
                 tx.nodes.update(request_renewal(node))
 
         return change
@@ -110,18 +114,18 @@ class RootRotationLoop:
     def _check_progress(self, nodes: Iterable[Node], root: RootCA) -> RotationProgress:
         certificate = signer_of(root).certificate
         key = tls_info(certificate.encode()).CertIssuerPublicKey
-        return check_progress(nodes, key, lambda node: self._is_issued(certificate, node))
+        return check_progress(nodes, key, lambda node: self._is_signed_by(certificate, node))
 
-    def _is_issued(self, certificate: str, node: Node) -> bool:
+    def _is_signed_by(self, root_certificate: str, node: Node) -> bool:
         """Return whether a root signed a node's certificate; results are cached."""
-        key = certificate, node.certificate.certificate
+        cache_key = root_certificate, node.certificate.certificate
         if not node.certificate.certificate:
             return False
-        if key not in self._issued_cache:
+        if cache_key not in self._issued_cache:
             if len(self._issued_cache) >= _CACHE_SIZE:
                 self._issued_cache.clear()
-            self._issued_cache[key] = self._issuer.has_issued(*key)
-        return self._issued_cache[key]
+            self._issued_cache[cache_key] = self._issuer.has_issued(*cache_key)
+        return self._issued_cache[cache_key]
 
 
 def _is_relevant(event: StoreEvent) -> bool:

@@ -37,7 +37,7 @@ class ScheduleLoop:
         self._clock = clock
         self._now_ns = now_ns
         self._scheduler = Scheduler(self._tasks_in_slot)
-        self._round: Iterator[list[Decision]] = iter(())
+        self._decision_batches: Iterator[list[Decision]] = iter(())
 
     async def run(self) -> None:
         """Schedule until cancelled."""
@@ -46,7 +46,7 @@ class ScheduleLoop:
     def resync(self, view: View) -> None:
         """Read all nodes and tasks."""
         self._scheduler = Scheduler(self._tasks_in_slot)
-        self._round = iter(())
+        self._decision_batches = iter(())
         now_ns = self._now_ns()
         for node in view.nodes:
             self._scheduler.set_node(node)
@@ -68,11 +68,11 @@ class ScheduleLoop:
 
     async def reconcile(self) -> float:
         """Commit the next batch of decisions. Store events are processed between batches."""
-        decisions = next(self._round, None)
+        decisions = next(self._decision_batches, None)
         if decisions is None:
             if not self._scheduler.has_work:
                 return NEVER
-            self._round = self._scheduler.schedule(self._now_ns())
+            self._decision_batches = self._scheduler.schedule(self._now_ns())
             return 0.0
         await self._commit(decisions)
         return 0.0
@@ -88,7 +88,7 @@ class ScheduleLoop:
             for start in range(0, len(decisions), _CHUNK_SIZE)
         ]
         stale = await self._store.batch(
-            _decisions_change(chunk, self._scheduler.node) for chunk in chunks
+            _build_decisions_change(chunk, self._scheduler.node) for chunk in chunks
         )
         view = self._store.view()
         for task_id in (stale_id for chunk in stale for stale_id in chunk):
@@ -99,12 +99,12 @@ class ScheduleLoop:
                 self._scheduler.undo_decision(task)
 
 
-def _decisions_change(
+def _build_decisions_change(
     decisions: list[Decision], cached_node: Callable[[str], Node | None]
 ) -> Callable[[Transaction], list[str]]:
     """Return a change that commits decisions, and returns the task ids of stale decisions.
 
-    cached_node: returns a node as the scheduler has seen it.
+    cached_node: returns the scheduler's cached copy of a node.
     """
 
     def change(tx: Transaction) -> list[str]:

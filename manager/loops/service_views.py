@@ -14,8 +14,8 @@ from manager.core.orchestrator.view import ServiceView
 from manager.core.rollout.changes import active_rollout, is_latest_update, stable_service
 from manager.core.store.query import View
 
-DEFAULT_HISTORY = 5
-"""Default number of ended tasks kept per slot."""
+DEFAULT_HISTORY_LIMIT = 5
+"""The default of `--task-history-limit`: terminated tasks kept for each replica."""
 
 
 def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -> ServiceView:
@@ -32,7 +32,7 @@ def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -
         tasks=view.tasks.by(service=service_id),
         nodes=nodes,
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
-        history_limit=DEFAULT_HISTORY if limit is None else limit,
+        history_limit=DEFAULT_HISTORY_LIMIT if limit is None else limit,
         is_rebalanced=rollout is None and is_rebalanced(view, service),
         unmet_dependencies="" if service.is_removed else describe_unmet_dependencies(view, service),
         rollout=rollout,
@@ -42,7 +42,10 @@ def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -
 
 
 def aborted_ns(view: View, service: Service) -> int:
-    """Return the abort time if a global service's last update was an aborted rollout, else 0."""
+    """Return the time at which the rollout of a global service was aborted.
+
+    Returns 0 unless that rollout was the service's last update.
+    """
     rollout = view.rollouts.get(service.id)
     if rollout is None or not rollout.is_global or rollout.state is not RolloutState.ABORTED:
         return 0

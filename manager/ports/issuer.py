@@ -35,11 +35,11 @@ class Issuer(Protocol):
         """
         ...
 
-    def cross_sign(self, new: str, old: RootKeyPair) -> str:
+    def cross_sign(self, new_root: str, old_root: RootKeyPair) -> str:
         """Return a certificate for the new root's name and key, signed by the old root."""
         ...
 
-    def issue(self, signer: Signer, csr: bytes, identity: Identity, life_ns: int) -> bytes:
+    def issue(self, signer: Signer, csr: bytes, identity: Identity, validity_ns: int) -> bytes:
         """Sign a CSR for the given identity; return the PEM chain.
 
         Only the CSR's public key is used. The certificate is backdated by an hour to allow for
@@ -53,7 +53,7 @@ class Issuer(Protocol):
         ...
 
     def new_token(self, certificate: str) -> str:
-        """Return a join token with a new secret for the root."""
+        """Generate a join token for this root certificate, with a new random secret."""
         ...
 
     def has_issued(self, certificate: str, chain: bytes) -> bool:
@@ -67,13 +67,15 @@ class ExternalIssuer(Protocol):
     async def issue(
         self, cas: Sequence[ExternalCA], root: str, csr: bytes, identity: Identity
     ) -> bytes:
-        """Have an external CA sign a CSR; verify the key, identity and root; return the chain.
+        """Have an external CA sign a CSR, and return the PEM chain.
+
+        The certificate is checked against the CSR's key, the identity and the root.
 
         Errors:  ExternalIssuerFailed, with each CA's response.
         """
         ...
 
-    async def cross_sign(self, cas: Sequence[ExternalCA], new: str, old: RootCA) -> str:
+    async def cross_sign(self, cas: Sequence[ExternalCA], new_root: str, old_root: RootCA) -> str:
         """Return the new root certificate, cross-signed by the old root's external CAs.
 
         Errors:  ExternalIssuerFailed.

@@ -12,7 +12,7 @@ from manager.core.logs.selection import LogSelector
 class ClusterLogs(Protocol):
     """Gives any manager access to the leader's log broker."""
 
-    def read(self, selection: LogSelector, options: LogOptions) -> AsyncIterator[bytes]:
+    def read(self, selector: LogSelector, options: LogOptions) -> AsyncIterator[bytes]:
         """Yield complete frames of Docker's multiplexed stream, or raw text for tasks with a TTY.
 
         Errors:  Unavailable if there is no leader, or the leader is lost.

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 
 class LocalStatus(Struct, frozen=True, kw_only=True):
-    """A manager's own status.
+    """The Raft status that a manager reports for itself.
 
     `leader` is a Raft id, 0 for none; `schema` is the newest store schema that the manager reads.
     """

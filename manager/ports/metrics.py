@@ -9,7 +9,7 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True)
 class Gauge:
-    """A gauge with its help text, and a value for each combination of labels."""
+    """A gauge with its help text. `values` holds pairs of label values and a sample value."""
 
     name: str
     help_text: str

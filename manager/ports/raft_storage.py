@@ -22,12 +22,12 @@ class LogDamaged(Internal):
 class StoredSnapshot:
     """A snapshot of the applied state on disk; index 0 and no chunks if there is none.
 
-    encoded_roster:  the members' node ids and addresses; opaque to the storage.
-    handle:          identifies its chunks for `read_chunk`.
+    encoded_member_table:  the node ids and addresses of the members; opaque to the storage.
+    handle:                identifies the snapshot's chunks for `read_chunk`.
     """
 
     meta: SnapshotMeta = field(default_factory=SnapshotMeta)
-    encoded_roster: bytes = b""
+    encoded_member_table: bytes = b""
     chunk_count: int = 0
     handle: int = 0
 
@@ -47,7 +47,7 @@ class StoredLog:
 
     @property
     def is_empty(self) -> bool:
-        """Whether this member has never participated: no term, no entry, no snapshot."""
+        """Whether the log has no term, entries or snapshot, as for a brand-new member."""
         return self.hard_state == HardState() and not self.entries and not self.snapshot.chunk_count
 
 
@@ -95,7 +95,7 @@ class RaftStorage(Protocol):
         """Commit the staged snapshot, without deleting any log entries.
 
         The former snapshot's chunks remain readable until they are dropped. Returns False, without
-        a change, if a newer snapshot was received meanwhile.
+        a change, if a newer snapshot has been received from the leader since this one was staged.
         """
         ...
 

@@ -50,7 +50,7 @@ class RaftTransport(Protocol):
     """Sends messages to other members, in order and without blocking. Messages may be lost."""
 
     def set_addresses(self, addresses: Mapping[int, str]) -> None:
-        """Set the members' addresses (`host:port`); forget all other members."""
+        """Replace all peer addresses (`host:port`); peers that are not listed are forgotten."""
         ...
 
     def set_address(self, raft_id: int, address: str) -> None:

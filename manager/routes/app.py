@@ -35,4 +35,5 @@ class ManagerHttpApi(Api):
         return ApiMiddleware(FeatureGate(forwarding, self._store, self._leadership))
 
     def _is_upgraded(self) -> bool:
+        """Return whether all managers are new enough to store the history of rollouts."""
         return self._store.view().schema >= FIELDS[Rollout]["history"]

@@ -7,7 +7,7 @@ from fastapi import APIRouter, Request
 from api.http.bodies import JsonResponse, StreamResponse
 from manager.cluster.backup import back_up
 from manager.cluster.events import stream_events
-from manager.cluster.status import cluster_status
+from manager.cluster.status import get_cluster_status
 from manager.routes.envs import Manager
 
 router = APIRouter()
@@ -18,7 +18,7 @@ KEY_HEADER = "Skep-Backup-Key"
 @router.get("/cluster/status")
 async def get_status(env: Manager) -> JsonResponse:
     """Return the Raft status of every manager, including unreachable managers."""
-    return JsonResponse(await cluster_status(env))
+    return JsonResponse(await get_cluster_status(env))
 
 
 @router.get("/cluster/backup")

@@ -14,7 +14,7 @@ from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes.local_call import serve_local
 
 
-def _from_app(name: str) -> Callable[[Request], Awaitable[Any]]:
+def _create_dependency(name: str) -> Callable[[Request], Awaitable[Any]]:
     # A coroutine function, since FastAPI runs synchronous dependencies in a thread pool.
     async def read(request: Request) -> Any:
         return getattr(request.app.state, name)
@@ -22,8 +22,8 @@ def _from_app(name: str) -> Callable[[Request], Awaitable[Any]]:
     return read
 
 
-Cluster = Annotated[ClusterEnv, Depends(_from_app("cluster_env"))]
-Manager = Annotated[ManagerEnv, Depends(_from_app("manager_env"))]
+Cluster = Annotated[ClusterEnv, Depends(_create_dependency("cluster_env"))]
+Manager = Annotated[ManagerEnv, Depends(_create_dependency("manager_env"))]
 
 
 async def _get_local_api(request: Request) -> Callable[[ApiRequest], Awaitable[ApiResponse]]:

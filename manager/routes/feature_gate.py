@@ -25,7 +25,7 @@ _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
     "secrets": json_decoder(SecretSpec),
     "configs": json_decoder(ConfigSpec),
 }
-_DECODE_SWARM: Final = json_decoder(SwarmSpec)
+_SWARM_DECODER: Final = json_decoder(SwarmSpec)
 _PATH_WITH_SPEC: Final = re.compile(rf"/({'|'.join(_DECODERS)})/(?:create|(.+)/update)")
 
 
@@ -68,7 +68,7 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
     path: str = request.scope["path"]
     if path == "/swarm/update" and body:
         return WriteRequest(
-            path, _DECODE_SWARM(body), next((cluster.spec for cluster in view.clusters), None)
+            path, _SWARM_DECODER(body), next((cluster.spec for cluster in view.clusters), None)
         )
     match = _PATH_WITH_SPEC.fullmatch(path)
     # The spec in a rollback request is ignored.

@@ -15,7 +15,10 @@ router = APIRouter()
 
 @router.get("/cluster/gateway")
 async def get_gateway(env: Cluster, manager: Manager) -> JsonResponse:
-    """Return the HTTP routes, certificates and problems. Only the leader has node reports."""
+    """Return the gateway's HTTP routes, certificates and problems.
+
+    The status that each node reports is available only on the leader.
+    """
     monitor = env.rollout_monitor()
     latest = None if monitor is None else dict(monitor.reports.latest)
     view, now_ns = env.store.view(), manager.clock.now_ns()

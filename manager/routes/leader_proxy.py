@@ -29,12 +29,16 @@ _RETRY_S = 0.05
 _LEADER_READ_TIMEOUT_S = 3.0
 
 FORWARDED = "forwarded"
+"""The key of a `ForwardedState` in the scope's state."""
 IS_STALE = "is_stale"
 """Set in the scope's state if a read is served without a leader."""
 
 
 class ForwardedState:
-    """Marks a request as forwarded in the ASGI scope; records a NotDone error, if raised."""
+    """Marks a request in the ASGI scope as forwarded by another manager.
+
+    `not_done` records an error after which the request had no effect and can be retried.
+    """
 
     not_done: NotDone | None = None
 
@@ -42,6 +46,7 @@ class ForwardedState:
 READ_METHODS = frozenset({"GET", "HEAD"})
 # Requests about this manager itself, served with or without a leader.
 _LOCAL_PATHS = ("/health/", "/metrics", "/cluster/", "/info", "/swarm/unlock", "/swarm/leave")
+# Paths that match a local prefix, but need current cluster state.
 _LOCAL_EXCEPTIONS = frozenset({"/cluster/traefik", "/swarm/unlockkey", "/cluster/gateway"})
 # Reads to which the leader adds statistics from its memory.
 _LEADER_READS = re.compile(r"/services/[^/]+/rollouts?|/cluster/gateway")
@@ -167,8 +172,10 @@ class LeaderProxy:
         grace_s: how long it may continue after that.
         Errors:  any error that `work` raises.
         """
-        lost = asyncio.wait_for(self._leadership.wait_leader_lost(address), _FORWARD_TIMEOUT_S)
-        async with race(work, lost) as (task, _):
+        leadership_lost = asyncio.wait_for(
+            self._leadership.wait_leader_lost(address), _FORWARD_TIMEOUT_S
+        )
+        async with race(work, leadership_lost) as (task, _):
             if not task.done():
                 await asyncio.wait((task,), timeout=grace_s)
             if task.done():

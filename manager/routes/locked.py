@@ -17,7 +17,7 @@ Unlock = Callable[[str], Awaitable[None]]
 _METHODS = ["GET", "HEAD", "POST", "PUT", "DELETE"]
 
 
-def locked_api(unlock: Unlock) -> Api:
+def create_locked_api(unlock: Unlock) -> Api:
     """Return an application that accepts the unlock key and refuses everything else."""
     router = APIRouter()
 

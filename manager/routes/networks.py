@@ -20,7 +20,8 @@ from manager.routes.envs import Cluster
 
 router = APIRouter()
 
-_STATUS_SINCE = 1, 52
+# The API version that added `Status` to the response of a network inspect.
+_STATUS_SINCE = (1, 52)
 
 
 @router.get("/networks")

@@ -15,15 +15,15 @@ from api.labels import LabelScope
 from api.types.contents import ContentVersion
 from api.versions import format_version, version_of
 from manager.cluster.configs import CONFIG
-from manager.cluster.secret_rotation import rotate_contents
+from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import (
-    ContentKind,
-    create_contents,
-    inspect_contents,
-    list_contents,
-    remove_contents,
-    update_contents,
+    SecretOrConfigKind,
+    create_object,
+    inspect_object,
+    list_objects,
+    remove_object,
+    update_object,
 )
 from manager.core.content_names import ROTATE
 from manager.routes.envs import Cluster
@@ -34,7 +34,7 @@ _TEMPLATING_SINCE = (1, 37)
 router = APIRouter()
 
 
-def _add_routes(kind: ContentKind[Any]) -> None:
+def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
     resource = kind.table.kind
     prefix = f"/{resource}s"
     spec_body = body(kind.spec)
@@ -42,7 +42,7 @@ def _add_routes(kind: ContentKind[Any]) -> None:
     @router.get(prefix)
     async def get_all(env: Cluster, query: Query) -> JsonResponse:
         """List the objects."""
-        return JsonResponse(await list_contents(env, kind, query.filters()))
+        return JsonResponse(await list_objects(env, kind, query.filters()))
 
     @router.post(f"{prefix}/create")
     async def post(env: Cluster, request: Request, spec: Any = spec_body) -> JsonResponse:
@@ -53,17 +53,17 @@ def _add_routes(kind: ContentKind[Any]) -> None:
                 f"{resource} templating is not supported on the specified API version: "
                 f"{format_version(version_of(request))}"
             )
-        return JsonResponse(await create_contents(env, kind, spec), status=201)
+        return JsonResponse(await create_object(env, kind, spec), status=201)
 
     @router.get(f"{prefix}/{{ref}}")
     async def get_one(ref: str, env: Cluster) -> JsonResponse:
         """Show an object."""
-        return JsonResponse(await inspect_contents(env, kind, ref))
+        return JsonResponse(await inspect_object(env, kind, ref))
 
     @router.delete(f"{prefix}/{{ref}}")
     async def delete(ref: str, env: Cluster) -> EmptyResponse:
         """Remove an object: 400 while services use it."""
-        await remove_contents(env, kind, ref)
+        await remove_object(env, kind, ref)
         return EmptyResponse()
 
     @router.post(f"{prefix}/{{ref}}/update")
@@ -75,9 +75,11 @@ def _add_routes(kind: ContentKind[Any]) -> None:
         stored = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
         check_and_log_labels(spec.Labels, LabelScope.SECRET, stored)
         if spec.Data and spec.Labels.get(ROTATE) == "auto":
-            await rotate_contents(env, kind, ref, spec.Data, author_of(request), spec.Labels)
+            await rotate_secret_or_config(
+                env, kind, ref, spec.Data, author_of(request), spec.Labels
+            )
         else:
-            await update_contents(env, kind, ref, version, spec)
+            await update_object(env, kind, ref, version, spec)
         return EmptyResponse(200)
 
     @router.post(f"{prefix}/{{ref}}/rotate")
@@ -88,7 +90,7 @@ def _add_routes(kind: ContentKind[Any]) -> None:
         version: Annotated[ContentVersion, body(ContentVersion)],
     ) -> JsonResponse:
         """Create a new version under the same name."""
-        rotation = await rotate_contents(env, kind, ref, version.Data, author_of(request))
+        rotation = await rotate_secret_or_config(env, kind, ref, version.Data, author_of(request))
         return JsonResponse(rotation)
 
 

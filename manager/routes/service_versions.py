@@ -10,6 +10,7 @@ from api.newer_fields import without_newer_fields
 from api.types.services import ServiceSpec
 from api.versions import Version, format_version
 
+# The API versions that added `ServiceStatus` and job modes.
 STATUS_SINCE = (1, 41)
 _JOBS_SINCE = (1, 41)
 _CONTAINER = "TaskTemplate.ContainerSpec"
@@ -34,7 +35,7 @@ _FIELD_ADDED_IN = {
 
 
 def translate_spec(spec: ServiceSpec, version: Version) -> tuple[ServiceSpec, list[str]]:
-    """Return a spec without the fields of newer versions, and a warning for each.
+    """Remove the fields that are newer than `version`; return the spec and a warning per field.
 
     Errors:  InvalidArgument for a job before API 1.41, which would otherwise become a service.
     """

@@ -1,4 +1,4 @@
-"""Convert assignments to protobuf messages, and task status reports from them."""
+"""Encode task assignments as protobuf messages, and decode the task statuses that nodes report."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _MESSAGE_BYTES = 1_000_000
 # Far more than a task status needs, and far below the size limit of a store transaction.
 _STATUS_LIMIT_BYTES = 256 << 10
 _ENCODER = msgspec.msgpack.Encoder()
-_STATUS = msgspec.msgpack.Decoder(TaskStatus)
+_STATUS_DECODER = msgspec.msgpack.Decoder(TaskStatus)
 
 _KINDS = {
     AssignedTask: AssignmentKind.ASSIGNMENT_KIND_TASK,
@@ -34,7 +34,7 @@ _KINDS = {
 
 
 def change_to_wire(change: AssignmentChange, *, is_complete: bool) -> Iterator[AssignmentsMessage]:
-    """Yield one or more messages for a change."""
+    """Encode a change as one or more messages of about `_MESSAGE_BYTES` each."""
     message, size_bytes = AssignmentsMessage(complete=is_complete), 0
     for item in change.items:
         if size_bytes > _MESSAGE_BYTES:
@@ -65,6 +65,6 @@ def status_from_wire(value: ApiValue) -> TaskStatus:
             f"{VERSION}: upgrade the managers first"
         )
     try:
-        return _STATUS.decode(value.msgpack)
+        return _STATUS_DECODER.decode(value.msgpack)
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"invalid status of a task: {error}") from error

@@ -27,7 +27,7 @@ from protos.errors import code_of, details_of, metadata_of
 
 log = structlog.get_logger(__name__)
 
-_PEER_CACHE_SIZE = 4096  # a cluster of that many nodes costs a few MB
+_PEER_CACHE_SIZE = 4096  # a full cache takes a few MB
 _caller: ContextVar[Identity] = ContextVar("caller")
 
 _Handler: TypeAlias = "grpc.RpcMethodHandler[Any, Any]"
@@ -94,7 +94,10 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         return wrapped
 
     def identify(self, context: grpc.aio.ServicerContext[Any, Any], method: str) -> Identity:
-        """Return the caller; Unauthenticated or Forbidden when it may not call the method."""
+        """Authenticate the caller, check that its role may call `method`, and return its identity.
+
+        Errors:  Unauthenticated, Forbidden.
+        """
         identity = self._authenticate(context)
         if identity.role not in self._methods.get(method, frozenset()):
             log.warning("rpc.refused", method=method, node_id=identity.node_id, role=identity.role)
@@ -104,8 +107,8 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
     def _authenticate(self, context: grpc.aio.ServicerContext[Any, Any]) -> Identity:
         auth_context = context.auth_context()
         pem, chain = (
-            _auth_property(auth_context, "x509_pem_cert"),
-            _auth_property(auth_context, "x509_pem_cert_chain"),
+            _get_auth_property(auth_context, "x509_pem_cert"),
+            _get_auth_property(auth_context, "x509_pem_cert_chain"),
         )
         if not pem:
             raise BadCertificate("the connection shows no certificate")
@@ -134,7 +137,7 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
 
     def _wrap(self, handler: _Handler, method: str) -> _Handler:
         """Return a handler of the same kind that checks the caller first."""
-        call = cast("Callable[[Any, Any], Any]", _handler_function(handler))
+        call = cast("Callable[[Any, Any], Any]", _get_handler_function(handler))
 
         async def unary(request: Any, context: Any) -> Any:
             try:
@@ -170,12 +173,12 @@ _HANDLER_FACTORIES: Mapping[tuple[bool, bool], Callable[..., _Handler]] = {
 }
 
 
-def _auth_property(auth_context: Mapping[str, Iterable[bytes]], key: str) -> bytes:
+def _get_auth_property(auth_context: Mapping[str, Iterable[bytes]], key: str) -> bytes:
     return b"".join(auth_context.get(key, ()))
 
 
-def _handler_function(handler: _Handler) -> object:
-    """Return the handler's function."""
+def _get_handler_function(handler: _Handler) -> object:
+    """Return the function behind a handler; exactly one of its four kinds is set."""
     return (
         handler.unary_unary or handler.unary_stream or handler.stream_unary or handler.stream_stream
     )

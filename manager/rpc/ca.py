@@ -10,7 +10,7 @@ from api.errors import Forbidden, InvalidArgument
 from api.swarm_errors import InvalidJoinToken, NoLeader
 from manager.cluster.ca.issue import NodeCertificateChain, admit_node, renew_certificate
 from manager.cluster.ca.sign import roots_pem
-from manager.cluster.ca.status import certificate_status
+from manager.cluster.ca.status import get_certificate_status
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.ports.leader_ca import LeaderCA
@@ -77,7 +77,9 @@ class CAService(CAServicer):
     ) -> NodeCertificateStatusResponse:
         """Return a node's last certificate. Errors: NotAMember, NotYours, Unavailable."""
         await self._leadership.read_barrier()
-        status = certificate_status(self._env, caller(), request.node_id, request.signing_request)
+        status = get_certificate_status(
+            self._env, caller(), request.node_id, request.signing_request
+        )
         return NodeCertificateStatusResponse(
             role=status.issued.role,
             chain=status.issued.chain,

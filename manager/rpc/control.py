@@ -1,4 +1,4 @@
-"""The Control gRPC service between managers: receives forwarded API requests, reports status."""
+"""The Control gRPC service: serves API requests that other managers forward, and reports status."""
 
 from __future__ import annotations
 

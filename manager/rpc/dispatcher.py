@@ -76,7 +76,7 @@ class DispatcherService(DispatcherServicer):
         """Register the caller's node, and send it session messages until the session ends."""
         sessions = self._sessions()
         if sessions is None:
-            yield SessionMessage(leader=self._leader_redirect())
+            yield SessionMessage(leader=self._build_leader_redirect())
             return
         node_id = caller().node_id
         registration = Registration(
@@ -143,7 +143,7 @@ class DispatcherService(DispatcherServicer):
             raise NotLeader
         return dispatch
 
-    def _leader_redirect(self) -> Manager:
+    def _build_leader_redirect(self) -> Manager:
         leader = self._leader()
         if leader is None:
             raise NoLeader

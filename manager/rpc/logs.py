@@ -28,7 +28,8 @@ from protos.skep.v1.logs_pb2 import (
 )
 from protos.skep.v1.logs_pb2_grpc import LogsServicer
 
-# Larger than a reader's buffer, so that output and position always arrive together.
+# Larger than the log broker's buffer for one reader, so that a chunk of output and its log
+# positions normally fit in one message.
 _MESSAGE_BYTES = 2 << 20
 
 Context = grpc.aio.ServicerContext[Any, Any]
@@ -42,9 +43,9 @@ class LogsService(LogsServicer):
 
     async def Read(self, request: LogsRequest, context: Context) -> AsyncIterator[LogsPiece]:
         """Send the requested logs. Errors: NotLeader."""
-        selection = LogSelector(frozenset(request.service_ids), frozenset(request.task_ids))
+        selector = LogSelector(frozenset(request.service_ids), frozenset(request.task_ids))
         start_positions = positions_from_wire(request.positions)
-        chunks = self._require_broker().read(selection, from_wire(request.options), start_positions)
+        chunks = self._require_broker().read(selector, from_wire(request.options), start_positions)
         async for chunk in chunks:
             data, positions = chunk.data, positions_to_wire(chunk.positions)
             for start in range(0, len(data), _MESSAGE_BYTES):

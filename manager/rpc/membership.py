@@ -36,7 +36,7 @@ class TooOldToJoin(Conflict):
 
 
 class MembershipService(MembershipServicer):
-    """Serves the membership as this manager knows it."""
+    """Serves this manager's view of the Raft membership."""
 
     def __init__(
         self,

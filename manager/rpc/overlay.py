@@ -167,7 +167,7 @@ def _split_changes(changes: Iterable[NetworkUpdate]) -> Iterator[list[NetworkUpd
     for change in changes:
         for part in chain.from_iterable(map(_split_by_certificates, _split_by_members(change))):
             part_size = (
-                len(part.members) + sum(map(_item_count, part.services)) + len(part.targets) + 1
+                len(part.members) + sum(map(_count_items, part.services)) + len(part.targets) + 1
             )
             if batch and size + part_size > _ITEMS_PER_MESSAGE:
                 yield batch
@@ -177,7 +177,7 @@ def _split_changes(changes: Iterable[NetworkUpdate]) -> Iterator[list[NetworkUpd
     yield batch
 
 
-def _item_count(service: OverlayService) -> int:
+def _count_items(service: OverlayService) -> int:
     certificates = () if service.http is None else service.http.certificates
     return (
         1 + sum(len(certificate.pem) for certificate in certificates) // _CERTIFICATE_BYTES_PER_ITEM
@@ -187,7 +187,8 @@ def _item_count(service: OverlayService) -> int:
 def _split_by_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
     """Split a change by its services if their certificates are too large for one message.
 
-    Other services are never split: older nodes would mistake the first part for the full list.
+    Without large certificates the list of services is never split, because older nodes would
+    mistake the first part for the full list.
     """
     start = size = 0
     for position, service in enumerate(change.services):
@@ -199,12 +200,15 @@ def _split_by_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
                 services=change.services[start:position],
             )
             change, start, size = replace(change, network=None, members=()), position, 0
-        size += _item_count(service) - 1
+        size += _count_items(service) - 1
     yield replace(change, services=change.services[start:])
 
 
 def _split_by_members(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
-    """Split a change by its members; the last part has everything else."""
+    """Split a change into parts with a limited number of members each.
+
+    The first part carries the network, and the last part carries all remaining fields.
+    """
     members = change.members
     if len(members) <= _ITEMS_PER_MESSAGE:
         yield change

@@ -29,7 +29,10 @@ def caller_node_id() -> str:
 
 
 class RaftService(RaftServicer):
-    """Passes messages to this manager's consensus."""
+    """Passes incoming messages to the local Raft member.
+
+    Each stream starts with a greeting, which names the sender, its address and the receiver.
+    """
 
     def __init__(self, inbound: Inbound, node_id: Callable[[], str] = caller_node_id) -> None:
         self._inbound = inbound

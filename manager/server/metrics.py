@@ -14,6 +14,7 @@ from manager.store.replicated_store import ReplicatedStore
 def collect_gauges(consensus: Consensus, store: ReplicatedStore) -> Iterable[Gauge]:
     """Yield the current values."""
     status = consensus.status()
+    # Maps each gauge's name to its help text and value.
     unlabelled = {
         "skep_raft_term": ("Current Raft term.", status.term),
         "skep_raft_is_leader": (

@@ -67,7 +67,7 @@ class RaftStatusView:
         return await self._client.status(address)
 
     def leader(self) -> WeightedPeer | None:
-        """Return the leader's address for agents; None if unknown."""
+        """Return the leader's node id and address, to redirect agents to; None if unknown."""
         leader_id = self._consensus.status().leader_state.leader
         for member in self.list_local():
             if member.raft_id == leader_id:

@@ -32,7 +32,7 @@ _POLL_S = 1.0
 
 
 class TlsState:
-    """The manager's current credentials and trust; `run` keeps them up to date.
+    """The manager's current credentials and trust store; `run` keeps them up to date.
 
     The agent renews the certificate on disk; roots and tokens come from the cluster.
     """
@@ -65,7 +65,7 @@ class TlsState:
         return self._credentials
 
     async def run(self) -> None:
-        """Apply changes of certificate and trust until cancelled."""
+        """Reload the certificate and the trust store when they change, until cancelled."""
         while True:
             with suppress(LaggedBehind), self._store.watch(WatchFilter(CLUSTERS)) as changes:
                 while True:
@@ -99,7 +99,7 @@ class TlsState:
             return ()
 
     def _build_trust(self) -> Trust:
-        """Return the trusted roots, from the certificate files and the store, and the token CAs.
+        """Build the trust store from the certificate files, the cluster's roots and join tokens.
 
         The result is cached until one of these changes, because deriving a join token's CA
         produces a different certificate each time.

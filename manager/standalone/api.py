@@ -42,7 +42,7 @@ from manager.ports.leadership import ApiRequest
 from manager.routes.local_call import serve_local
 from process.version import own_version, revision
 
-_OK = 200
+_HTTP_OK = 200
 _ENGINE_RESOURCES = {
     "containers",
     "images",
@@ -99,7 +99,7 @@ class DockerApiApp:
         async def ping(request: Request) -> Response:
             body = b"" if request.method == "HEAD" else b"OK"
             state = b"locked" if self._is_locked() else b"active/manager"
-            return BufferedResponse(_OK, _PING_HEADERS % (len(body), state), body)
+            return BufferedResponse(_HTTP_OK, _PING_HEADERS % (len(body), state), body)
 
         router.add_route("/_ping", ping, methods=["GET", "HEAD"])
 
@@ -122,12 +122,12 @@ class DockerApiApp:
         if self._is_locked():
             return SwarmInfo(LocalNodeState="locked")
         response = await serve_local(self._manager, ApiRequest("GET", "/info", b"", (), b""))
-        if response.status != _OK:
+        if response.status != _HTTP_OK:
             return SwarmInfo(LocalNodeState="pending", Error=response.body.decode(errors="replace"))
         return msgspec.json.decode(response.body, type=SwarmInfo)
 
 
-def bootstrap_app() -> Api:
+def create_bootstrap_app() -> Api:
     """Return the application of a manager that has no state to serve yet: live, not ready."""
     router = APIRouter()
 

@@ -1,9 +1,11 @@
 """Choose how a standalone manager starts. The same rules apply after a crash or a loss of state.
 
-- It has state: restart. If the file `force-new-cluster` exists, continue as the only manager.
-- It has a join token: join the other managers.
-- It has neither, and is the first peer: create the cluster.
-- It has neither: wait for the token.
+A standalone manager runs without an agent or engine (`--peer`).
+
+- If it has state, it restarts. If the file `force-new-cluster` exists, it becomes the only manager.
+- Otherwise, if it has a join token, it joins the other managers.
+- Otherwise, if it is the first peer, it creates the cluster.
+- Otherwise it waits for a join token.
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _BACKOFF = Backoff(first_s=0.2, longest_s=5.0)
+_FIXED_JITTER = 0.5
 
 
 class NoManagerToJoin(Conflict):
@@ -49,11 +52,11 @@ async def choose_start_mode(
     Errors:  NoManagerToJoin; Conflict for a worker token.
     """
     await asyncio.to_thread(state.clear_unfinished)
-    others = tuple(peer for peer in options.peers if peer != options.advertise)
+    other_peers = tuple(peer for peer in options.peers if peer != options.advertise)
     if await asyncio.to_thread(state.certificates.exist):
         if await asyncio.to_thread(state.has_force_marker):
             return replace(options, force_new_cluster=True)
-        return replace(options, join=others)
+        return replace(options, join=other_peers)
     await asyncio.to_thread(state.remove_force_marker)  # meaningless without state
     attempts = 0
     while True:
@@ -63,12 +66,12 @@ async def choose_start_mode(
             return replace(options, init=True)
         if not token:
             log.info("manager.awaits_token", file=str(options.join_token_file))
-        elif not others:
+        elif not other_peers:
             raise NoManagerToJoin(options.join_token_file or Path())
-        elif await _try_join(state, others, token):
-            return replace(options, join=others)
+        elif await _try_join(state, other_peers, token):
+            return replace(options, join=other_peers)
         attempts += 1
-        await clock.sleep(_BACKOFF.wait_s(attempts, 0.5))
+        await clock.sleep(_BACKOFF.wait_s(attempts, _FIXED_JITTER))
 
 
 async def load_init_config(options: ManagerOptions) -> InitConfig:

@@ -51,7 +51,7 @@ class WorkerTokenGiven(Conflict):
 
 
 async def request_certificate(state: StateDirectory, address: str, token_text: str) -> None:
-    """Join the cluster of the manager at host:port as a node; store the node's certificate.
+    """Request a node certificate from the manager at `address` with a join token, and store it.
 
     Errors:  MalformedJoinToken, InvalidJoinToken, FingerprintMismatch, Unavailable;
              WorkerTokenGiven.
@@ -113,8 +113,8 @@ class CertificateRenewer:
     async def _is_due(self) -> bool:
         _, chain = await asyncio.to_thread(self._state.certificates.read_public)
         leaf = load_certificate(chain)
-        due = renewal_time(leaf.not_valid_before_utc, leaf.not_valid_after_utc, self._jitter)
-        return _EPOCH + timedelta(microseconds=self._clock.now_ns() // 1000) >= due
+        renew_at = renewal_time(leaf.not_valid_before_utc, leaf.not_valid_after_utc, self._jitter)
+        return _EPOCH + timedelta(microseconds=self._clock.now_ns() // 1000) >= renew_at
 
     async def _renew(self) -> None:
         """Renew the certificate. If every manager fails, raise the last error."""

@@ -1,6 +1,7 @@
 """Prepare a standalone manager to rejoin after it was removed from its cluster.
 
-Its state is useless then. The next start joins again with the token, as a new node.
+The cluster never accepts its old state again, so at the next startup it discards that state and
+joins as a new node, with the join token.
 """
 
 from __future__ import annotations

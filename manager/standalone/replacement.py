@@ -23,10 +23,10 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-LABEL = "skep.replaced-at"
+REPLACED_AT_LABEL = "skep.replaced-at"
 _RETRY_S = 1.0
-_OK = 200
-_JSON = ((b"content-type", b"application/json"),)
+_HTTP_OK = 200
+_JSON_HEADERS = ((b"content-type", b"application/json"),)
 _NODES_DECODER = msgspec.json.Decoder(list[Node])
 
 
@@ -64,7 +64,7 @@ class PredecessorRemover:
     async def step(self) -> bool:
         """Take the next removal step for each predecessor; return whether there was any."""
         listing = await self._call_api(ApiRequest("GET", "/nodes", b"", (), b""))
-        if listing.status != _OK:
+        if listing.status != _HTTP_OK:
             raise NodeListFailed(listing.body.decode(errors="replace"))
         predecessors = self._find_predecessors(_NODES_DECODER.decode(listing.body))
         for node in predecessors:
@@ -73,11 +73,13 @@ class PredecessorRemover:
             elif node.ManagerStatus.Reachability == Reachability.REACHABLE:
                 continue  # After a quick restart, the leader still counts it as reachable.
             else:
-                labels = {**node.Spec.Labels, LABEL: self._address}
+                labels = {**node.Spec.Labels, REPLACED_AT_LABEL: self._address}
                 spec = replace(node.Spec, Role=NodeRole.WORKER.value, Labels=labels)
                 version = b"version=%d" % node.Version.Index
                 body = msgspec.json.encode(spec)
-                request = ApiRequest("POST", f"/nodes/{node.ID}/update", version, _JSON, body)
+                request = ApiRequest(
+                    "POST", f"/nodes/{node.ID}/update", version, _JSON_HEADERS, body
+                )
             response = await self._call_api(request)
             log.info("node.replaced", node_id=node.ID, step=request.method, status=response.status)
         return bool(predecessors)
@@ -88,7 +90,7 @@ class PredecessorRemover:
     def _is_predecessor(self, node: Node) -> bool:
         if node.ManagerStatus is not None:
             return node.ManagerStatus.Addr == self._address
-        return node.Spec.Labels.get(LABEL) == self._address or (
+        return node.Spec.Labels.get(REPLACED_AT_LABEL) == self._address or (
             node.Description.Hostname == self._hostname
             and not has_engine(node.Description)
             and node.Status.State != NodeState.READY

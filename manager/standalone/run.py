@@ -25,7 +25,10 @@ async def run_standalone_tasks(
     call_api: Callable[[ApiRequest], Awaitable[ApiResponse]],
     clock: Clock,
 ) -> None:
-    """Renew the certificate, keep the node's session, and remove a predecessor, until cancelled.
+    """Run the background tasks until cancelled.
+
+    They renew the certificate, keep the dispatcher session open, and remove the node object that
+    this manager left behind if it lost its state.
 
     call_api:  sends a request to this manager's API.
     """

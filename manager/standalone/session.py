@@ -1,4 +1,7 @@
-"""The dispatcher session of a standalone manager, which keeps its node ready and runs no tasks."""
+"""The dispatcher session of a standalone manager, which has no agent.
+
+The session only keeps the manager's node in the state "ready"; the node runs no tasks.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,9 @@ from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
 log = structlog.get_logger(__name__)
 
 _BACKOFF = Backoff(first_s=0.2, longest_s=5.0)
-_HEARTBEAT_FRACTION = 0.8  # of a period, so that a heartbeat is never late
+_FIXED_JITTER = 0.5
+# Heartbeats are sent after this fraction of the heartbeat period, so that they are never late.
+_HEARTBEAT_FRACTION = 0.8
 
 
 class NodeSession:
@@ -63,7 +68,7 @@ class NodeSession:
                 log.debug("session.ended", address=address, reason=error.message)
                 address = self._own_address
             failures = 0 if address != self._own_address else failures + 1
-            await self._clock.sleep(_BACKOFF.wait_s(failures, 0.5) if failures else 0)
+            await self._clock.sleep(_BACKOFF.wait_s(failures, _FIXED_JITTER) if failures else 0)
 
     async def _run_session(self, address: str) -> str:
         """Run one session until it ends; return the address to connect to next.
@@ -76,13 +81,15 @@ class NodeSession:
             try:
                 with translate_rpc_errors():
                     messages = aiter(call)
-                    first = await anext(messages, None)
-                    if first is None:
+                    first_message = await anext(messages, None)
+                    if first_message is None:
                         raise Unavailable("the session ended before it began")
-                    if first.HasField("leader"):
-                        return str(first.leader.address)
-                    self._on_message(first)
-                    await wait_first(self._receive(messages), self._send_heartbeats(stub, first))
+                    if first_message.HasField("leader"):
+                        return str(first_message.leader.address)
+                    self._on_message(first_message)
+                    await wait_first(
+                        self._receive(messages), self._send_heartbeats(stub, first_message)
+                    )
             finally:
                 call.cancel()
         return self._own_address
@@ -95,11 +102,11 @@ class NodeSession:
         if message.renew_certificate:
             self._on_renewal()
 
-    async def _send_heartbeats(self, stub: DispatcherStub, first: SessionMessage) -> None:
-        period_s = first.heartbeat_period_ms / 1000
+    async def _send_heartbeats(self, stub: DispatcherStub, first_message: SessionMessage) -> None:
+        period_s = first_message.heartbeat_period_ms / 1000
         while True:
             await self._clock.sleep(period_s * _HEARTBEAT_FRACTION)
-            request = HeartbeatRequest(session_id=first.session_id)
+            request = HeartbeatRequest(session_id=first_message.session_id)
             response = await stub.Heartbeat(request, timeout=period_s)
             period_s = response.period_ms / 1000
 

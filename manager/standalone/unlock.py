@@ -17,7 +17,7 @@ log = structlog.get_logger(__name__)
 _POLL_S = 1.0
 
 
-async def unlock_by_file(
+async def unlock_from_file(
     path: Path, unlock: Callable[[str], Awaitable[None]], clock: Clock
 ) -> None:
     """Return when the manager is unlocked. A wrong key is tried only once."""

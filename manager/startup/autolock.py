@@ -13,7 +13,7 @@ from manager.consensus.consensus import Consensus
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import WatchFilter
-from manager.routes.locked import locked_api
+from manager.routes.locked import create_locked_api
 from manager.store.replicated_store import ReplicatedStore
 from pki.tokens import parse_unlock_key
 from process.clock import Clock
@@ -35,15 +35,15 @@ class Unlocker:
         self._keys = keys
         self._unlocking = asyncio.Lock()
         self.opened = asyncio.Event()
-        self.app = locked_api(self.unlock)
+        self.app = create_locked_api(self.unlock)
 
-    async def unlock(self, text: str) -> None:
+    async def unlock(self, unlock_key: str) -> None:
         """Decrypt the keys with an unlock key in text form.
 
-        Errors:  InvalidUnlockKey, TooManyTries; SwarmNotLocked if they are open.
+        Errors:  InvalidUnlockKey, TooManyTries; SwarmNotLocked if they are already decrypted.
         """
         async with self._unlocking:
-            await finish_in_thread(self._keys.unlock, parse_unlock_key(text))
+            await finish_in_thread(self._keys.unlock, parse_unlock_key(unlock_key))
         log.info("manager.unlocked")
         self.opened.set()
 
@@ -123,8 +123,8 @@ class AutolockWatcher:
     async def _wait_until_shown(self, key: bytes) -> None:
         """Wait until the key was shown and the response has arrived, or until the timeout."""
         deadline_s = self._clock.now_s() + _SHOWN_TIMEOUT_S
-        while self._shown_key != key and (left_s := deadline_s - self._clock.now_s()) > 0:
+        while self._shown_key != key and (remaining_s := deadline_s - self._clock.now_s()) > 0:
             self._shown.clear()
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._shown.wait(), left_s)
+                await asyncio.wait_for(self._shown.wait(), remaining_s)
         await self._clock.sleep(_DELIVERY_DELAY_S)

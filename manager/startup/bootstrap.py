@@ -15,10 +15,10 @@ from api.swarm_errors import SwarmLocked
 from manager.adapters.backup_file import BackupFiles, BadBackup
 from manager.adapters.external_issuer import CfsslIssuer
 from manager.cluster.ca.sign import roots_pem, sign
-from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.swarm.init import (
     find_former_node,
-    former_managers,
+    list_former_managers,
     new_cluster,
     new_node,
     remove_former_managers,
@@ -101,7 +101,7 @@ async def _init_cluster(
     def first_change(tx: Transaction) -> None:
         if snapshot is None:
             tx.clusters.create(cluster)
-            add_network(tx, ingress_network())
+            add_network(tx, new_ingress_network())
         else:
             remove_former_managers(tx)
         tx.nodes.create(node)
@@ -114,7 +114,10 @@ async def _init_cluster(
 
 
 def _restore_labels(node: Node, old_managers: Sequence[Node], address: str) -> Node:
-    """Copy this machine's node labels from the backup; log the other managers' lost labels."""
+    """Copy the labels of this machine's former node from the backup.
+
+    The labels of the other former managers are lost, so they are logged.
+    """
     former = find_former_node(old_managers, node.description.Hostname, address)
     for manager in old_managers:
         if manager is not former and manager.spec.Labels:
@@ -143,7 +146,7 @@ def _read_backup(init_config: InitConfig) -> tuple[Cluster, StoreSnapshot, Seque
     cluster = next(iter(view.clusters), None)
     if cluster is None:
         raise BadBackup("it holds no cluster")
-    return cluster, StoreSnapshot(chunks, view.version), former_managers(view.nodes)
+    return cluster, StoreSnapshot(chunks, view.version), list_former_managers(view.nodes)
 
 
 async def _issue_first_credentials(

@@ -20,18 +20,21 @@ objects that are alive at that moment, so it should not happen too often."""
 
 
 @contextmanager
-def tuned_gc(changes: Callable[[], int]) -> Iterator[None]:
-    """Tune the collector during the block; `changes` returns the store's count of changes."""
+def tuned_gc(get_change_count: Callable[[], int]) -> Iterator[None]:
+    """Tune the collector during the block.
+
+    `get_change_count` returns the number of changes to the store so far.
+    """
     frozen_at = 0
 
     def on_collection(phase: str, info: Mapping[str, Any]) -> None:
         nonlocal frozen_at
         if (
             phase == "stop"
-            and not info["generation"]
-            and changes() - frozen_at >= FREEZE_AFTER_CHANGES
+            and info["generation"] == 0
+            and get_change_count() - frozen_at >= FREEZE_AFTER_CHANGES
         ):
-            frozen_at = changes()
+            frozen_at = get_change_count()
             gc.freeze()
 
     thresholds = gc.get_threshold()

@@ -24,6 +24,7 @@ T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
 _BACKOFF = Backoff(first_s=0.1, longest_s=2.0)
+_FIXED_JITTER = 0.5
 _TIMEOUT_S = 3.0
 
 
@@ -33,7 +34,7 @@ async def fetch_unlock_key(
     """Return the cluster's unlock key; None if autolock is off.
 
     Call this before creating the manager's keys, so that they are never stored unprotected.
-    Errors:  Forbidden and others: the cluster does not know this node as a manager.
+    Errors:  a SkepError such as Forbidden, if the cluster does not know this node as a manager.
     """
 
     async def attempt(address: str) -> bytes | None:
@@ -56,7 +57,7 @@ async def join_cluster(
 ) -> None:
     """Join the Raft cluster as a learner; retry until that succeeds.
 
-    Errors:  Conflict, Forbidden and others: the cluster refuses this member.
+    Errors:  a SkepError such as Conflict or Forbidden, if the cluster rejects this member.
     """
     addresses = [*managers]
 
@@ -88,7 +89,7 @@ async def _retry_on_any_manager(
             except (Unavailable, Expired) as error:
                 log.info(log_event, through=address, reason=error.message)
         attempts += 1
-        await clock.sleep(_BACKOFF.wait_s(attempts, 0.5))
+        await clock.sleep(_BACKOFF.wait_s(attempts, _FIXED_JITTER))
 
 
 def _find_leader(members: Sequence[RaftMember], address: str) -> str:

@@ -23,12 +23,12 @@ _PORT_LIMIT = 65536
 class ManagerOptions:
     """Where a manager keeps its state, where it serves, and how it starts.
 
-    join:    addresses of managers to join through; empty if this manager has already joined.
-    peers:   in standalone mode, the addresses of all managers, including this manager. The first
-             peer may create the cluster; see standalone/bootstrap.py.
+    join:              addresses of managers to join through; empty if this manager has joined.
+    peers:             in standalone mode, the addresses of all managers, including this manager.
+                       The first peer may create the cluster; see standalone/bootstrap.py.
     init_config_file:  the file with the `InitConfig` of a standalone manager (`--orders`).
-    hosts:   TCP addresses on which to serve the Docker API, in addition to the socket.
-    health:  address for health and metrics without TLS.
+    hosts:             TCP addresses on which to serve the Docker API, in addition to the socket.
+    health:            the address on which to serve health checks and metrics, without TLS.
     """
 
     state_dir: Path
@@ -61,7 +61,7 @@ class InitConfig(msgspec.Struct, frozen=True, kw_only=True):
     BackupKey: str = ""
 
 
-def parse(arguments: Sequence[str]) -> ManagerOptions:
+def parse_options(arguments: Sequence[str]) -> ManagerOptions:
     """Return the options of a command line. Exits the process if it is invalid."""
     parser = argparse.ArgumentParser(
         prog="manager",

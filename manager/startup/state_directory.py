@@ -49,7 +49,10 @@ class StoreSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class OpenLog:
-    """The open Raft log and its content. is_joining: the member has not joined a cluster yet."""
+    """The open Raft log and its content.
+
+    `is_joining` is true if the member has not joined a cluster yet.
+    """
 
     storage: SqliteRaftStorage
     stored: StoredLog
@@ -58,7 +61,7 @@ class OpenLog:
 
 
 class StateDirectory:
-    """A manager's files in one directory. `keys` must be open before other calls."""
+    """A manager's files in one directory. Most methods need `keys` to be decrypted first."""
 
     def __init__(self, directory: Path, keys: Keys) -> None:
         self.directory = directory

@@ -1,7 +1,8 @@
 """The replicated store: views, updates, batches and watches.
 
-Reads never wait: a view is an immutable state. Writes are functions of a transaction and run on the
-leader. While one Raft entry is being committed, waiting writes are batched into the next entry.
+Reads never wait: a view is an immutable snapshot of the state. A write is a *change*: a function
+that receives a transaction, and runs on the leader. While one Raft entry is being committed, the
+waiting changes are batched into the next entry.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ R = TypeVar("R")
 
 MAX_WAITING: Final = 10_000
 MAX_ATTEMPTS: Final = 10
+_MAX_VOID_INDEXES: Final = 64
 
 
 class TooManyWaiting(Unavailable):
@@ -67,7 +69,7 @@ class ReplicatedStore:
         self._watchers = Watchers(self._state.version)
         self._queue = _Queue()
         # Indexes of recent entries that had no effect, because they were built on a stale state.
-        self._void_indexes: deque[int] = deque(maxlen=64)
+        self._void_indexes: deque[int] = deque(maxlen=_MAX_VOID_INDEXES)
         self.changes = 0
         """The number of object changes since startup."""
         self._in_flight: EntryBuilder | None = None
@@ -183,6 +185,7 @@ class ReplicatedStore:
     def apply(self, index: int, data: bytes) -> None:
         """Apply a committed command. Errors: UnreadableState; the manager must then stop."""
         in_flight = self._in_flight
+        # If this manager built the entry, reuse the builder's result instead of decoding it again.
         adopted = None if in_flight is None else in_flight.adopt(self._state, index, data)
         applied = adopted or self._apply(index, data)
         if applied.is_void:
@@ -328,7 +331,7 @@ class _Batch:
     def _peek(self) -> Change[Any] | None:
         """Return the next change.
 
-        If the caller's iterator raises, the returned change raises the same.
+        If the caller's iterator raises, return a change that raises the same error.
         """
         if not self._pending_changes:
             try:

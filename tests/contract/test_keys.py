@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
-from manager.adapters.cipher import OVERHEAD_BYTES, RingCipher, key_number
+from manager.adapters.cipher import OVERHEAD_BYTES, RingCipher, parse_key_number
 from manager.adapters.keys import Keys
 from manager.core.ca.unlock_rate import TooManyTries
 from manager.ports.cipher import DecryptionFailed
@@ -210,9 +210,9 @@ def test_data_keys_rotate_and_old_keys_can_be_deleted(tmp_path: Path) -> None:
     keys.set_unlock_key(None)  # each change of the unlock key creates a data key
     new = cipher.seal(b"x", b"")
 
-    assert (1, 3) == (key_number(old), key_number(new))
+    assert (1, 3) == (parse_key_number(old), parse_key_number(new))
     assert b"x" == cipher.open(old, b"")
-    keys.delete_keys_before(key_number(new))
+    keys.delete_keys_before(parse_key_number(new))
     fresh = RingCipher(lambda: open_keys(tmp_path).ring)
     assert b"x" == fresh.open(new, b"")
     with pytest.raises(DecryptionFailed):

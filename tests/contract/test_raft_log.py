@@ -67,7 +67,7 @@ async def take_snapshot(
         await log.write_chunk(handle, number, chunk)
     meta = SnapshotMeta(index=index, term=1, conf=CONF)
     snapshot = StoredSnapshot(
-        meta=meta, encoded_roster=b"roster", chunk_count=len(chunks), handle=handle
+        meta=meta, encoded_member_table=b"member_table", chunk_count=len(chunks), handle=handle
     )
     await log.save_snapshot(snapshot)
     return snapshot

@@ -13,9 +13,9 @@ from msgspec.structs import replace
 from api.types.gateway import HttpRoute
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
-from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_contents
+from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.swarm.update import Rotations, update_swarm
 from manager.core.objects.certificate import Certificate, certificate_id
 from manager.gateway.acme_server import ConnectAcme
@@ -133,7 +133,7 @@ class HttpsCluster:
 
     async def add_secret(self, name: str, data: bytes) -> None:
         """Create a secret."""
-        await create_contents(self.env, SECRET, SecretSpec(Name=name, Data=data))
+        await create_object(self.env, SECRET, SecretSpec(Name=name, Data=data))
 
     async def label(self, labels: dict[str, str]) -> None:
         """Add labels to the swarm."""
@@ -168,7 +168,7 @@ class HttpsCluster:
 async def https_cluster() -> AsyncIterator[HttpsCluster]:
     """Run a cluster with an ingress network; `elect` starts its certificate loop."""
     async with service_cluster() as services:
-        await services.store.update(lambda tx: add_network(tx, ingress_network()))
+        await services.store.update(lambda tx: add_network(tx, new_ingress_network()))
         cluster = HttpsCluster(services)
         try:
             yield cluster

@@ -29,7 +29,7 @@ from engine.images.record import ImageRecord, LayerRecord
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.volumes.record import VolumeRecord
 from manager.adapters.raft_records import SnapshotRecord, StateRecord
-from manager.consensus.member_table import Roster
+from manager.consensus.member_table import MemberTable
 from manager.core.store.tables import TABLES
 from pki.keyring import KeyFile
 
@@ -43,7 +43,7 @@ FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
     "tasks.db": (AssignedTask, TaskStatus, ClusterNetwork),
     "node.json": (SavedNodeState,),
     "keys.json": (KeyFile,),
-    "raft.db": (StateRecord, SnapshotRecord, Roster),
+    "raft.db": (StateRecord, SnapshotRecord, MemberTable),
     "cluster state": tuple(table.type for table in TABLES.values()),
     "node messages": (
         AssignedTask, AssignedSecret, AssignedConfig, ClusterNetwork, TaskStatus, NodeDescription,
@@ -59,6 +59,7 @@ RENAMED: Mapping[str, str] = {
     "HistoryProvenance": "PastProvenance",
     "LastAllocated": "LastGiven",
     "MemberAddress": "Seat",
+    "MemberTable": "Roster",
     "PortMapping": "Publication",
     "PortRequest": "Wanted",
     "VxlanTunnel": "Tunnel",

@@ -136,12 +136,14 @@ def test_containers_outlive_the_agents_pod() -> None:
 
 
 def test_manager_accepts_the_charts_flags() -> None:
-    from manager.startup.options import parse  # noqa: PLC0415 - heavy, for one test
+    from manager.startup.options import parse_options  # noqa: PLC0415 - heavy, for one test
 
     pod = _render(_ALL_VALUES)["StatefulSet", "hive-skep"]["spec"]["template"]["spec"]
     arguments = pod["containers"][0]["args"]
 
-    options = parse([argument.replace("$(POD_NAME)", "hive-skep-0") for argument in arguments])
+    options = parse_options(
+        [argument.replace("$(POD_NAME)", "hive-skep-0") for argument in arguments]
+    )
 
     assert 5 == len(options.peers)
     assert options.advertise == options.peers[0]

@@ -32,7 +32,7 @@ from api.types.services import ServiceSpec
 from api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
 from manager.adapters.tls import ServerTLS
 from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_contents
+from manager.cluster.secrets_and_configs import create_object
 from manager.core.logs.selection import LogSelector
 from manager.core.objects.task import Task
 from manager.gateway.core.reports import GatewayReports
@@ -111,7 +111,7 @@ async def harness() -> AsyncIterator[Harness]:
 
 async def _create_service_with_secret(cluster: ServiceCluster) -> str:
     """Create a service on w1 that uses the secret; return its ID."""
-    secret = await create_contents(
+    secret = await create_object(
         cluster.cluster.env, SECRET, SecretSpec(Name="pw", Data=SECRET_DATA)
     )
     reference = SecretReference(File=FileTarget(Name="pw"), SecretID=secret.ID, SecretName="pw")

@@ -12,7 +12,7 @@ from unittest import mock
 from msgspec.structs import replace
 
 from manager.cluster.env import ClusterEnv
-from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.core.store.tables import TABLES
@@ -111,7 +111,7 @@ class Cluster:
 
     async def _bootstrap(self) -> None:
         await self.leader.populate(workers=len(NODES))
-        await self.leader.store.update(lambda tx: add_network(tx, ingress_network()))
+        await self.leader.store.update(lambda tx: add_network(tx, new_ingress_network()))
         await self.leader.change_node(
             "m1", lambda node: replace(node, spec=replace(node.spec, Availability="drain"))
         )

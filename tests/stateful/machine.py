@@ -31,8 +31,8 @@ from api.types.tasks import TaskState
 from manager.cluster.networks.create import create_network
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.nodes.update import update_node
-from manager.cluster.secret_rotation import rotate_contents
-from manager.cluster.secrets_and_configs import create_contents, remove_contents
+from manager.cluster.secret_rotation import rotate_secret_or_config
+from manager.cluster.secrets_and_configs import create_object, remove_object
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import roll_back_to_revision
@@ -269,7 +269,7 @@ class ClusterMachine(RuleBasedStateMachine):
         """Rotate a value; it must reach every user, and outlast the rollout of an image."""
         self.create_missing_references()
         cluster, value = self.cluster, next(self.numbers)
-        cluster.call(rotate_contents(cluster.env, CONTENTS[name], name, b"%d" % value, ""))
+        cluster.call(rotate_secret_or_config(cluster.env, CONTENTS[name], name, b"%d" % value, ""))
         for service in cluster.services:
             values = content_values(cluster.view, service.spec.TaskTemplate)
             assert values.get(name, value) == value, f"the rotation missed {service.spec.Name}"
@@ -287,7 +287,7 @@ class ClusterMachine(RuleBasedStateMachine):
         for name, kind in CONTENTS.items():
             for version in cluster.view.rows(kind.table):
                 if version.spec.Name.startswith(name):
-                    self.attempt(remove_contents(cluster.env, kind, version.id), UsedByServices)
+                    self.attempt(remove_object(cluster.env, kind, version.id), UsedByServices)
         for name in NETWORKS:
             self.attempt(remove_network(cluster.env, name), NetworkUsed, NotFound)
 
@@ -297,7 +297,7 @@ class ClusterMachine(RuleBasedStateMachine):
         for name, kind in CONTENTS.items():
             if cluster.view.rows(kind.table).find(name=name) is None:
                 spec = kind.spec(Name=name, Data=b"%d" % next(self.numbers))
-                cluster.call(create_contents(cluster.env, kind, spec))
+                cluster.call(create_object(cluster.env, kind, spec))
         for name in NETWORKS:
             if cluster.view.networks.find(name=name) is None:
                 cluster.call(create_network(cluster.env, NetworkCreateRequest(Name=name)))

@@ -24,9 +24,9 @@ from manager.ports.issuer import ExternalIssuer, Issuer, RootKeyPair
 
 
 def create_root_ca(issuer: Issuer, config: CAConfig) -> RootCA:
-    """Return the CA of a new cluster, with a new root or the one in the spec.
+    """Return the root CA of a new cluster: the root in `config`, or else a generated root.
 
-    The CACert of an external CA serves as root if the spec gives no other.
+    Without a SigningCACert, the CACert of the first external CA that has one is the root.
     Errors:  InvalidSpec, including for a root that has neither a key nor an external CA.
     """
     config = normalise_ca_config(issuer, config)
@@ -59,32 +59,32 @@ def normalise_ca_config(issuer: Issuer, config: CAConfig) -> CAConfig:
 
     Errors:  InvalidSpec.
     """
-    external = [
+    external_cas = [
         replace(ca, CACert=issuer.validate_root(ca.CACert, "").certificate)
         if ca.CACert.strip()
         else ca
         for ca in config.ExternalCAs
     ]
     if not config.SigningCACert.strip():
-        return replace(config, ExternalCAs=external, SigningCACert="", SigningCAKey="")
+        return replace(config, ExternalCAs=external_cas, SigningCACert="", SigningCAKey="")
     root = issuer.validate_root(config.SigningCACert, config.SigningCAKey)
     return replace(
-        config, ExternalCAs=external, SigningCACert=root.certificate, SigningCAKey=root.key
+        config, ExternalCAs=external_cas, SigningCACert=root.certificate, SigningCAKey=root.key
     )
 
 
 def without_signing_key(config: CAConfig) -> CAConfig:
-    """Return the spec for storage, without the signing key: only the `RootCA` holds it."""
+    """Return the config without its signing certificate and key, which only `RootCA` stores."""
     return replace(config, SigningCACert="", SigningCAKey="")
 
 
 async def apply_ca_config(
-    issuer: Issuer, external: ExternalIssuer, root: RootCA, config: CAConfig
+    issuer: Issuer, external_issuer: ExternalIssuer, root: RootCA, config: CAConfig
 ) -> RootCA:
-    """Return the CA for a normalised spec, with a rotation in progress if necessary.
+    """Apply a normalised CA config, which may start, continue or cancel a root rotation.
 
-    May wait for external CAs, so call it before the transaction, which must check that the
-    CA is still `root`.
+    This may wait for external CAs, so call it outside the transaction. The transaction must then
+    check that the stored CA is still `root`.
     Errors:  InvalidSpec; ExternalIssuerFailed.
     """
     decision = plan(root, config)
@@ -96,9 +96,13 @@ async def apply_ca_config(
         case ContinueRotation(key=key):
             return continue_rotation(root, key, config.ForceRotate)
         case StartRotation(certificate=certificate, key=key):
-            new = issuer.new_root() if certificate is None else RootKeyPair(certificate, key)
-            cross_signed = await _cross_sign(issuer, external, root, config, new.certificate)
-            return start_rotation(root, new.certificate, new.key, cross_signed, config.ForceRotate)
+            new_root = issuer.new_root() if certificate is None else RootKeyPair(certificate, key)
+            cross_signed = await _cross_sign(
+                issuer, external_issuer, root, config, new_root.certificate
+            )
+            return start_rotation(
+                root, new_root.certificate, new_root.key, cross_signed, config.ForceRotate
+            )
         case _:
             assert_never(decision)
 
@@ -110,10 +114,14 @@ def complete_rotation(issuer: Issuer, root: RootCA) -> RootCA:
 
 
 async def _cross_sign(
-    issuer: Issuer, external: ExternalIssuer, root: RootCA, config: CAConfig, new: str
+    issuer: Issuer,
+    external_issuer: ExternalIssuer,
+    root: RootCA,
+    config: CAConfig,
+    new_certificate: str,
 ) -> str:
     """Return the new root certificate, cross-signed by the current root."""
     if root.key:
-        return issuer.cross_sign(new, RootKeyPair(root.certificate, root.key))
+        return issuer.cross_sign(new_certificate, RootKeyPair(root.certificate, root.key))
     cas = external_cas_of(root.certificate, config.ExternalCAs, root.certificate)
-    return await external.cross_sign(cas, new, root)
+    return await external_issuer.cross_sign(cas, new_certificate, root)

@@ -1,4 +1,4 @@
-"""Issue certificates to joining nodes and to members."""
+"""Issue certificates to joining nodes, and renew the certificates of existing nodes."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ from manager.core.store.transaction import Transaction
 from manager.core.validate.nodes import check_availability
 from pki.certificates import CertificateRole, Identity, public_key_of_csr
 
-ROLES = {NodeRole.MANAGER: CertificateRole.MANAGER, NodeRole.WORKER: CertificateRole.WORKER}
+CERTIFICATE_ROLES = {
+    NodeRole.MANAGER: CertificateRole.MANAGER,
+    NodeRole.WORKER: CertificateRole.WORKER,
+}
 
 
 class NotAMember(Forbidden):
@@ -54,7 +57,7 @@ async def admit_node(
     view = env.store.view()
     cluster = get_cluster(view.clusters)
     role = role_of_token(token, cluster.root)
-    public_key_of_csr(csr)
+    public_key_of_csr(csr)  # only to reject an invalid CSR
     if (existing := _find_node_by_csr(view, csr)) is not None:
         return await renew_certificate(env, csr, existing.id)
     availability = availability.lower() or NodeAvailability.ACTIVE.value
@@ -65,7 +68,7 @@ async def admit_node(
         id=node_id,
         spec=NodeSpec(Role=role.value, Availability=availability),
         role=role,
-        certificate=_issued_certificate(role, csr, chain),
+        certificate=_build_certificate_record(role, csr, chain),
     )
 
     def change(tx: Transaction) -> Cluster:
@@ -75,7 +78,7 @@ async def admit_node(
         return current
 
     current = await env.store.update(change)
-    return NodeCertificateChain(node_id, ROLES[role], chain, roots_pem(current.root))
+    return NodeCertificateChain(node_id, CERTIFICATE_ROLES[role], chain, roots_pem(current.root))
 
 
 async def renew_certificate(env: ClusterEnv, csr: bytes, node_id: str) -> NodeCertificateChain:
@@ -94,22 +97,26 @@ async def renew_certificate(env: ClusterEnv, csr: bytes, node_id: str) -> NodeCe
         node = tx.nodes.get(node_id)
         if node is None:
             raise NotAMember(node_id)
-        tx.nodes.update(replace(node, certificate=_issued_certificate(member.role, csr, chain)))
+        tx.nodes.update(
+            replace(node, certificate=_build_certificate_record(member.role, csr, chain))
+        )
         return get_cluster(tx.clusters)
 
     current = await env.store.update(change)
-    return NodeCertificateChain(node_id, ROLES[member.role], chain, roots_pem(current.root))
+    return NodeCertificateChain(
+        node_id, CERTIFICATE_ROLES[member.role], chain, roots_pem(current.root)
+    )
 
 
 async def _sign_for_node(
     env: ClusterEnv, cluster: Cluster, csr: bytes, node_id: str, role: NodeRole
 ) -> bytes:
-    identity = Identity(node_id, ROLES[role], cluster.id)
+    identity = Identity(node_id, CERTIFICATE_ROLES[role], cluster.id)
     config = cluster.spec.CAConfig
     return await sign(env.issuer, env.external_issuer, cluster.root, config, csr, identity)
 
 
-def _issued_certificate(role: NodeRole, csr: bytes, chain: bytes) -> NodeCertificate:
+def _build_certificate_record(role: NodeRole, csr: bytes, chain: bytes) -> NodeCertificate:
     return NodeCertificate(role=role, state=IssuanceState.ISSUED, request=csr, certificate=chain)
 
 

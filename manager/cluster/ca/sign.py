@@ -12,7 +12,7 @@ from pki.certificates import Identity
 
 async def sign(
     issuer: Issuer,
-    external: ExternalIssuer,
+    external_issuer: ExternalIssuer,
     root: RootCA,
     config: CAConfig,
     csr: bytes,
@@ -26,10 +26,10 @@ async def sign(
     signer = signer_of(root)
     cas = external_cas_of(signer.certificate, config.ExternalCAs, root.certificate)
     if cas or not signer.key:
-        chain = await external.issue(cas, signer.certificate, csr, identity)
+        chain = await external_issuer.issue(cas, signer.certificate, csr, identity)
         return chain + signer.cross_signed.encode()
-    life_ns = config.NodeCertExpiry or DEFAULT_CERTIFICATE_LIFE_NS
-    return issuer.issue(signer, csr, identity, life_ns)
+    validity_ns = config.NodeCertExpiry or DEFAULT_CERTIFICATE_LIFE_NS
+    return issuer.issue(signer, csr, identity, validity_ns)
 
 
 def roots_pem(root: RootCA) -> bytes:

@@ -1,11 +1,11 @@
-"""Show the last certificate issued to a node."""
+"""Look up the last certificate issued to a node, for the `NodeCertificateStatus` RPC."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 from api.errors import Forbidden
-from manager.cluster.ca.issue import ROLES, NodeCertificateChain, NotAMember
+from manager.cluster.ca.issue import CERTIFICATE_ROLES, NodeCertificateChain, NotAMember
 from manager.cluster.ca.sign import roots_pem
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
@@ -28,7 +28,7 @@ class CertificateStatus:
     is_renewal_wanted: bool
 
 
-def certificate_status(
+def get_certificate_status(
     env: ClusterEnv, caller: Identity, node_id: str, csr: bytes
 ) -> CertificateStatus:
     """Return the last certificate issued to a node; an empty `node_id` means the caller's node.
@@ -47,6 +47,6 @@ def certificate_status(
         raise NotAMember(node_id)
     roots = roots_pem(get_cluster(view.clusters).root)
     issued = NodeCertificateChain(
-        node_id, ROLES[node.certificate.role], node.certificate.certificate, roots
+        node_id, CERTIFICATE_ROLES[node.certificate.role], node.certificate.certificate, roots
     )
     return CertificateStatus(issued, node.certificate.state is IssuanceState.RENEW)

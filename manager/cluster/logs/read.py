@@ -1,4 +1,4 @@
-"""Read the logs of a service's tasks, or of one task."""
+"""`docker service logs`: read the logs of a service's tasks, or of one task."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from manager.cluster.tasks.refs import resolve_task
 from manager.core.logs.selection import LogSelector
 from process.times import from_api_time
 
-_SECONDS = re.compile(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?")
-_COUNT = re.compile(r"[0-9]{1,18}")
-_NS = 1_000_000_000
+_UNIX_TIMESTAMP = re.compile(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?")
+_LINE_COUNT = re.compile(r"[0-9]{1,18}")
+_NS_PER_S = 1_000_000_000
 
 
 class NoStreamSelected(InvalidArgument):
@@ -38,8 +38,8 @@ def read_service_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStre
     """Return the logs of all tasks of a service. Errors: NoSuchService, NoStreamSelected."""
     _check_options(options)
     service = resolve_service(env.store.view().services, ref)
-    selection = LogSelector(service_ids=frozenset({service.id}))
-    return _open_stream(env, selection, options, service.spec.TaskTemplate)
+    selector = LogSelector(service_ids=frozenset({service.id}))
+    return _open_stream(env, selector, options, service.spec.TaskTemplate)
 
 
 def read_task_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStream:
@@ -54,9 +54,9 @@ def parse_since_ns(text: str) -> int:
 
     Errors:  InvalidArgument.
     """
-    if match := _SECONDS.fullmatch(text):
+    if match := _UNIX_TIMESTAMP.fullmatch(text):
         seconds, fraction = match.groups()
-        return int(seconds) * _NS + int((fraction or "").ljust(9, "0"))
+        return int(seconds) * _NS_PER_S + int((fraction or "").ljust(9, "0"))
     since_ns = from_api_time(text)
     if text and not since_ns:
         raise InvalidArgument(f'failed to parse value as time or duration: "{text}"')
@@ -65,7 +65,7 @@ def parse_since_ns(text: str) -> int:
 
 def parse_tail(text: str) -> int | None:
     """Parse `tail`. Return None, meaning all lines, if it is not a number."""
-    return int(text) if _COUNT.fullmatch(text) else None
+    return int(text) if _LINE_COUNT.fullmatch(text) else None
 
 
 def _check_options(options: LogOptions) -> None:
@@ -74,8 +74,8 @@ def _check_options(options: LogOptions) -> None:
 
 
 def _open_stream(
-    env: ClusterEnv, selection: LogSelector, options: LogOptions, spec: TaskSpec
+    env: ClusterEnv, selector: LogSelector, options: LogOptions, spec: TaskSpec
 ) -> LogStream:
     container = spec.ContainerSpec
     has_terminal = container is not None and container.TTY
-    return LogStream(env.logs.read(selection, options), has_terminal=has_terminal)
+    return LogStream(env.logs.read(selector, options), has_terminal=has_terminal)

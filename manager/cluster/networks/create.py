@@ -78,7 +78,7 @@ def add_network(tx: Transaction, network: Network) -> None:
     tx.clusters.update(record_last_allocated(cluster, created))
 
 
-def ingress_network() -> Network:
+def new_ingress_network() -> Network:
     """Return the ingress network of a new swarm."""
     spec = NetworkSpec(
         Name=INGRESS_NAME, Ingress=True, DriverConfiguration=Driver(Name="overlay"), Scope="swarm"

@@ -50,7 +50,7 @@ async def inspect_network(env: ClusterEnv, ref: str, *, is_verbose: bool) -> Net
     for task in tasks:
         by_service.setdefault(task.service_id, []).append(task)
     services = {
-        service.spec.Name if service is not None else "": _service_info(
+        service.spec.Name if service is not None else "": _build_service_info(
             view, service, service_tasks, network.id
         )
         for service_id, service_tasks in by_service.items()
@@ -64,7 +64,10 @@ def _is_attached(task: Task) -> bool:
 
 
 def _compute_status(view: View, network: StoredNetwork) -> NetworkStatus:
-    """Return the IPAM status: count the addresses of tasks, VIPs, nodes and gateways per subnet."""
+    """Return the IPAM status of each subnet.
+
+    The addresses in use are those of tasks, service VIPs, nodes and gateways.
+    """
     tasks = (
         task for task in view.tasks.by(network=network.id) if task.status.State <= TaskState.RUNNING
     )
@@ -74,13 +77,13 @@ def _compute_status(view: View, network: StoredNetwork) -> NetworkStatus:
         for attachment in owner.networks
     ]
     attachments += (attachment for node in view.nodes for attachment in node.gateway_networks)
-    used = [
+    used_addresses = [
         address
         for attachment in attachments
         if attachment.network_id == network.id
         for address in attachment.addresses
     ]
-    used += (
+    used_addresses += (
         vip.Addr
         for service in view.services
         for vip in service.endpoint.VirtualIPs
@@ -90,7 +93,7 @@ def _compute_status(view: View, network: StoredNetwork) -> NetworkStatus:
     for config in network.ipam.Configs if network.ipam is not None else []:
         ip_range = config.Range and str(ip_network(config.Range, strict=False))
         subnet = Subnet(config.Subnet, ip_range)
-        for address in (config.Gateway, *used):
+        for address in (config.Gateway, *used_addresses):
             if version_of(address) == subnet.version:
                 with suppress(SkepError):  # it belongs to another subnet
                     subnet.claim(address.partition("/")[0])
@@ -107,10 +110,13 @@ def _list_peers(view: View, tasks: list[Task]) -> list[PeerInfo]:
     ]
 
 
-def _service_info(
+def _build_service_info(
     view: View, service: Service | None, tasks: list[Task], network_id: str
 ) -> ServiceInfo:
-    """Return a service's VIP, ports and tasks on a network; None means standalone containers."""
+    """Return the VIP, ports and tasks of a service on a network.
+
+    `service` is None for the attachment tasks of standalone containers.
+    """
     endpoint = service.endpoint if service is not None else Endpoint()
     vips = bare_vips_by_network(endpoint.VirtualIPs).get(network_id, ())
     return ServiceInfo(
@@ -122,20 +128,20 @@ def _service_info(
             NetworkTaskInfo(
                 Name=next(iter(names_of(task, network_id)), task.id),
                 EndpointID=task.id,
-                EndpointIP=_task_address(task, network_id),
-                Info={"Host IP": _host_address(view, task)},
+                EndpointIP=_get_task_address(task, network_id),
+                Info={"Host IP": _get_host_address(view, task)},
             )
             for task in tasks
         ],
     )
 
 
-def _host_address(view: View, task: Task) -> str:
+def _get_host_address(view: View, task: Task) -> str:
     node = view.nodes.get(task.node_id)
     return node.data_path_address if node is not None else ""
 
 
-def _task_address(task: Task, network_id: str) -> str:
+def _get_task_address(task: Task, network_id: str) -> str:
     addresses = [
         attachment.addresses for attachment in task.networks if attachment.network_id == network_id
     ]

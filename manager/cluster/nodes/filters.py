@@ -8,7 +8,7 @@ from api.types.nodes import NodeRole
 from manager.cluster.object_filters import has_labels, has_prefix, parse_label_filters
 from manager.core.objects.node import Node
 
-_ACCEPTED = frozenset({"id", "label", "membership", "name", "node.label", "role"})
+_SUPPORTED_FILTERS = frozenset({"id", "label", "membership", "name", "node.label", "role"})
 _MEMBERSHIPS = frozenset({"accepted", "pending"})
 
 
@@ -16,7 +16,7 @@ class NodeFilters:
     """The filters of GET /nodes. Errors: InvalidArgument for filters unknown to Docker."""
 
     def __init__(self, filters: Filters) -> None:
-        filters.check(_ACCEPTED)
+        filters.check(_SUPPORTED_FILTERS)
         self._ids = filters.get("id", ())
         self._names = filters.get("name", ())
         self._roles = _validate_values("role", filters.get("role", ()), frozenset(NodeRole))
@@ -27,7 +27,7 @@ class NodeFilters:
         self._node_labels = parse_label_filters(filters.get("node.label", ()))
 
     def matches(self, node: Node) -> bool:
-        """Return whether a node matches. All nodes count as accepted."""
+        """Return whether a node matches. The membership of every node is "accepted"."""
         return (
             has_prefix(node.id, self._ids)
             and has_prefix(node.description.Hostname, self._names)

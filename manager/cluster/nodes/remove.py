@@ -1,4 +1,4 @@
-"""Remove a node from the cluster permanently."""
+"""`docker node rm`: remove a node from the cluster permanently."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ async def remove_node(env: ClusterEnv, ref: str, *, force: bool) -> None:
     Errors:  NoSuchNode, AmbiguousRef; ManagerNotDemoted while it is a Raft member; NodeNotDown
              while it is up, without `force`.
     """
-    members = {member.node_id for member in env.members.list_local()}
+    member_node_ids = {member.node_id for member in env.members.list_local()}
 
     def change(tx: Transaction) -> None:
         node = resolve(NODES, tx.nodes, ref)
-        if node.id in members:
+        if node.id in member_node_ids:
             raise ManagerNotDemoted(node.id)
         if node.status.State == NodeState.READY and not force:
             raise NodeNotDown(node.id)
@@ -44,8 +44,8 @@ async def remove_node(env: ClusterEnv, ref: str, *, force: bool) -> None:
 
 def latest_expiry_ns(cluster: Cluster, now_ns: int) -> int:
     """Return the latest time at which a node's certificate can expire."""
-    life_ns = max(cluster.spec.CAConfig.NodeCertExpiry, DEFAULT_CERTIFICATE_LIFE_NS)
-    return now_ns + life_ns + _CLOCK_SKEW_NS
+    validity_ns = max(cluster.spec.CAConfig.NodeCertExpiry, DEFAULT_CERTIFICATE_LIFE_NS)
+    return now_ns + validity_ns + _CLOCK_SKEW_NS
 
 
 def _without_expired(removed: Mapping[str, int], now_ns: int) -> dict[str, int]:

@@ -30,7 +30,7 @@ def to_api(node: StoredNode, members: Mapping[str, RaftMember]) -> Node:
         Spec=node.spec,
         Description=_with_version_hint(node.description),
         Status=node.status,
-        ManagerStatus=None if member is None else _manager_status(member),
+        ManagerStatus=None if member is None else _to_manager_status(member),
     )
 
 
@@ -46,7 +46,7 @@ def _with_version_hint(description: NodeDescription) -> NodeDescription:
     return replace(description, Engine=annotated)
 
 
-def _manager_status(member: RaftMember) -> ManagerStatus:
+def _to_manager_status(member: RaftMember) -> ManagerStatus:
     match member.is_reachable:
         case True:
             reachability = Reachability.REACHABLE

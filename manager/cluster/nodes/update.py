@@ -1,4 +1,4 @@
-"""Update a node's spec."""
+"""`docker node update`, `promote` and `demote`: replace a node's spec."""
 
 from __future__ import annotations
 
@@ -51,13 +51,13 @@ async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -
     await env.store.update(change)
 
 
-def _changes_only_role(before: NodeSpec, after: NodeSpec) -> bool:
+def _changes_only_role(old_spec: NodeSpec, new_spec: NodeSpec) -> bool:
     """Return whether an update changes only the role, so that a stale version is acceptable.
 
     The leader updates a node several times during a role change, so a promotion right after a
     demotion rarely has the current version. Such an update cannot overwrite another user's change.
     """
-    return before.Role != after.Role and before == replace(after, Role=before.Role)
+    return old_spec.Role != new_spec.Role and old_spec == replace(new_spec, Role=old_spec.Role)
 
 
 def _is_demotion(before: Node, after: Node) -> bool:

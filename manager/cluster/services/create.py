@@ -17,20 +17,24 @@ from manager.core.store.transaction import Transaction
 from manager.core.validate.services import check_service_spec
 from manager.gateway.core.certificate_admission import check_certificate
 
-_NAME_DIGITS = 10
+_GENERATED_NAME_ID_LENGTH = 10
 
 
 async def create_service(
     env: ClusterEnv, spec: ServiceSpec, registry_auth: str = "", author: str = ""
 ) -> ServiceCreateResponse:
-    """Create a service, which the leader's loops then start. A missing name is generated.
+    """Store a new service, whose tasks the orchestrator then creates.
+
+    If the spec has no name, one is generated from the service id.
 
     registry_auth:  registry credentials, encoded as in the X-Registry-Auth header.
     author:         the user to record in the service's revision history.
     Errors:  InvalidArgument, ServiceExists, ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
     """
     service_id = new_object_id()
-    spec = normalize_spec(replace(spec, Name=spec.Name or f"service-{service_id[:_NAME_DIGITS]}"))
+    spec = normalize_spec(
+        replace(spec, Name=spec.Name or f"service-{service_id[:_GENERATED_NAME_ID_LENGTH]}")
+    )
     warnings = check_service_spec(spec)
 
     def change(tx: Transaction) -> list[str]:

@@ -15,7 +15,7 @@ async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool)
 
     Errors:  InvalidFilter.
     """
-    name_filters = NameFilters(filters, others=("mode", "runtime"))
+    name_filters = NameFilters(filters, extra_filters=("mode", "runtime"))
     modes = filters.get("mode", ())
     runtimes = filters.get("runtime", ()) or (RuntimeType.CONTAINER.value,)
     view = env.store.view()

@@ -26,6 +26,7 @@ from manager.core.validate.networks import NODE_LOCAL_DRIVERS
 from manager.gateway.core.admission import check_hosts
 
 _Port = tuple[str, int]
+"""A protocol and a published port number."""
 
 
 class LocalNetwork(Forbidden):
@@ -52,7 +53,7 @@ def resolve_networks(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
 
 
 def check_references(tx: Transaction, spec: ServiceSpec) -> None:
-    """Refuse references to missing networks, secrets or configs; both id and name must match.
+    """Reject references to missing networks, secrets or configs; both id and name must match.
 
     Errors:  ReferencesMissing; InvalidSpec, for a label that names a secret.
     """
@@ -65,14 +66,18 @@ def check_references(tx: Transaction, spec: ServiceSpec) -> None:
     if container is None:
         return
     secrets = [(reference.SecretID, reference.SecretName) for reference in container.Secrets]
-    if missing := [name for id_, name in secrets if _name_of(tx.secrets.get(id_)) != name]:
+    if missing := [
+        name for id_, name in secrets if _get_reference_name(tx.secrets.get(id_)) != name
+    ]:
         raise ReferencesMissing("secret", missing)
     configs = [(config.ConfigID, config.ConfigName) for config in container.Configs]
-    if missing := [name for id_, name in configs if _name_of(tx.configs.get(id_)) != name]:
+    if missing := [
+        name for id_, name in configs if _get_reference_name(tx.configs.get(id_)) != name
+    ]:
         raise ReferencesMissing("config", missing)
 
 
-def _name_of(stored: Secret | Config | None) -> str | None:
+def _get_reference_name(stored: Secret | Config | None) -> str | None:
     return None if stored is None else name_in_references(stored)
 
 
@@ -99,7 +104,7 @@ def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
 def _check_port_conflicts(
     tx: Transaction, other: Service, ingress_ports: set[_Port], host_ports: set[_Port]
 ) -> None:
-    for port in _published_ports(tx, other):
+    for port in _list_published_ports(tx, other):
         key = _port_key(port)
         if _is_host_mode(port):
             if key in ingress_ports:
@@ -110,8 +115,8 @@ def _check_port_conflicts(
             raise PublishedPortTaken(port.PublishedPort, other.spec.Name, other.id, "an ingress")
 
 
-def _published_ports(tx: Transaction, service: Service) -> Iterable[PortConfig]:
-    """Return a service's published ports, and those that a rollback would restore."""
+def _list_published_ports(tx: Transaction, service: Service) -> Iterable[PortConfig]:
+    """Return the ports that a service publishes now, or would publish after a rollback."""
     ports = [*service.endpoint.Ports]
     for spec in specs_in_use(tx, service):
         ports += [] if spec.EndpointSpec is None else spec.EndpointSpec.Ports

@@ -68,16 +68,16 @@ async def roll_back_to_revision(
 
     def change(tx: Transaction) -> ServiceUpdateResponse:
         service = resolve_service(tx.services, ref)
-        after = replace(
+        updated = replace(
             with_revision(tx, service, number), update_status=manual_rollback_status(tx.now_ns)
         )
         rollout = active_rollout(tx, service.id)
-        if rollout is not None and service.spec == after.spec:
+        if rollout is not None and service.spec == updated.spec:
             return ServiceUpdateResponse()  # already in progress
-        after = tx.services.update(after)
-        record_revision(tx, service, after, author)
+        updated = tx.services.update(updated)
+        record_revision(tx, service, updated, author)
         if rollout is not None:
-            supersede_rollout(tx, after, rollout)
+            supersede_rollout(tx, updated, rollout)
         return build_rollback_response(tx, service.id)
 
     return await env.store.update(change)

@@ -1,4 +1,8 @@
-"""Inspect and control a service's canary or blue-green rollout: promote, pause, abort, retry."""
+"""Inspect and control a service's canary or blue-green rollout: promote, pause, abort, retry.
+
+A rollout has two sides, the stable and the canary tasks. Each step sends a share (a percentage) of
+the traffic to the canary, and holds it for a set time.
+"""
 
 from __future__ import annotations
 
@@ -79,10 +83,10 @@ async def control_rollout(
             raise StaleRollout("revision", revision, rollout.canary)
         if step not in (0, rollout.step + 1):
             raise StaleRollout("step", step, rollout.step + 1)
-        after = apply_command(rollout, command, tx.now_ns)
-        if after.step > rollout.step:
+        updated = apply_command(rollout, command, tx.now_ns)
+        if updated.step > rollout.step:
             check_passed(tx, rollout)
-        store_rollout(tx, after)
+        store_rollout(tx, updated)
 
     await env.store.update(change)
     return show_rollout(env, ref)
@@ -91,7 +95,7 @@ async def control_rollout(
 async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus:
     """Restart the last aborted rollout from its first step.
 
-    Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec; those of `with_revision`.
+    Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec; any error of `with_revision`.
     """
 
     def change(tx: Transaction) -> None:
@@ -99,8 +103,8 @@ async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus
         if rollout.state is not RolloutState.ABORTED:
             raise NothingToRetry(rollout.state)
         service = tx.services.need(rollout.id)
-        after = with_revision(tx, service, rollout.canary, keeps_rotations=True)
-        stored = tx.services.update(after)
+        updated = with_revision(tx, service, rollout.canary, keeps_rotations=True)
+        stored = tx.services.update(updated)
         change_service(tx, service, stored, author)
         # The service may since have gained a port or a network that the old revision lacks.
         admit_rollout(tx, stored, rollout)

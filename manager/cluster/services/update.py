@@ -65,7 +65,7 @@ async def update_service(
              OldNetworksChange; ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
     """
     spec = normalize_spec(spec)
-    warnings = check_service_spec(spec, _stored_specs(env, ref))
+    warnings = check_service_spec(spec, _list_stored_specs(env, ref))
 
     def change(tx: Transaction) -> list[str]:
         service = resolve_service(tx.services, ref)
@@ -74,21 +74,21 @@ async def update_service(
         check_references(tx, new_spec)
         check_ports(tx, new_spec, service.id)
         certificate_warnings = check_certificate(tx, new_spec, service)
-        after = replace(
+        updated = replace(
             _with_update_resumed(service)
             if _is_repeat_of_rotation(service, new_spec)
             else with_new_spec(service, new_spec, tx.now_ns),
             registry_auth=_select_registry_auth(service, registry_auth),
         )
-        stored = tx.services.update(after, version=_effective_version(env, service, version))
+        stored = tx.services.update(updated, version=_effective_version(env, service, version))
         check_cycles(tx, stored)
-        previous = tx.rollouts.get(service.id)
+        previous_rollout = tx.rollouts.get(service.id)
         change_service(tx, service, stored, author)
         monitor = env.rollout_monitor()
         return [
             *certificate_warnings,
             *admit_route_change(tx, service.spec, stored),
-            *admit_rollout(tx, stored, previous),
+            *admit_rollout(tx, stored, previous_rollout),
             *iter_outage_warnings(service.spec, new_spec),
             *iter_gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
         ]
@@ -97,8 +97,11 @@ async def update_service(
     return ServiceUpdateResponse(Warnings=warnings or None)
 
 
-def _stored_specs(env: ClusterEnv, ref: str) -> list[ServiceSpec]:
-    """Return the current and previous spec; clients may send the latter to roll back."""
+def _list_stored_specs(env: ClusterEnv, ref: str) -> list[ServiceSpec]:
+    """Return a service's current and previous spec.
+
+    A client may roll back by sending the previous spec as an update.
+    """
     services = env.store.view().services.lookup(ref)
     return [spec for service in services for spec in (service.spec, service.previous_spec) if spec]
 
@@ -126,8 +129,8 @@ async def roll_back_service(
         check_references(tx, service.previous_spec)
         check_ports(tx, service.previous_spec, service.id)
         check_certificate(tx, service.previous_spec, service)
-        after = _with_previous_spec(service, service.previous_spec, tx.now_ns)
-        record_revision(tx, service, tx.services.update(after, version=base_version), author)
+        rolled_back = _with_previous_spec(service, service.previous_spec, tx.now_ns)
+        record_revision(tx, service, tx.services.update(rolled_back, version=base_version), author)
         return build_rollback_response(tx, service.id)
 
     return await env.store.update(change)
@@ -140,8 +143,8 @@ def build_rollback_response(tx: Transaction, service_id: str) -> ServiceUpdateRe
 
 
 def _effective_version(env: ClusterEnv, service: Service, version: int) -> int:
-    user_part = attrgetter("spec", "spec_version")
-    return effective_version(env.store, SERVICES, service, version, user_part)
+    get_user_fields = attrgetter("spec", "spec_version")
+    return effective_version(env.store, SERVICES, service, version, get_user_fields)
 
 
 def _is_repeat_of_rotation(service: Service, new_spec: ServiceSpec) -> bool:
@@ -153,8 +156,10 @@ def _is_repeat_of_rotation(service: Service, new_spec: ServiceSpec) -> bool:
     previous = service.previous_spec
     if previous is None or service.job is not None or new_spec != service.spec:
         return False
-    before, after = previous.TaskTemplate, new_spec.TaskTemplate
-    return before != after and without_versions(before) == without_versions(after)
+    old_template, new_template = previous.TaskTemplate, new_spec.TaskTemplate
+    return old_template != new_template and without_versions(old_template) == without_versions(
+        new_template
+    )
 
 
 def _with_update_resumed(service: Service) -> Service:
@@ -176,12 +181,12 @@ def _select_registry_auth(service: Service, auth: str | AuthSource) -> str:
             return auth
 
 
-def _check_change(before: ServiceSpec, after: ServiceSpec) -> None:
-    if before.Name != after.Name:
+def _check_change(old_spec: ServiceSpec, new_spec: ServiceSpec) -> None:
+    if old_spec.Name != new_spec.Name:
         raise ServiceRename
-    if _mode_flags(before.Mode) != _mode_flags(after.Mode):
+    if _mode_flags(old_spec.Mode) != _mode_flags(new_spec.Mode):
         raise ModeChange
-    if before.Networks != after.Networks and after.Networks:
+    if old_spec.Networks != new_spec.Networks and new_spec.Networks:
         raise OldNetworksChange
 
 
@@ -200,7 +205,7 @@ def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
         previous_spec_version=service.spec_version,
         previous_registry_auth=service.registry_auth,
         update_status=None,
-        job=_next_run(service.job, spec, now_ns),
+        job=_next_job_run(service.job, spec, now_ns),
     )
 
 
@@ -222,7 +227,7 @@ def _with_previous_spec(service: Service, previous: ServiceSpec, now_ns: int) ->
         previous_spec_version=service.spec_version,
         previous_registry_auth=service.registry_auth,
         update_status=manual_rollback_status(now_ns),
-        job=_next_run(service.job, previous, now_ns),
+        job=_next_job_run(service.job, previous, now_ns),
     )
 
 
@@ -235,7 +240,7 @@ def manual_rollback_status(now_ns: int) -> UpdateStatus:
     )
 
 
-def _next_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
+def _next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
     """Return the job run that an update starts; a cron job keeps its schedule."""
     if job is None or SCHEDULE in spec.Labels:
         return job

@@ -82,8 +82,8 @@ def new_node(
     )
 
 
-def former_managers(nodes: Iterable[Node]) -> list[Node]:
-    """Return the nodes that `remove_former_managers` removes."""
+def list_former_managers(nodes: Iterable[Node]) -> list[Node]:
+    """Return the manager nodes of a restored backup."""
     return [node for node in nodes if node.role is NodeRole.MANAGER]
 
 
@@ -92,8 +92,8 @@ def find_former_node(managers: Sequence[Node], hostname: str, address: str) -> N
 
     Matches by host name, or else by address (`host:port`). Returns None if the match is ambiguous.
     """
-    named = [node for node in managers if node.description.Hostname == hostname]
-    matches = named or [
+    same_hostname = [node for node in managers if node.description.Hostname == hostname]
+    matches = same_hostname or [
         node for node in managers if node.manager and node.manager.address == address
     ]
     return matches[0] if len(matches) == 1 else None
@@ -107,7 +107,7 @@ def remove_former_managers(tx: Transaction) -> None:
     """
     for cluster in tx.clusters:
         removed = dict(cluster.removed_nodes)
-        for node in former_managers(tx.nodes):
+        for node in list_former_managers(tx.nodes):
             tx.nodes.remove(node.id)
             removed[node.id] = latest_expiry_ns(cluster, tx.now_ns)
         tx.clusters.update(replace(cluster, removed_nodes=removed))

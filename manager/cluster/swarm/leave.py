@@ -28,8 +28,8 @@ CallApi = Callable[[ApiRequest], Awaitable[ApiResponse]]
 # How long a leaving manager waits for its removal by the others.
 DEMOTION_TIMEOUT_S = 6.0
 _POLL_S = 0.05
-_JSON = ((b"content-type", b"application/json"),)
-_OK = 200
+_JSON_HEADERS = ((b"content-type", b"application/json"),)
+_HTTP_OK = 200
 
 
 async def leave(env: ClusterEnv, call_api: CallApi, *, force: bool) -> None:
@@ -41,7 +41,7 @@ async def leave(env: ClusterEnv, call_api: CallApi, *, force: bool) -> None:
     Errors:  ManagerLeaves and its subclasses, without `force`.
     """
     if not force:
-        raise _leave_error(await env.members.list_from_leader(), env.node_id)
+        raise _build_leave_error(await env.members.list_from_leader(), env.node_id)
     try:
         async with asyncio.timeout(DEMOTION_TIMEOUT_S):
             if await _demote(env, call_api):
@@ -56,12 +56,14 @@ def _is_member(node_id: str, members: Sequence[RaftMember]) -> bool:
     return any(member.node_id == node_id for member in members)
 
 
-def _leave_error(members: Sequence[RaftMember], own_id: str) -> ManagerLeaves:
+def _build_leave_error(members: Sequence[RaftMember], own_id: str) -> ManagerLeaves:
     """Return Docker's error for a manager that tries to leave without `force`."""
     if not any(member.node_id == own_id and member.is_reachable for member in members):
         return CutOffManagerLeaves()
     reachable = sum(bool(member.is_reachable) for member in members)
     unreachable = len(members) - reachable
+    # Leaving counts as safe if the other reachable managers outnumber the unreachable managers by
+    # at least two.
     if reachable - 2 > unreachable:
         return ManagerLeaves()
     if len(members) == 1:
@@ -81,12 +83,13 @@ async def _demote(env: ClusterEnv, call_api: CallApi) -> bool:
                 method="POST",
                 path=f"/nodes/{node.id}/update",
                 query=b"version=%d" % node.meta.version_index,
-                headers=_JSON,
+                headers=_JSON_HEADERS,
                 body=msgspec.json.encode(spec),
             )
         )
-        if response.status == _OK:
+        if response.status == _HTTP_OK:
             return True
+        # Retry only after a version conflict ("update out of sequence").
         if b"out of sequence" not in response.body:
             log.warning("leave.refused", answer=response.body.decode(errors="replace"))
             return False

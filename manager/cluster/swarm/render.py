@@ -31,7 +31,7 @@ def to_info(cluster: Cluster) -> ClusterInfo:
 
 
 def to_swarm(cluster: Cluster) -> Swarm:
-    """Return the swarm with its tokens."""
+    """Return the swarm's information, including its join tokens."""
     tokens = JoinTokens(Worker=cluster.root.worker_token, Manager=cluster.root.manager_token)
     return Swarm(**asdict(to_info(cluster)), JoinTokens=tokens)
 

@@ -58,7 +58,7 @@ async def update_swarm(
         root=with_new_tokens(
             env.issuer, root, worker=rotations.worker_token, manager=rotations.manager_token
         ),
-        unlock_key=_next_unlock_key(cluster, new_spec, rotations),
+        unlock_key=_choose_unlock_key(cluster, new_spec, rotations),
     )
 
     def change(tx: Transaction) -> None:
@@ -79,8 +79,8 @@ def _check_notifications(tx: Transaction, new_spec: SwarmSpec, stored: SwarmSpec
     check_named_secrets(tx, new_spec.Labels, stored.Labels)
 
 
-def _next_unlock_key(cluster: Cluster, new_spec: SwarmSpec, rotations: Rotations) -> bytes:
-    """Return the key that locks managers, b"" if autolock is off."""
+def _choose_unlock_key(cluster: Cluster, new_spec: SwarmSpec, rotations: Rotations) -> bytes:
+    """Return the unlock key after the update; b"" if autolock is off."""
     if not new_spec.EncryptionConfig.AutoLockManagers:
         return b""
     if cluster.unlock_key and not rotations.unlock_key:

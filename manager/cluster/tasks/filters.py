@@ -19,7 +19,7 @@ from manager.core.rollout.changes import active_rollout
 from manager.core.store.query import View
 from manager.core.store.tables import NODES
 
-_ACCEPTED = frozenset(
+_SUPPORTED_FILTERS = frozenset(
     {"id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date"}
 )
 _STATES = frozenset(state.value for state in TaskState)
@@ -41,7 +41,7 @@ class TaskFilters:
 
     def __init__(self, filters: Filters, view: View) -> None:
         """Parse the filters. Errors: InvalidArgument; NoSuchService, NoSuchNode, AmbiguousRef."""
-        filters.check(_ACCEPTED)
+        filters.check(_SUPPORTED_FILTERS)
         self._view = view
         self._ids = filters.get("id", ())
         self._names = filters.get("name", ())
@@ -75,8 +75,8 @@ class TaskFilters:
     def _hide_rollout_completion(self, tasks: Iterable[Task]) -> Iterator[Task]:
         """Omit tasks so that the Docker CLI does not report convergence during a rollout.
 
-        The CLI reports success once every slot has a running, up-to-date task, regardless of the
-        update status, although the rollout can still be aborted. So omit one running task of a
+        The CLI reports success once every replica has a running, up-to-date task, regardless of
+        the update status, although the rollout can still be aborted. So omit one running task of a
         replicated service. For a global service the CLI treats whichever tasks it sees as the
         complete set, so omit all of them.
         """

@@ -13,5 +13,6 @@ def resolve_task(rows: Rows[Task], ref: str) -> Task:
 
     Errors:  NoSuchTask, AmbiguousRef.
     """
-    named = rows.get(ref.rpartition(".")[2])
-    return named if named is not None and named.name == ref else resolve(TASKS, rows, ref)
+    # A full name has the form `service.slot.id`, so it ends with the task id.
+    task = rows.get(ref.rpartition(".")[2])
+    return task if task is not None and task.name == ref else resolve(TASKS, rows, ref)

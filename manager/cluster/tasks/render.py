@@ -27,7 +27,7 @@ def to_api(task: StoredTask, view: View) -> Task:
         ServiceID=task.service_id,
         Slot=task.api_slot,
         NodeID=task.node_id,
-        Status=_displayed_status(task, view.nodes.get(task.node_id)),
+        Status=_get_displayed_status(task, view.nodes.get(task.node_id)),
         DesiredState=task.desired_state,
         NetworksAttachments=[
             NetworkAttachment(
@@ -49,7 +49,7 @@ def to_api(task: StoredTask, view: View) -> Task:
     )
 
 
-def _displayed_status(task: StoredTask, node: Node | None) -> TaskStatus:
+def _get_displayed_status(task: StoredTask, node: Node | None) -> TaskStatus:
     """Return the last reported status, but PENDING for a task that is stuck on a down node.
 
     The task may still be running there, but clients would wrongly count it as available.

@@ -11,7 +11,7 @@ import msgspec
 from api.types.secrets import SecretSpec
 from manager.cluster.events import stream_events
 from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_contents
+from manager.cluster.secrets_and_configs import create_object
 from manager.store.replicated_store import ReplicatedStore
 from tests.fakes.clock import FakeClock
 from tests.fakes.proposer import FakeProposer
@@ -22,10 +22,10 @@ _MINUTE_NS = 60 * 10**9
 
 async def test_restarted_manager_publishes_only_changes_made_since_its_start() -> None:
     async with small_cluster() as cluster:
-        await create_contents(cluster.env, SECRET, SecretSpec(Name="old", Data=b"x"))
+        await create_object(cluster.env, SECRET, SecretSpec(Name="old", Data=b"x"))
         clock = FakeClock(NOW_NS + _MINUTE_NS)
         cluster.now_ns = clock.now_ns()
-        await create_contents(cluster.env, SECRET, SecretSpec(Name="new", Data=b"x"))
+        await create_object(cluster.env, SECRET, SecretSpec(Name="new", Data=b"x"))
     store = ReplicatedStore(clock.now_ns)
     log = FakeProposer(store.apply)
     log.hold()

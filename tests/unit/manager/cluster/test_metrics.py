@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.types.tasks import RestartPolicy, TaskState
-from manager.cluster.metrics import service_gauges
+from manager.cluster.metrics import build_service_gauges
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 
@@ -14,7 +14,7 @@ def gauge_values(cluster: ServiceCluster) -> dict[str, float]:
     """Return the gauges of the service `web`, by the end of their names."""
     return {
         gauge.name.removeprefix("skep_service_"): value
-        for gauge in service_gauges(cluster.store.view())
+        for gauge in build_service_gauges(cluster.store.view())
         for labels, value in gauge.values
         if tuple(labels) == ("web",)
     }

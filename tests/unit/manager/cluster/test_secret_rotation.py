@@ -25,11 +25,11 @@ from api.types.objects import Driver
 from api.types.secrets import FileTarget, SecretReference, SecretSpec
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import TaskState
-from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.remove import remove_network
-from manager.cluster.secret_rotation import rotate_contents
+from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_contents, remove_contents, update_contents
+from manager.cluster.secrets_and_configs import create_object, remove_object, update_object
 from manager.cluster.services.create import create_service
 from manager.cluster.services.revisions import roll_back_to_revision
 from manager.cluster.services.rollout import control_rollout, retry_rollout
@@ -66,11 +66,11 @@ def secret_values(cluster: ServiceCluster, service_id: str) -> list[bytes]:
 async def test_new_version_reaches_every_service_and_can_be_rolled_back() -> None:
     async with service_cluster() as cluster:
         env = cluster.cluster.env
-        secret = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"old"))
+        secret = await create_object(env, SECRET, SecretSpec(Name="key", Data=b"old"))
         service_id = await cluster.create(with_secret(secret.ID))
         await cluster.settle(lambda: secret_values(cluster, service_id) == [b"old"])
 
-        rotated = await rotate_contents(env, SECRET, "key", b"new", "ann@host")
+        rotated = await rotate_secret_or_config(env, SECRET, "key", b"new", "ann@host")
 
         assert ["web"] == rotated.Services
         await cluster.settle(lambda: secret_values(cluster, service_id) == [b"new"])
@@ -82,9 +82,9 @@ async def test_unchanged_content_creates_no_version() -> None:
     """So redeploying a stack restarts nothing."""
     async with service_cluster() as cluster:
         env = cluster.cluster.env
-        secret = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"old"))
+        secret = await create_object(env, SECRET, SecretSpec(Name="key", Data=b"old"))
 
-        again = await rotate_contents(env, SECRET, "key", b"old", "", {"a": "b"})
+        again = await rotate_secret_or_config(env, SECRET, "key", b"old", "", {"a": "b"})
 
         assert (secret.ID, []) == (again.ID, again.Services)
         assert {"a": "b"} == cluster.store.view().secrets.need(secret.ID).spec.Labels
@@ -95,14 +95,14 @@ CANARY = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "0:pause,100"
 
 async def start(cluster: ServiceCluster, **changes: object) -> str:
     """Run the service `web` with the secret `key`, whose value is `one`."""
-    secret = await create_contents(cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"one"))
+    secret = await create_object(cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"one"))
     service_id = await cluster.create(replace(with_secret(secret.ID), **changes))
     await cluster.settle(lambda: set(secret_values(cluster, service_id)) == {b"one"})
     return service_id
 
 
 async def rotate(cluster: ServiceCluster, data: bytes) -> list[str]:
-    return (await rotate_contents(cluster.cluster.env, SECRET, "key", data, "")).Services
+    return (await rotate_secret_or_config(cluster.cluster.env, SECRET, "key", data, "")).Services
 
 
 async def change_container(cluster: ServiceCluster, service_id: str, **changes: object) -> None:
@@ -157,7 +157,7 @@ async def test_newest_version_stays_while_an_older_one_is_in_use() -> None:
         await roll_back(cluster, service_id)
 
         with pytest.raises(UsedByServices):
-            await remove_contents(cluster.cluster.env, SECRET, "key")
+            await remove_object(cluster.cluster.env, SECRET, "key")
 
 
 async def test_new_labels_do_not_detach_an_older_version() -> None:
@@ -168,7 +168,7 @@ async def test_new_labels_do_not_detach_an_older_version() -> None:
         old = cluster.store.view().secrets.need(old_id)
 
         labelled = SecretSpec(Name=old.spec.Name, Labels={"a": "b"})
-        await update_contents(cluster.cluster.env, SECRET, old_id, old.meta.version_index, labelled)
+        await update_object(cluster.cluster.env, SECRET, old_id, old.meta.version_index, labelled)
         await roll_back(cluster, service_id)
 
         assert await rotate(cluster, b"three") == ["web"]
@@ -229,11 +229,11 @@ async def test_rotation_does_not_run_a_completed_job_again() -> None:
         env = cluster.cluster.env
         for agent in cluster.agents.values():
             agent.outcome = lambda _: TaskState.COMPLETE
-        secret = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"one"))
+        secret = await create_object(env, SECRET, SecretSpec(Name="key", Data=b"one"))
         service_id = await cluster.create(replace(with_secret(secret.ID), Mode=job(1)))
         run = cluster.service(service_id).job
 
-        rotated = await rotate_contents(env, SECRET, "key", b"two", "")
+        rotated = await rotate_secret_or_config(env, SECRET, "key", b"two", "")
 
         assert rotated.Jobs == ["web"]
         assert cluster.service(service_id).job == run
@@ -273,10 +273,10 @@ async def test_stable_side_keeps_its_secret_network_and_port() -> None:
     async with service_cluster() as cluster:
         env = cluster.cluster.env
         overlay = NetworkSpec(Name="net", DriverConfiguration=Driver(Name="overlay"))
-        for network in (ingress_network(), Network(id="net", spec=overlay)):
+        for network in (new_ingress_network(), Network(id="net", spec=overlay)):
             await cluster.store.update(lambda tx, network=network: add_network(tx, network))
         port = EndpointSpec(Ports=[PortConfig(TargetPort=80, PublishedPort=8080)])
-        secret = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"one"))
+        secret = await create_object(env, SECRET, SecretSpec(Name="key", Data=b"one"))
         template = replace(
             with_secret(secret.ID).TaskTemplate, Networks=[NetworkAttachmentConfig(Target="net")]
         )
@@ -293,7 +293,7 @@ async def test_stable_side_keeps_its_secret_network_and_port() -> None:
         await cluster.store.update(start_rollout)
 
         with pytest.raises(UsedByServices):
-            await remove_contents(env, SECRET, "key")
+            await remove_object(env, SECRET, "key")
         with pytest.raises(NetworkUsed):
             await remove_network(env, "net")
         with pytest.raises(PublishedPortTaken):
@@ -345,9 +345,7 @@ async def test_retry_cannot_remove_a_network_from_the_stable_side() -> None:
 
 async def test_job_that_waits_for_a_dependency_starts_with_the_rotated_value() -> None:
     async with service_cluster() as cluster:
-        secret = await create_contents(
-            cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"1")
-        )
+        secret = await create_object(cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"1"))
         waiting = replace(with_secret(secret.ID), Mode=job(1), Labels={"skep.depends_on": "db"})
         service_id = await cluster.create(waiting)
         await cluster.settle(lambda: bool(cluster.tasks(service_id)))

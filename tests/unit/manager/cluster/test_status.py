@@ -8,7 +8,7 @@ from api.errors import Unavailable
 from manager.adapters.backup_file import BackupFiles
 from manager.adapters.prometheus import PrometheusMetrics
 from manager.cluster.manager_env import ManagerEnv
-from manager.cluster.status import ClusterStatus, cluster_status
+from manager.cluster.status import ClusterStatus, get_cluster_status
 from manager.ports.manager_status import LocalStatus
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeadership
@@ -54,7 +54,7 @@ async def _get_status(cluster: SmallCluster, statuses: FakeStatusSource) -> Clus
         metrics=PrometheusMetrics(lambda: ()),
         clock=FakeClock(),
     )
-    return await cluster_status(env)
+    return await get_cluster_status(env)
 
 
 async def test_lag_is_counted_from_the_most_advanced_manager() -> None:

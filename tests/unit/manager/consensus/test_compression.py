@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from manager.consensus.compression import compress, data_bytes, decompress
+from manager.consensus.compression import compress, decompress, uncompressed_size
 from manager.core.raft.messages import Entry
 
 
@@ -17,7 +17,10 @@ def entry(index: int, term: int = 1, size: int = 8000) -> Entry:
 def test_compression_round_trips_and_skips_small_entries() -> None:
     large, small = entry(1), entry(2, size=100)
 
-    assert (large, len(large.data)) == (decompress(compress(large)), data_bytes(compress(large)))
+    assert (large, len(large.data)) == (
+        decompress(compress(large)),
+        uncompressed_size(compress(large)),
+    )
     assert len(compress(large).data) < len(large.data) // 4
     assert compress(small) is small
     assert compress(compress(large)) == compress(large)

@@ -1,14 +1,14 @@
-"""The roster of members, in membership changes and snapshots."""
+"""The member table, in conf changes and snapshots."""
 
 from __future__ import annotations
 
 from manager.consensus.member_table import (
     MemberAddress,
-    Roster,
+    MemberTable,
+    decode_member_table,
     decode_members,
-    decode_roster,
+    encode_member_table,
     encode_members,
-    encode_roster,
 )
 from manager.core.raft.messages import ConfChange, ConfChangeKind, ConfChangeSingle
 
@@ -22,24 +22,24 @@ def change(kind: ConfChangeKind, raft_id: int, member: MemberAddress | None = No
 
 
 def test_member_is_added_promoted_moved_and_removed() -> None:
-    added = Roster().after(change(ConfChangeKind.ADD_LEARNER, LARGE_ID, OLD_ADDRESS))
-    promoted = added.after(change(ConfChangeKind.ADD_VOTER, LARGE_ID))
-    moved = promoted.after(change(ConfChangeKind.UPDATE, LARGE_ID, NEW_ADDRESS))
-    removed = moved.after(change(ConfChangeKind.REMOVE, LARGE_ID))
+    added = MemberTable().apply(change(ConfChangeKind.ADD_LEARNER, LARGE_ID, OLD_ADDRESS))
+    promoted = added.apply(change(ConfChangeKind.ADD_VOTER, LARGE_ID))
+    moved = promoted.apply(change(ConfChangeKind.UPDATE, LARGE_ID, NEW_ADDRESS))
+    removed = moved.apply(change(ConfChangeKind.REMOVE, LARGE_ID))
 
     assert {LARGE_ID: OLD_ADDRESS} == added.members == promoted.members
     assert "b:1" == moved.address(LARGE_ID)
     assert LARGE_ID == moved.find_raft_id("n1")
-    assert Roster(removed=frozenset({LARGE_ID})) == removed
+    assert MemberTable(removed=frozenset({LARGE_ID})) == removed
     assert removed.address(LARGE_ID) is None
 
 
-def test_roster_and_members_round_trip() -> None:
-    roster = Roster(
+def test_member_table_and_members_round_trip() -> None:
+    member_table = MemberTable(
         members={LARGE_ID: OLD_ADDRESS, 1: NEW_ADDRESS}, removed=frozenset({3, LARGE_ID - 1})
     )
 
-    assert roster == decode_roster(encode_roster(roster))
-    assert Roster() == decode_roster(b"")
+    assert member_table == decode_member_table(encode_member_table(member_table))
+    assert MemberTable() == decode_member_table(b"")
     assert {LARGE_ID: OLD_ADDRESS} == decode_members(encode_members({LARGE_ID: OLD_ADDRESS}))
     assert {} == decode_members(b"")

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from manager.consensus.log_cache import LogCache
-from manager.consensus.member_table import Roster
+from manager.consensus.member_table import MemberTable
 from manager.consensus.settings import ConsensusSettings
 from manager.consensus.snapshots import Snapshots
 from manager.core.raft.errors import SnapshotUnavailable
@@ -33,8 +33,8 @@ class SnapshotHarness:
         self.applied = 0
         self.snapshots = Snapshots(self.log, self.cache, SETTINGS, StoredSnapshot(), self.take)
 
-    def take(self) -> tuple[SnapshotMeta, Roster, Iterator[bytes]]:
-        return SnapshotMeta(index=self.applied, term=1), Roster(), iter([b"one", b"two"])
+    def take(self) -> tuple[SnapshotMeta, MemberTable, Iterator[bytes]]:
+        return SnapshotMeta(index=self.applied, term=1), MemberTable(), iter([b"one", b"two"])
 
     async def snapshot_at(self, index: int) -> None:
         """Take a snapshot at an index."""

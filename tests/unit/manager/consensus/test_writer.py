@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import pytest_asyncio
 
 from manager.consensus.log_cache import LogCache
-from manager.consensus.writer import LogWriter, merge
+from manager.consensus.writer import LogWriter, merge_writes
 from manager.core.raft.messages import (
     LOCAL_APPEND,
     Entry,
@@ -168,14 +168,14 @@ def test_merged_entries_replace_from_their_first_index_on() -> None:
     second = storage_append(entry(6, term=2))
     third = storage_append(entry(4, term=3))
 
-    assert (None, [entry(5), entry(6, term=2)]) == merge([first, second])
-    assert (None, [entry(4, term=3)]) == merge([first, second, third])
+    assert (None, [entry(5), entry(6, term=2)]) == merge_writes([first, second])
+    assert (None, [entry(4, term=3)]) == merge_writes([first, second, third])
 
 
 def test_merged_snapshot_drops_the_entries_before_it() -> None:
     snapshot = Snapshot(meta=SnapshotMeta(index=9, term=2))
     received = Message(kind=MessageKind.STORAGE_APPEND, snapshot=snapshot)
 
-    merged = merge([storage_append(entry(5)), received, storage_append(entry(10, term=2))])
+    merged = merge_writes([storage_append(entry(5)), received, storage_append(entry(10, term=2))])
 
     assert (snapshot, [entry(10, term=2)]) == merged

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 import manager.consensus.consensus as assembly
-from manager.consensus.writer import LogWriter, merge
+from manager.consensus.writer import LogWriter, merge_writes
 from manager.core.raft.messages import HardState, Message
 from manager.ports.raft_storage import WriteBatch
 from tests.consensus.registers import Command
@@ -26,7 +26,7 @@ class RespondsBeforeWrite(LogWriter):
         super().put(msgspec.structs.replace(message, responses=()))
 
     async def _write(self, messages: Sequence[Message]) -> None:
-        await self._log.write(WriteBatch(merge(messages)[1], self._latest_hard_state))
+        await self._log.write(WriteBatch(merge_writes(messages)[1], self._latest_hard_state))
 
 
 class ForgetsTheVote(LogWriter):

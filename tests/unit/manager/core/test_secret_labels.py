@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec, UsedByServices
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
-from manager.cluster.secret_rotation import rotate_contents
+from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_contents, remove_contents
+from manager.cluster.secrets_and_configs import create_object, remove_object
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from tests.fakes.small_cluster import SmallCluster, small_cluster
@@ -20,7 +20,7 @@ LABELS = {"strategy": "canary", "webhook": "http://hook", "webhook.secret": "tok
 
 
 async def add_secret(cluster: SmallCluster, name: str, data: bytes) -> None:
-    await create_contents(cluster.env, SECRET, SecretSpec(Name=name, Data=data))
+    await create_object(cluster.env, SECRET, SecretSpec(Name=name, Data=data))
 
 
 def in_stack(spec: ServiceSpec) -> ServiceSpec:
@@ -44,12 +44,12 @@ async def test_secret_of_the_stack_is_preferred_and_stays_until_its_service_is_r
         await add_secret(cluster, "shop_token", b"two")
         await create_service(cluster.env, in_stack(rollout_spec("a", **LABELS)))
 
-        await remove_contents(cluster.env, SECRET, "token")
+        await remove_object(cluster.env, SECRET, "token")
         with pytest.raises(UsedByServices, match="service: web"):
-            await remove_contents(cluster.env, SECRET, "shop_token")
+            await remove_object(cluster.env, SECRET, "shop_token")
 
         await remove_service(cluster.env, "web")
-        await remove_contents(cluster.env, SECRET, "shop_token")
+        await remove_object(cluster.env, SECRET, "shop_token")
 
 
 async def test_rotation_names_the_service_and_refuses_unusable_content() -> None:
@@ -57,9 +57,9 @@ async def test_rotation_names_the_service_and_refuses_unusable_content() -> None
         await add_secret(cluster, "token", b"one")
         await create_service(cluster.env, rollout_spec("a", **LABELS))
 
-        rotated = await rotate_contents(cluster.env, SECRET, "token", b"two", "")
+        rotated = await rotate_secret_or_config(cluster.env, SECRET, "token", b"two", "")
         with pytest.raises(InvalidSpec, match=r"webhook\.secret of web: cannot use secret token"):
-            await rotate_contents(cluster.env, SECRET, "token", b"three plain words", "")
+            await rotate_secret_or_config(cluster.env, SECRET, "token", b"three plain words", "")
 
         assert rotated.Services == ["web"]
         assert cluster.store.view().secrets.find(name="token").spec.Data == b"two"

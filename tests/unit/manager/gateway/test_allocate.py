@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.gateway import HostRule, HttpRoute, gateway_id
-from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.services.remove import remove_service
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
@@ -28,7 +28,7 @@ def route(harness, node_id, network_id, service_id):
 
 
 async def add_ingress(harness):
-    await harness.cluster.store.update(lambda tx: add_network(tx, ingress_network()))
+    await harness.cluster.store.update(lambda tx: add_network(tx, new_ingress_network()))
     return harness.cluster.store.view().networks.find(name="ingress").id
 
 

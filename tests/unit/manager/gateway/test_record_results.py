@@ -7,7 +7,7 @@ import dataclasses
 import pytest
 
 from api.types.rollouts import RolloutResult, RolloutStatus
-from manager.cluster.rollout_metrics import rollout_gauges
+from manager.cluster.rollout_metrics import build_rollout_gauges
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.rollout import (
     control_rollout,
@@ -167,7 +167,7 @@ async def test_metrics_have_the_state_the_sides_the_checks_and_the_outcomes() ->
         canary = status(cluster).Sides[1]
         await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
 
-        gauges = rollout_gauges(cluster.store.view(), cluster.cluster.env.rollout_monitor())
+        gauges = build_rollout_gauges(cluster.store.view(), cluster.cluster.env.rollout_monitor())
 
         values = {
             (gauge.name.removeprefix("skep_rollout_"), *labels[1:]): value

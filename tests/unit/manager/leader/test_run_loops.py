@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from manager.leader.run_loops import Term, run_leader_loops
+from manager.leader.run_loops import TermLoops, run_leader_loops
 from manager.ports.outcomes import NotDone
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import until
@@ -44,8 +44,8 @@ class LeaderHarness:
         self.calls: list[str] = []
         self.failures: list[Exception] = []
 
-    def start_term(self) -> Term:
-        return Term({"loop": self._loop}, lambda: self.calls.append("close"))
+    def start_term(self) -> TermLoops:
+        return TermLoops({"loop": self._loop}, lambda: self.calls.append("close"))
 
     async def _loop(self) -> None:
         self.calls.append("start")

@@ -8,7 +8,7 @@ from api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, Po
 from api.types.nodes import NodeSpec
 from api.types.services import ReplicatedService, ServiceMode, ServiceSpec, UpdateConfig
 from api.types.tasks import Placement, RestartPolicy, TaskState
-from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.services.remove import remove_service
 from manager.cluster.swarm.update import Rotations, update_swarm
 from manager.core.allocator.allocation import IngressMissing
@@ -233,7 +233,7 @@ async def test_published_ports_are_allocated_and_copied_to_tasks() -> None:
                 == [IngressMissing().message]
             )
         )
-        await cluster.store.update(lambda tx: add_network(tx, ingress_network()))
+        await cluster.store.update(lambda tx: add_network(tx, new_ingress_network()))
         await wait_running(cluster, service_id, 1)
         (port,) = cluster.service(service_id).endpoint.Ports
         assert 30000 <= port.PublishedPort

@@ -17,7 +17,7 @@ from api.types.cluster_networks import (
 )
 from api.types.tasks import TaskState
 from manager.cluster.attachments import AttachmentRequest, attach, prune_attachments
-from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.services.remove import remove_service
 from manager.core.objects.network import Network
@@ -31,7 +31,7 @@ ROUNDS = 20
 async def cluster_with_ingress() -> AsyncIterator[ServiceCluster]:
     """Yield a cluster with an ingress network, which published ports need."""
     async with service_cluster() as cluster:
-        await cluster.store.update(lambda tx: add_network(tx, ingress_network()))
+        await cluster.store.update(lambda tx: add_network(tx, new_ingress_network()))
         yield cluster
 
 

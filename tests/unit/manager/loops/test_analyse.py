@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.cluster_errors import InvalidSpec
-from manager.cluster.secret_rotation import rotate_contents
+from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import RolloutCommand
@@ -48,7 +48,7 @@ async def test_each_server_gets_the_newest_version_of_its_own_secret() -> None:
         await wait_for_state(cluster, service_id, R.PAUSED)
         since_ns = rollout(cluster, service_id).since_ns
 
-        await rotate_contents(cluster.cluster.env, SECRET, "metrics", b"three", "")
+        await rotate_secret_or_config(cluster.cluster.env, SECRET, "metrics", b"three", "")
         await await_calls(cluster, 2)
 
         assert {

@@ -28,7 +28,7 @@ from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService
 from api.types.services import ServiceSpec
 from api.types.tasks import UNHEALTHY, TaskState, TaskStatus
 from manager.cluster.attachments import AttachmentRequest, NotAttachable, attach, prune_attachments
-from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.inspect import inspect_network
 from manager.cluster.services.inspect import inspect_service
 from manager.cluster.tasks.render import to_api as task_to_api
@@ -215,7 +215,7 @@ async def test_hostname_does_not_bypass_the_virtual_address(hostname: str) -> No
 async def test_api_shows_one_address_on_ingress_and_counts_all() -> None:
     """Nodes still get the IPv6 addresses, for ports that are published on IPv6."""
     async with overlay_harness() as harness:
-        network, env = ingress_network(), harness.cluster.cluster.env
+        network, env = new_ingress_network(), harness.cluster.cluster.env
         await harness.cluster.store.update(lambda tx: add_network(tx, network))
         endpoint = EndpointSpec(Ports=[PortConfig(Protocol="tcp", TargetPort=80)])
         service_id = await harness.cluster.create(replace(spec(replicas(1)), EndpointSpec=endpoint))
@@ -316,7 +316,7 @@ async def test_network_is_withdrawn_from_a_node_with_its_last_task() -> None:
 async def test_all_nodes_join_the_ingress_network_and_receive_published_ports() -> None:
     """Nodes and tasks have distinct addresses."""
     async with overlay_harness() as harness:
-        network = ingress_network()
+        network = new_ingress_network()
         await harness.cluster.store.update(lambda tx: add_network(tx, network))
         endpoint = EndpointSpec(Ports=[PortConfig(Protocol="tcp", TargetPort=80)])
         service_id = await harness.cluster.create(
@@ -348,7 +348,7 @@ def test_unhealthy_task_is_not_a_target() -> None:
 async def test_removed_node_leaves_the_ingress_network() -> None:
     """So no table keeps an entry for it, and no tunnel accepts its packets."""
     async with overlay_harness() as harness:
-        network = ingress_network()
+        network = new_ingress_network()
         await harness.cluster.store.update(lambda tx: add_network(tx, network))
         view = harness.views["w1"]
         await harness.cluster.settle(

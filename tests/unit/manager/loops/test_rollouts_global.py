@@ -11,7 +11,7 @@ from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.nodes import NodeState
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import Placement, RestartPolicy, TaskState
-from manager.cluster.secret_rotation import rotate_contents
+from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.cluster.services.rollout import retry_rollout, show_rollout
 from manager.cluster.services.update import update_service
@@ -350,7 +350,7 @@ async def test_rotation_reaches_both_sides_one_node_at_a_time(state: S, expected
         for agent in cluster.agents.values():
             agent.outcome = lambda task: S.RUNNING if task.ID in before else state
 
-        await rotate_contents(cluster.cluster.env, SECRET, "password", b"2", "")
+        await rotate_secret_or_config(cluster.cluster.env, SECRET, "password", b"2", "")
         await wait_for_layout(cluster, service_id, f"{'new' if expected else '-'} old old old")
         await cluster.settle(
             lambda: len({task.id for task in cluster.running(service_id)} - before) == expected

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec, UsedByServices
 from api.errors import InvalidArgument, Unavailable
 from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import remove_contents
+from manager.cluster.secrets_and_configs import remove_object
 from manager.cluster.services.rollout import retry_rollout, show_rollout
 from manager.cluster.swarm.update import Rotations, update_swarm
 from manager.core.objects.rollout import RolloutState
@@ -162,9 +162,9 @@ async def test_swarm_sends_to_slack_by_a_secret() -> None:
             {"text": f"{text}, with 0 % of traffic", "mrkdwn": False},
         )
         with pytest.raises(UsedByServices, match="the swarm"):
-            await remove_contents(cluster.cluster.env, SECRET, "slack")
+            await remove_object(cluster.cluster.env, SECRET, "slack")
         await label_swarm(cluster, **{"notify.secret": ""})
-        await remove_contents(cluster.cluster.env, SECRET, "slack")
+        await remove_object(cluster.cluster.env, SECRET, "slack")
 
 
 @pytest.mark.parametrize(("address", "expected"), [("off", {}), (RECEIVER, {RECEIVER: ()})])

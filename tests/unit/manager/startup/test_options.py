@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from api.errors import InvalidArgument
-from manager.startup.options import InitConfig, parse, parse_init_config
+from manager.startup.options import InitConfig, parse_init_config, parse_options
 
 _COMMON = ("--state-dir", "/s", "--socket", "/m.sock", "--listen", "0.0.0.0:2377")
 
 
 def test_address_to_advertise_is_the_listening_one_by_default() -> None:
-    options = parse(_COMMON)
+    options = parse_options(_COMMON)
 
     assert "0.0.0.0:2377" == options.advertise
     assert (Path("/s"), False, ()) == (options.state_dir, options.init, options.join)
@@ -21,7 +21,7 @@ def test_address_to_advertise_is_the_listening_one_by_default() -> None:
 
 def test_init_and_join_exclude_one_another(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
-        parse([*_COMMON, "--init", "--join", "a:2377"])
+        parse_options([*_COMMON, "--init", "--join", "a:2377"])
 
     assert "not allowed" in capsys.readouterr().err
 
@@ -39,25 +39,25 @@ def test_invalid_flag_combinations_are_refused(
     flags: tuple[str, ...], problem: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit):
-        parse([*_COMMON, *flags])
+        parse_options([*_COMMON, *flags])
 
     assert problem in capsys.readouterr().err
 
 
 def test_join_may_be_repeated() -> None:
-    assert ("a:1", "b:2") == parse([*_COMMON, "--join", "a:1", "--join", "b:2"]).join
+    assert ("a:1", "b:2") == parse_options([*_COMMON, "--join", "a:1", "--join", "b:2"]).join
 
 
 @pytest.mark.parametrize("text", ["", "host", "host:0", "host:70000", "a:b:1", "h ost:1"])
 def test_address_without_a_port_is_refused(text: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
-        parse([*_COMMON, "--join", text])
+        parse_options([*_COMMON, "--join", text])
 
     assert "is not HOST:PORT" in capsys.readouterr().err
 
 
 def test_ipv6_address_is_accepted_in_brackets() -> None:
-    assert "[fd00::1]:2377" == parse([*_COMMON, "--advertise", "[fd00::1]:2377"]).advertise
+    assert "[fd00::1]:2377" == parse_options([*_COMMON, "--advertise", "[fd00::1]:2377"]).advertise
 
 
 def test_init_config_has_the_request_and_the_node_description() -> None:

@@ -9,7 +9,7 @@ from api.types.cluster_networks import NetworkAttachmentConfig
 from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec
-from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.services.create import create_service
 from tests.fakes.small_cluster import small_cluster
 
@@ -21,7 +21,7 @@ async def test_service_cannot_attach_to_the_ingress_network() -> None:
         Networks=[NetworkAttachmentConfig(Target="ingress")],
     )
     async with small_cluster() as cluster:
-        await cluster.store.update(lambda tx: add_network(tx, ingress_network()))
+        await cluster.store.update(lambda tx: add_network(tx, new_ingress_network()))
 
         with pytest.raises(IngressAttachment):
             await create_service(cluster.env, ServiceSpec(Name="web", TaskTemplate=attached))

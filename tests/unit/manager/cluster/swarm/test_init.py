@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.types.nodes import NodeDescription
-from manager.cluster.swarm.init import find_former_node, former_managers
+from manager.cluster.swarm.init import find_former_node, list_former_managers
 from manager.core.objects.node import Node
 from tests.fakes.small_cluster import manager_node, worker_node
 
@@ -17,7 +17,7 @@ def _named(node: Node, hostname: str) -> Node:
 def test_former_node_is_found_by_host_name_or_else_by_address() -> None:
     """A service that is pinned by a label to the volume's machine runs there again."""
     first, second = (_named(manager_node(number), f"host{number}") for number in (1, 2))
-    managers = former_managers([first, second, _named(worker_node(1), "host3")])
+    managers = list_former_managers([first, second, _named(worker_node(1), "host3")])
 
     assert second is find_former_node(managers, "host2", "10.0.0.1:2377")
     assert first is find_former_node(managers, "new", "10.0.0.1:2377")

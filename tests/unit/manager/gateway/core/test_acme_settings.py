@@ -6,9 +6,9 @@ import pytest
 
 from api.errors import InvalidArgument
 from api.types.swarm import SwarmSpec
-from manager.cluster.secret_rotation import rotate_contents
+from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import remove_contents
+from manager.cluster.secrets_and_configs import remove_object
 from manager.core.features import WriteRequest, find_missing_feature
 from manager.gateway.core.acme_settings import (
     CA,
@@ -51,12 +51,12 @@ async def test_ca_is_kept_until_its_label_is_cleared():
             directory="https://ca.test/dir", email="a@b.test", ca=root.chain.decode()
         )
         with pytest.raises(InvalidArgument, match=CA):
-            await remove_contents(cluster.env, SECRET, "ca")
+            await remove_object(cluster.env, SECRET, "ca")
         with pytest.raises(InvalidArgument, match=CA):
-            await rotate_contents(cluster.env, SECRET, "ca", b"text", "")
+            await rotate_secret_or_config(cluster.env, SECRET, "ca", b"text", "")
 
         await cluster.label({DIRECTORY: "", EMAIL: "", CA: ""})
-        await remove_contents(cluster.env, SECRET, "ca")
+        await remove_object(cluster.env, SECRET, "ca")
         assert load_acme_settings(cluster.services.store.view()) == AcmeSettings()
 
 

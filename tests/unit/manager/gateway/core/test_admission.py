@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
-from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.update import roll_back_service, update_service
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
@@ -107,7 +107,7 @@ async def test_rolling_update_that_changes_the_http_port_warns():
 async def test_canary_cannot_move_a_host_name_to_a_network_that_the_old_tasks_lack():
     labels = {"skep.http.port": "80", "skep.http.host": "a.test", "skep.rollout.strategy": "canary"}
     async with overlay_harness() as harness:
-        await harness.cluster.store.update(lambda tx: add_network(tx, ingress_network()))
+        await harness.cluster.store.update(lambda tx: add_network(tx, new_ingress_network()))
         service_id = await harness.cluster.create(replace(spec(replicas(1)), Labels=labels))
 
         with pytest.raises(InvalidSpec, match="would not be on the network"):

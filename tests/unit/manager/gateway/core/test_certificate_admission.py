@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from api.errors import InvalidArgument
-from manager.cluster.secret_rotation import rotate_contents
+from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import remove_contents
+from manager.cluster.secrets_and_configs import remove_object
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.update import roll_back_service
@@ -29,7 +29,7 @@ async def cluster():
 
 
 async def rotate(cluster, name, data):
-    return await rotate_contents(cluster.env, SECRET, name, data, "")
+    return await rotate_secret_or_config(cluster.env, SECRET, name, data, "")
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ async def test_secret_of_the_stack_comes_first(cluster):
     await cluster.add_secret("shop_tls", SECOND.pem)
 
     assert cluster.served() == {HOST: SECOND.pem}
-    await remove_contents(cluster.env, SECRET, "tls")
+    await remove_object(cluster.env, SECRET, "tls")
 
 
 async def test_rotation_changes_the_route_and_not_the_service(cluster):
@@ -130,28 +130,28 @@ async def test_two_secrets_serve_the_old_pair_until_both_are_rotated(cluster, or
     assert "the previous certificate serves until both" in half.Warnings[0]
     assert cluster.problems() == [f"service web: {half.Warnings[0]}"]
     with pytest.raises(InvalidArgument, match="in use"):
-        await remove_contents(cluster.env, SECRET, old.id)
+        await remove_object(cluster.env, SECRET, old.id)
 
     await rotate(cluster, order[1], getattr(SECOND, order[1]))
 
     assert (cluster.served(), cluster.problems()) == ({HOST: SECOND.pem}, [])
-    await remove_contents(cluster.env, SECRET, old.id)
+    await remove_object(cluster.env, SECRET, old.id)
 
 
 async def test_secret_can_be_removed_only_after_its_service(cluster):
     await cluster.services.create(https_spec(HOST, "tls"))
 
     with pytest.raises(InvalidArgument, match="'tls' is in use by the following service: web"):
-        await remove_contents(cluster.env, SECRET, "tls")
+        await remove_object(cluster.env, SECRET, "tls")
     await remove_service(cluster.env, "web")
-    await remove_contents(cluster.env, SECRET, "tls")
+    await remove_object(cluster.env, SECRET, "tls")
 
 
 async def test_rollback_to_a_removed_secret_is_refused(cluster):
     service_id = await cluster.services.create(https_spec(HOST, "tls"))
     await cluster.add_secret("next", SECOND.pem)
     await cluster.services.change(service_id, https_spec(HOST, "next"))
-    await remove_contents(cluster.env, SECRET, "tls")
+    await remove_object(cluster.env, SECRET, "tls")
     version = cluster.services.service(service_id).meta.version_index
 
     with pytest.raises(InvalidArgument, match="secret not found: tls"):

@@ -8,9 +8,9 @@ from agent.adapters.dispatcher_client import reassemble_updates
 from api.types.gateway import HostCertificate, HttpRoute
 from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from api.types.secrets import SecretSpec
-from manager.cluster.secret_rotation import rotate_contents
+from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_contents
+from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.services.remove import remove_service
 from manager.core.store.tables import SECRETS
 from manager.core.store.watch import WatchFilter
@@ -27,7 +27,7 @@ async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():
     async with overlay_harness() as harness:
         env, ids = harness.cluster.cluster.env, {}
         for name, data in (("one", first), ("two", other)):
-            await create_contents(env, SECRET, SecretSpec(Name=name, Data=data))
+            await create_object(env, SECRET, SecretSpec(Name=name, Data=data))
         for name, host, secret in (
             ("api", "a.test/api", None),
             ("web", "a.test", "one"),
@@ -42,7 +42,7 @@ async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():
 
         await harness.cluster.settle(lambda: served("api") == served("web") == [first])
         with harness.cluster.store.watch(WatchFilter(SECRETS)) as changes:
-            await rotate_contents(env, SECRET, "one", second, "")
+            await rotate_secret_or_config(env, SECRET, "one", second, "")
             view, events = harness.cluster.store.view(), await anext(changes)
         await harness.cluster.settle(lambda: served("api") == served("web") == [second])
         await remove_service(env, "web")
