@@ -12,7 +12,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Final, Literal
 from urllib.parse import quote
 
 from msgspec.structs import replace
@@ -42,7 +42,7 @@ _UPDATE_ENTRY = "UPDATE log SET payload = ?, checksum = ? WHERE position = ?"
 _UPDATE_SNAPSHOT = "UPDATE snapshot SET payload = ?, checksum = ? WHERE handle = ?"
 _UPDATE_CHUNK = "UPDATE piece SET payload = ?, checksum = ? WHERE handle = ? AND number = ?"
 # Position of the payload in a row of `_INSERT_ENTRY` and `_SELECT_ENTRIES`.
-_PAYLOAD_COLUMN = 3
+_PAYLOAD_COLUMN: Final = 3
 _CHECKPOINT_BYTES = 4 << 20
 _PAGE_BYTES = 4096
 _JOURNAL_LIMIT_BYTES = 16 << 20

@@ -40,8 +40,7 @@ from manager.core.rollout.outcomes import (
 )
 from manager.core.rollout.reasons import to_line
 from manager.core.rollout.results import CheckResultCache
-from manager.core.rollout.smoke import has_started, start_smoke_test
-from manager.core.rollout.smoke import judge_smoke_test as smoke_verdict
+from manager.core.rollout.smoke import has_started, judge_smoke_test, start_smoke_test
 from manager.core.secret_labels import read_credentials
 from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
@@ -133,19 +132,19 @@ class AnalysisLoop:
     async def _evaluate(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict | None:
         """Return the result of the smoke test and the checks; None while the test runs."""
         if needs_smoke_test(rollout):
-            smoke_outcome = smoke_verdict(view, rollout, analysis.smoke)
-            self._check_results.record(rollout, smoke_result(analysis.smoke, smoke_outcome))
+            verdict = judge_smoke_test(view, rollout, analysis.smoke)
+            self._check_results.record(rollout, smoke_result(analysis.smoke, verdict))
             # A user may pause before the new tasks are ready to be tested.
             if (
-                smoke_outcome is None
+                verdict is None
                 and not has_started(rollout)
                 and rollout.state is RolloutState.HOLDING
             ):
                 await self._store.update(
                     partial(start_smoke_test, rollout=rollout, name=analysis.smoke)
                 )
-            if smoke_outcome != PASSED:
-                return smoke_outcome
+            if verdict != PASSED:
+                return verdict
         try:
             return await self._run_checks(view, rollout, analysis)
         except Exception as error:  # the rollout pauses with a reason, instead of hanging

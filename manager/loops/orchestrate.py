@@ -14,7 +14,7 @@ from api.errors import Unavailable
 from api.ids import new_object_id
 from api.types.services import UpdateState
 from api.types.tasks import TaskState
-from manager.core.dependencies import LABEL as DEPENDS_ON
+from manager.core.dependencies import LABEL as DEPENDS_ON_LABEL
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
@@ -25,7 +25,7 @@ from manager.core.orchestrator.apply_actions import apply_action
 from manager.core.orchestrator.reconcile import reconcile
 from manager.core.orchestrator.view import is_temporarily_down
 from manager.core.store.apply import StoreEvent
-from manager.core.store.command import Action as Change
+from manager.core.store.command import Action as StoreAction
 from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, NODES, SERVICES, TASKS, slot_key
 from manager.core.store.transaction import Transaction
@@ -70,7 +70,7 @@ class OrchestrateLoop:
         self._have_nodes_changed = False
         self._updating_cache_version = -1
         self._updating_cache: dict[str, bool] = {}
-        # The ids of the services that depend on other services (the label `DEPENDS_ON`).
+        # The ids of the services that depend on other services (see `DEPENDS_ON_LABEL`).
         self._dependents: set[str] = set()
 
     async def run(self) -> None:
@@ -170,12 +170,12 @@ class OrchestrateLoop:
             log.debug("service.reconciled", service_id=service_id, actions=len(plan.actions))
         return [_build_actions_change(service_id, stored, chunk) for chunk in _chunks(plan.actions)]
 
-    def _is_relevant(self, action: Change, old: Task | None, task: Task) -> bool:
+    def _is_relevant(self, action: StoreAction, old: Task | None, task: Task) -> bool:
         """Return whether a task's change may require work on its service.
 
         Most do not: they are intermediate states of a starting task, or this loop's own writes.
         """
-        if action is Change.REMOVE:
+        if action is StoreAction.REMOVE:
             return self._is_service_removed(task)
         old_state = old.status.State if old is not None else TaskState.NEW
         state = task.status.State
@@ -239,19 +239,19 @@ class OrchestrateLoop:
 
     def _on_service_event(self, service: Service) -> None:
         """Enqueue a service, and every service that depends on another service."""
-        if DEPENDS_ON in service.spec.Labels:
+        if DEPENDS_ON_LABEL in service.spec.Labels:
             self._dependents.add(service.id)
         else:
             self._dependents.discard(service.id)
         for service_id in (service.id, *self._dependents):
             self._queue.add(service_id)
 
-    def _on_node_event(self, action: Change, old: Node | None, node: Node) -> None:
-        if action is Change.REMOVE:
+    def _on_node_event(self, action: StoreAction, old: Node | None, node: Node) -> None:
+        if action is StoreAction.REMOVE:
             self._nodes.pop(node.id, None)
         else:
             self._nodes[node.id] = node
-        if action is Change.UPDATE and old is not None and is_equivalent(old, node):
+        if action is StoreAction.UPDATE and old is not None and is_equivalent(old, node):
             return
         self._have_nodes_changed = True
         for task in self._store.view().tasks.by(node=node.id):

@@ -16,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import structlog
-from msgspec.structs import replace as with_fields
+from msgspec.structs import replace as replace_struct
 
 from api.errors import Conflict, InvalidArgument, SkepError
 from api.types.nodes import NodeAvailability
@@ -91,10 +91,10 @@ async def load_init_config(options: ManagerOptions) -> InitConfig:
         config = parse_init_config(raw)
     availability = config.Request.Availability or NodeAvailability.DRAIN.value
     hostname = config.Description.Hostname or socket.gethostname()
-    return with_fields(
+    return replace_struct(
         config,
-        Request=with_fields(config.Request, Availability=availability),
-        Description=with_fields(config.Description, Hostname=hostname),
+        Request=replace_struct(config.Request, Availability=availability),
+        Description=replace_struct(config.Description, Hostname=hostname),
     )
 
 

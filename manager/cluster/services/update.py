@@ -26,7 +26,7 @@ from manager.cluster.services.references import check_ports, check_references, r
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.versions import effective_version
 from manager.core.content_references import describe_older_versions, without_versions
-from manager.core.cron_schedule import LABEL as SCHEDULE
+from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
 from manager.core.revisions import record_revision
@@ -242,6 +242,6 @@ def manual_rollback_status(now_ns: int) -> UpdateStatus:
 
 def _next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
     """Return the job run that an update starts; a cron job keeps its schedule."""
-    if job is None or SCHEDULE in spec.Labels:
+    if job is None or SCHEDULE_LABEL in spec.Labels:
         return job
     return JobRun(iteration=job.iteration + 1, started_ns=now_ns)
