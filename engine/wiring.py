@@ -38,7 +38,7 @@ from engine.adapters.runtime.rootfs import RootfsFiles
 from engine.adapters.runtime.runc import Runc
 from engine.adapters.runtime.stats_files import KernelStatsFiles
 from engine.adapters.volume_disk import LocalVolumeDisk
-from engine.builder.buildkit.deferred import DeferredBuildServer
+from engine.builder.buildkit.lazy_server import DeferredBuildServer
 from engine.builder.cache.restore import restore as restore_builds
 from engine.builder.env import BuildEnv
 from engine.builder.snapshots.snapshotter import StepSnapshotter

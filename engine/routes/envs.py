@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from fastapi import Depends, Request
 
-from engine.builder.buildkit.deferred import DeferredBuildServer
+from engine.builder.buildkit.lazy_server import DeferredBuildServer
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
 from engine.images.env import ImagesEnv

@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument, NotFound
 from api.http.app import Api
-from engine.builder.buildkit.deferred import TraceEncoder
+from engine.builder.buildkit.lazy_server import TraceEncoder
 from engine.builder.classic import build as classic_build
 from engine.builder.classic.active_builds import ActiveBuilds
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials

@@ -14,7 +14,7 @@ import pytest
 
 from api.errors import NotFound, Unsupported
 from engine.builder.buildkit import control_service, server, solver, worker
-from engine.builder.buildkit.deferred import DeferredBuildServer
+from engine.builder.buildkit.lazy_server import DeferredBuildServer
 from engine.builder.cache.core.usage import CacheUsage, PruneRule
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.dockerfile.errors import StepFailed

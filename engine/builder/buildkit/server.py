@@ -10,12 +10,12 @@ from engine.builder.buildkit.bridge_service import BridgeService
 from engine.builder.buildkit.builds import BuildRegistry
 from engine.builder.buildkit.client import SessionClient
 from engine.builder.buildkit.control_service import ControlService
-from engine.builder.buildkit.deferred import TraceEncoder
 from engine.builder.buildkit.errors import to_trailers
 from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.history_content import HistoryContentService
 from engine.builder.buildkit.http2.call import Headers
 from engine.builder.buildkit.http2.server import GrpcServer
+from engine.builder.buildkit.lazy_server import TraceEncoder
 from engine.builder.buildkit.progress import encode_trace
 from engine.builder.buildkit.sessions import SessionManager
 from engine.builder.buildkit.solver import BuildKitSolver

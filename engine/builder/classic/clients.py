@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from engine.builder.buildkit.deferred import TraceEncoder
+from engine.builder.buildkit.lazy_server import TraceEncoder
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.ports.registry import Registry
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from api.references import parse_normalized
-from engine.builder.buildkit.deferred import TraceEncoder
+from engine.builder.buildkit.lazy_server import TraceEncoder
 from engine.builder.classic.output import ClassicOutput
 from engine.builder.progress.events import ProgressEvent, VertexStatus
 from engine.builder.requests import STAGE_IDS
