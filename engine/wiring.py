@@ -38,8 +38,8 @@ from engine.adapters.runtime.rootfs import RootfsFiles
 from engine.adapters.runtime.runc import Runc
 from engine.adapters.runtime.stats_files import KernelStatsFiles
 from engine.adapters.volume_disk import LocalVolumeDisk
-from engine.builder.buildkit.lazy_server import DeferredBuildServer
-from engine.builder.cache.restore import restore as restore_builds
+from engine.builder.buildkit.lazy_server import LazyBuildServer
+from engine.builder.cache.restore import restore_cache as restore_builds
 from engine.builder.env import BuildEnv
 from engine.builder.snapshots.snapshotter import StepSnapshotter
 from engine.builder.wiring import create_build_env
@@ -121,7 +121,7 @@ class Engine:
     containers: ContainersEnv
     overlay: OverlayEnv
     build: BuildEnv
-    build_server: DeferredBuildServer
+    build_server: LazyBuildServer
     system: SystemEnv
     resources: AsyncExitStack
 
@@ -202,7 +202,7 @@ async def _create_engine(
         usages=usage_providers(containers_env, builder),
         cluster=cluster,
     )
-    return Engine(containers_env, overlay, builder, DeferredBuildServer(builder), system, resources)
+    return Engine(containers_env, overlay, builder, LazyBuildServer(builder), system, resources)
 
 
 def _create_images_env(

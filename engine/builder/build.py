@@ -31,7 +31,9 @@ from process.tasks import run_to_completion
 async def build(
     env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal
 ) -> BuildResult:
-    """Build the requested target. The result's layers are protected from pruning until `release`.
+    """Build the requested target.
+
+    The result's layers are protected from pruning until `release_result` is called.
 
     Cancellation stops the steps that no other build is waiting for. The progress journal stays
     open, because the export also reports to it.
@@ -127,7 +129,7 @@ def _wants_inline_cache(request: BuildRequest) -> bool:
     )
 
 
-def release(env: BuildEnv, result: BuildResult) -> None:
+def release_result(env: BuildEnv, result: BuildResult) -> None:
     """Release a build's layers, so that they can be pruned. Exported images are not affected."""
     for image in (*result.images, *result.stages):
         env.cache.release((*image.layers, *image.sbom_layers))

@@ -1,4 +1,4 @@
-"""The client of a build: its local contexts, credentials, secrets, SSH agents and outputs."""
+"""The interface through which a build gets files, credentials and secrets from its client."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from api.types.registry import AuthConfig
 from engine.ports.registry import AuthProvider, DelegatedAuth, Registry
 
 SMALL_FILE_BYTES = 16 << 20
-"""Largest file that is read into memory: a Dockerfile, an ignore file."""
+"""The size limit for files read into memory, such as a Dockerfile or a `.dockerignore` file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,10 @@ class RegistryCredentials:
 
 @dataclass(frozen=True, slots=True)
 class LocalFilesRequest:
-    """A request for files of a local context: the paths in `follow` (() for all), minus `exclude`.
+    """A request for files of the client's local context `name`.
+
+    `follow` lists the paths to send, including their symlink targets (BuildKit's `followpaths`).
+    If it is empty, all files are sent. `exclude` holds `.dockerignore` patterns.
 
     Symlinks in `follow` are followed.
     """

@@ -1,4 +1,4 @@
-"""The environment of the builder's operations."""
+"""The dependencies that are passed to each of the builder's operations."""
 
 from __future__ import annotations
 

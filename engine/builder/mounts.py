@@ -1,4 +1,4 @@
-"""The host side of `RUN --mount=type=secret` (tmpfs), `type=ssh` (socket) and `type=cache`.
+"""Create the host files behind `RUN --mount=type=secret`, `type=ssh` and `type=cache`.
 
 <data root>/build/folders/<name>/tree   a cache directory
 """
@@ -48,7 +48,7 @@ class StepMounts:
     """Creates the temporary files of a command, and the cache directories that outlive it."""
 
     def __init__(self, data_root: Path, ids: IdMaps | None = None) -> None:
-        self._ids = ids
+        self._id_maps = ids
         self._cache_dirs = data_root / "build" / "folders"
         self._trash = Trash(data_root / "build" / "trash")
         self._trash.sweep()
@@ -138,7 +138,7 @@ class StepMounts:
 
     def _set_permissions(self, path: Path, permissions: FilePermissions) -> None:
         owner = permissions.uid, permissions.gid
-        os.chown(path, *(self._ids.to_host(*owner) if self._ids else owner))
+        os.chown(path, *(self._id_maps.to_host(*owner) if self._id_maps else owner))
         path.chmod(permissions.mode)
 
 

@@ -74,7 +74,7 @@ class BuiltImage:
     has_inline_cache: whether the image config gets an inline cache.
     capture: the inputs and steps of the build, for the provenance.
     sbom_layers: the output of the SBOM scanner, or () if there was no scan.
-    bases: the build's base images. Their layers stay even if the images are removed meanwhile.
+    bases: the build's base images. Their layers are kept even if the images are removed.
     """
 
     target: BuildTarget
@@ -87,7 +87,7 @@ class BuiltImage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuildResult:
-    """The result of a build: one image per platform. Its layers are kept until `release`.
+    """The result of a build: one image per platform. `release_result` frees its layers.
 
     is_multi_platform: the client wants the images keyed by platform, even if there is only one.
     stages: the stages before the target, if the build exports them.

@@ -48,7 +48,7 @@ async def run_subrequest(
     if subrequest not in _SUBREQUESTS:
         raise Unsupported(f"unsupported request {subrequest}")
     if subrequest == "frontend.subrequests.describe":
-        return _to_metadata(*_describe())
+        return _to_metadata(*_describe_subrequests())
     sources = SourceFetcher(env, client, journal)
     try:
         client = await with_remote_context(request, client, sources)
@@ -103,7 +103,7 @@ def _format_warnings(warnings: Sequence[LintWarning], filename: str) -> str:
     )
 
 
-def _describe() -> tuple[bytes, str]:
+def _describe_subrequests() -> tuple[bytes, str]:
     rows = [
         {"name": name, "version": _VERSION, "type": "rpc", "description": description}
         for name, description in _SUBREQUESTS.items()

@@ -1,4 +1,4 @@
-"""The builder's wiring: creates its adapters and its environment."""
+"""Create the builder's adapters, and assemble them into a `BuildEnv`."""
 
 from __future__ import annotations
 

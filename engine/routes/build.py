@@ -8,7 +8,7 @@ from fastapi import APIRouter, Request, Response
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, while_connected
 from api.http.query import Query
 from api.types.system import BuildPruneReport
-from engine.builder.cache.core.usage import reclaimed_bytes
+from engine.builder.cache.core.usage import sum_reclaimed_bytes
 from engine.builder.cache.prune import prune
 from engine.builder.classic.build import ClassicBuildSpec, ContextSource, build_classic
 from engine.builder.client import RegistryCredentials
@@ -59,7 +59,7 @@ async def prune_cache(env: Builds, query: Query) -> JsonResponse:
     """Prune the build cache."""
     pruned = await prune(env, parse_prune_rule(query, env.clock.now_ns()))
     return JsonResponse(
-        BuildPruneReport([entry.id for entry in pruned] or None, reclaimed_bytes(pruned))
+        BuildPruneReport([entry.id for entry in pruned] or None, sum_reclaimed_bytes(pruned))
     )
 
 

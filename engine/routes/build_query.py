@@ -25,7 +25,7 @@ from engine.builder.plan.options import (
     BuildOptions,
     ContextKind,
     StepLimits,
-    remote_context_kind,
+    detect_context_kind,
 )
 from engine.builder.requests import BuildRequest, CacheEntry, Export
 from engine.core.images.image_filters import read_until
@@ -101,7 +101,7 @@ def _parse_context_kind(query: Query) -> ContextKind:
     if query.text("version") != "2":
         return ContextKind.CLASSIC
     remote = query.text("remote") if source is ContextSource.BODY else ""
-    return remote_context_kind(remote) if remote else ContextKind.ARCHIVE
+    return detect_context_kind(remote) if remote else ContextKind.ARCHIVE
 
 
 def parse_prune_rule(query: Query, now_ns: int) -> PruneRule:

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from fastapi import Depends, Request
 
-from engine.builder.buildkit.lazy_server import DeferredBuildServer
+from engine.builder.buildkit.lazy_server import LazyBuildServer
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
 from engine.images.env import ImagesEnv
@@ -28,4 +28,4 @@ Containers = Annotated[ContainersEnv, Depends(_from_app_state("containers_env"))
 Images = Annotated[ImagesEnv, Depends(_from_app_state("images_env"))]
 Volumes = Annotated[VolumesEnv, Depends(_from_app_state("volumes_env"))]
 System = Annotated[SystemEnv, Depends(_from_app_state("system_env"))]
-BuildKit = Annotated[DeferredBuildServer, Depends(_from_app_state("build_server"))]
+BuildKit = Annotated[LazyBuildServer, Depends(_from_app_state("build_server"))]

@@ -163,9 +163,9 @@ async def test_remote_context_is_an_archive_or_a_dockerfile(
     site: FileServer, sources: DiskSourceProvider
 ) -> None:
     site.content = gzip.compress(make_tar((entry("d/Dockerfile"), b"FROM scratch")))
-    archive = await sources.context(site.url("/context"), "Dockerfile", ignore_progress)
+    archive = await sources.fetch_context(site.url("/context"), "Dockerfile", ignore_progress)
     site.content, site.etag = b"FROM busybox", '"2"'
-    dockerfile = await sources.context(site.url("/context"), "my.Dockerfile", ignore_progress)
+    dockerfile = await sources.fetch_context(site.url("/context"), "my.Dockerfile", ignore_progress)
 
     assert {"d": "/", "d/Dockerfile": "FROM scratch"} == read_files(archive.tree.root)
     assert {"my.Dockerfile": "FROM busybox"} == read_files(dockerfile.tree.root)
@@ -174,14 +174,16 @@ async def test_remote_context_is_an_archive_or_a_dockerfile(
 
 
 async def test_here_documents_are_files(sources: DiskSourceProvider) -> None:
-    lease = await sources.inline(InlineFiles((("EOF", b"text"), ("*", b"star")), mode=0o755))
+    lease = await sources.write_inline_files(
+        InlineFiles((("EOF", b"text"), ("*", b"star")), mode=0o755)
+    )
 
     assert {"EOF": "text", "*": "star"} == read_files(lease.tree.root)
     assert 0o755 == stat.S_IMODE((lease.tree.root / "EOF").stat().st_mode)
     lease.release()
     assert not lease.tree.root.exists()
     with pytest.raises(InvalidArgument, match="invalid here-document name"):
-        await sources.inline(InlineFiles((("../x", b""),)))
+        await sources.write_inline_files(InlineFiles((("../x", b""),)))
 
 
 @pytest.fixture

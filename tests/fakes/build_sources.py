@@ -25,7 +25,7 @@ class FakeSourceProvider:
         self.files = files or {}
         self.leases = 0
 
-    async def inline(self, source: InlineFiles) -> SourceLease:
+    async def write_inline_files(self, source: InlineFiles) -> SourceLease:
         """Lease a nonexistent directory."""
         return self._acquire(source)
 
@@ -42,7 +42,7 @@ class FakeSourceProvider:
         self.credentials.append(credentials)
         return self._acquire(url)
 
-    async def context(
+    async def fetch_context(
         self,
         url: str,
         dockerfile: str,

@@ -14,7 +14,7 @@ import pytest
 
 from api.errors import NotFound, Unsupported
 from engine.builder.buildkit import control_service, server, solver, worker
-from engine.builder.buildkit.lazy_server import DeferredBuildServer
+from engine.builder.buildkit.lazy_server import LazyBuildServer
 from engine.builder.cache.core.usage import CacheUsage, PruneRule
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.dockerfile.errors import StepFailed
@@ -88,7 +88,7 @@ class FakeBuilder:
         self.was_cancelled = asyncio.Event()
         self.was_released = asyncio.Event()
 
-    def create_server(self, monkeypatch: pytest.MonkeyPatch) -> DeferredBuildServer:
+    def create_server(self, monkeypatch: pytest.MonkeyPatch) -> LazyBuildServer:
         """Return a BuildKit server that calls this fake instead of the builder's operations."""
         monkeypatch.setattr(solver, "run_build", self.build)
         monkeypatch.setattr(solver, "export", self.export)
@@ -104,7 +104,7 @@ class FakeBuilder:
             history_dir=self.root / "history",
             host_gateway="172.17.0.1",
         )
-        return DeferredBuildServer(env)
+        return LazyBuildServer(env)
 
     async def platforms(self, env: BuildEnv) -> list[OciPlatform]:
         """Return the native platform only."""

@@ -10,7 +10,7 @@ import msgspec
 
 from api.errors import InvalidArgument
 from api.ids import new_id
-from engine.builder.attestations.core.provenance import build_provenance, predicate_type
+from engine.builder.attestations.core.provenance import build_provenance, get_predicate_type
 from engine.builder.attestations.core.statement import (
     Attestation,
     encode_statement,
@@ -76,7 +76,7 @@ async def create_attestations(
     if options and image.capture and (is_inline or not options.is_inline_only):
         now_ns = env.clock.now_ns()
         predicate = build_provenance(image.capture, image.target, options, now_ns, layers)
-        provenance_type, content = predicate_type(options), msgspec.json.encode(predicate)
+        provenance_type, content = get_predicate_type(options), msgspec.json.encode(predicate)
         attestations.append(Attestation(_PROVENANCE_FILE, provenance_type, content))
     return attestations
 
@@ -85,7 +85,7 @@ async def create_attestations(
 async def mount_with_attestations(
     env: BuildEnv, result: BuildResult, image: BuiltImage, attributes: Mapping[str, str]
 ) -> AsyncIterator[FileTree]:
-    """Yield an image's files, plus an in-toto statement about them for each attestation.
+    """Yield a mount of an image's files, with each attestation added as an in-toto JSON file.
 
     The attribute `attestation-prefix` is prepended to the statements' file names.
     Errors:  InvalidArgument, and the errors of `view_layers`.
@@ -117,17 +117,17 @@ async def mount_with_attestations(
         root = await env.snapshotter.create_snapshot(
             snapshot_id, env.cache.disk_names(image.layers)
         )
-        await _write_documents(env, documents, root_layer=NewLayer(root))
+        await _write_documents(env, documents, layer=NewLayer(root))
         yield FileTree(root)
     finally:
         await run_to_completion(env.snapshotter.discard(snapshot_id))
 
 
-async def _write_documents(env: BuildEnv, documents: InlineFiles, root_layer: NewLayer) -> None:
-    lease = await env.sources.inline(documents)
+async def _write_documents(env: BuildEnv, documents: InlineFiles, layer: NewLayer) -> None:
+    lease = await env.sources.write_inline_files(documents)
     try:
         copy = CopyFiles(parts=(CopyPart(source=documents),), destination="/")
         id_maps = env.settings.current.id_maps
-        await env.files.copy([FileTree(lease.tree.root)], copy, root_layer, id_maps)
+        await env.files.copy([FileTree(lease.tree.root)], copy, layer, id_maps)
     finally:
         lease.release()

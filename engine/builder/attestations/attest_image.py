@@ -11,7 +11,7 @@ from api.errors import SkepError
 from api.references import Reference
 from engine.builder.attestations.attest import create_attestations, is_explicitly_requested
 from engine.builder.attestations.core.manifest import create_attestation_manifest, to_oci_manifest
-from engine.builder.attestations.core.purl import image_purl
+from engine.builder.attestations.core.purl import format_image_purl
 from engine.builder.attestations.core.statement import to_subject
 from engine.builder.env import BuildEnv
 from engine.builder.requests import BuildResult, BuiltImage
@@ -30,7 +30,7 @@ from engine.images.record import ImageRecord, IndexEntry
 from engine.images.upload import PushTarget
 from engine.images.upload_document import upload_document
 
-_UNNAMED = "_"
+_UNNAMED_SUBJECT = "_"
 
 
 class Attester:
@@ -45,19 +45,21 @@ class Attester:
         self._names = names
         self._manifests: dict[str, tuple[Manifest, list[bytes]]] = {}
 
-    async def _get_manifest(
-        self, image: Descriptor, document: Manifest
+    async def _ensure_manifest(
+        self, image: Descriptor, image_manifest: Manifest
     ) -> tuple[Manifest, list[bytes]]:
         """Return the attestation manifest and its blobs, creating them on the first call.
 
-        `image` is the descriptor of the image manifest `document`.
+        `image` is the descriptor of `image_manifest`.
         Errors:  InvalidArgument (invalid output of the SBOM generator).
         """
         if image.digest not in self._manifests:
             platform = self._image.target.platform
-            names = [image_purl(str(name), platform) for name in self._names] or [_UNNAMED]
+            names = [format_image_purl(str(name), platform) for name in self._names] or [
+                _UNNAMED_SUBJECT
+            ]
             attestations = await create_attestations(
-                self._env, self._result, self._image, is_inline=True, layers=document.layers
+                self._env, self._result, self._image, is_inline=True, layers=image_manifest.layers
             )
             subjects = [to_subject(name, image.digest) for name in names]
             self._manifests[image.digest] = create_attestation_manifest(attestations, subjects)
@@ -86,7 +88,7 @@ class Attester:
         document = document if manifest is original else encode_manifest(manifest)
         platform = self._image.target.platform
         image = replace(describe(document, manifest.mediaType or media_type), platform=platform)
-        attestation, blobs = await self._get_manifest(image, manifest)
+        attestation, blobs = await self._ensure_manifest(image, manifest)
         for blob in blobs:
             await upload_document(registry, target, blob)
         attestation_bytes = encode_manifest(attestation)
@@ -111,7 +113,7 @@ class Attester:
         image_descriptor, document = get_manifest(images, image)
         manifest = read_manifest(document)
         assert isinstance(manifest, Manifest)
-        attestation, blobs = await self._get_manifest(image_descriptor, manifest)
+        attestation, blobs = await self._ensure_manifest(image_descriptor, manifest)
         for blob in blobs:
             await store_document(images, blob, leases)
         return await store_attestation(images, image_descriptor, attestation, leases)

@@ -79,8 +79,8 @@ class BridgeService:
     async def _ping(self, _: wire.PingRequest, call: Call) -> wire.PongResponse:
         if call.header(_BUILD_HEADER):
             with suppress(NotFound):
-                # This signals to `Control.Solve` that the client is connected.
-                await self._find_build(call)
+                # The lookup sets `gateway_connected`, which `Control.Solve` waits for.
+                await self._attach_to_build(call)
         frontend_caps, llb_caps = (
             [wire.APICap(ID=name, Enabled=True) for name in names]
             for names in (_FRONTEND_CAPS, _LLB_CAPS)
@@ -93,7 +93,7 @@ class BridgeService:
 
     async def _solve(self, request: wire.SolveRequest, call: Call) -> wire.SolveResponse:
         """Run a build, and return references to its result, which stays in the daemon."""
-        build = await self._find_build(call)
+        build = await self._attach_to_build(call)
         if request.SourcePolicies:
             raise Unsupported("source policies are not supported")
         if not request.Frontend:
@@ -122,21 +122,24 @@ class BridgeService:
 
     async def _find_readable_ref(self, ref: str, call: Call) -> ReadableRef:
         """Return a remote source that the client has fetched. Errors: NotFound."""
-        build = await self._find_build(call)
+        build = await self._attach_to_build(call)
         if ref not in build.readable_refs:
             raise NotFound(f"no such ref: {ref[:200]}")
         return build.readable_refs[ref]
 
     async def _return(self, request: wire.ReturnRequest, call: Call) -> wire.ReturnResponse:
         """Accept the client's final result, which `Control.Solve` then exports."""
-        build = await self._find_build(call)
+        build = await self._attach_to_build(call)
         if build.returned.done():
             raise InvalidArgument("Return was already called for this build")
         build.returned.set_result(request)
         return wire.ReturnResponse()
 
-    async def _find_build(self, call: Call) -> ClientBuild:
-        """Return the build that a call belongs to. Errors: NotFound."""
+    async def _attach_to_build(self, call: Call) -> ClientBuild:
+        """Return the build that a call belongs to, and mark its gateway client as connected.
+
+        Errors:  NotFound.
+        """
         build = await self._builds.find(call.header(_BUILD_HEADER))
         build.gateway_connected.set()
         return build

@@ -50,7 +50,7 @@ class ClientBuild:
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def add_result(self, result: BuildResult) -> list[str]:
-        """Hold a result until the build is dropped; return a result ID for each of its images."""
+        """Keep a result until the build is dropped; return a result ID for each of its images."""
         self.build_results.append(result)
         result_ids = []
         for image in result.images:

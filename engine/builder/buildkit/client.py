@@ -1,4 +1,4 @@
-"""A `BuildClient` that calls the services of a client's session."""
+"""A `BuildClient` that gets files, secrets and credentials from a BuildKit session over gRPC."""
 
 from __future__ import annotations
 

@@ -14,11 +14,11 @@ from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.methods import server_streaming_handler, unary_handler
 from engine.builder.buildkit.http2.server import Handler
 from engine.builder.buildkit.http2.status import CANCELLED
-from engine.builder.buildkit.progress import to_responses
+from engine.builder.buildkit.progress import to_status_responses
 from engine.builder.buildkit.solver import BuildKitSolver, parse_exporters
 from engine.builder.buildkit.tunnel import Tunnel
-from engine.builder.buildkit.usage import parse_filters, to_record, to_rule
-from engine.builder.buildkit.worker import builder_version, describe_worker
+from engine.builder.buildkit.usage import parse_filters, to_prune_rule, to_usage_record
+from engine.builder.buildkit.worker import describe_worker, get_builder_version
 from engine.builder.cache.core.usage import matches_filters
 from engine.builder.cache.prune import prune
 from engine.builder.cache.usage import list_cache_usage
@@ -64,7 +64,7 @@ class ControlService:
         return wire.ListWorkersResponse(record=[await describe_worker(self._env)])
 
     async def _info(self, _: wire.InfoRequest, __: Call) -> wire.InfoResponse:
-        return wire.InfoResponse(buildkitVersion=builder_version(self._env))
+        return wire.InfoResponse(buildkitVersion=get_builder_version(self._env))
 
     async def _solve(self, request: wire.SolveRequest, _: Call) -> wire.SolveResponse:
         """Run a build to completion. Resetting the call cancels the build."""
@@ -113,12 +113,12 @@ class ControlService:
     ) -> AsyncGenerator[wire.StatusResponse, None]:
         """Stream a build's vertexes and logs from the beginning, even if it has finished."""
         if request.Ref not in self._builds and await self._history.has(request.Ref):
-            for response in to_responses(await self._history.read_events(request.Ref)):
+            for response in to_status_responses(await self._history.read_events(request.Ref)):
                 yield response
             return
         build = await self._builds.find(request.Ref)
         async for events in build.journal.follow():
-            for response in to_responses(events):
+            for response in to_status_responses(events):
                 yield response
 
     async def _session(self, call: Call) -> None:
@@ -130,13 +130,13 @@ class ControlService:
         entries = [
             entry for entry in await list_cache_usage(self._env) if matches_filters(entry, filters)
         ]
-        return wire.DiskUsageResponse(record=map(to_record, entries))
+        return wire.DiskUsageResponse(record=map(to_usage_record, entries))
 
     async def _prune(
         self, request: wire.PruneRequest, _: Call
     ) -> AsyncGenerator[wire.UsageRecord, None]:
-        for entry in await prune(self._env, to_rule(request)):
-            yield to_record(entry)
+        for entry in await prune(self._env, to_prune_rule(request)):
+            yield to_usage_record(entry)
 
     def _listen_history(
         self, request: wire.BuildHistoryRequest, _: Call

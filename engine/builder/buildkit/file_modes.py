@@ -1,4 +1,4 @@
-"""Convert between Go's `fs.FileMode`, which the protocol uses, and `st_mode`."""
+"""Convert between Go's `fs.FileMode`, which BuildKit's file transfers use, and Unix `st_mode`."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import stat
 from functools import lru_cache
 
 _PERMISSIONS = 0o777
+# Pairs of (Go's mode bits, the `st_mode` bits). Go sets two bits for a character device.
 _FILE_TYPES = (
     (1 << 31, stat.S_IFDIR),
     (1 << 27, stat.S_IFLNK),
@@ -18,14 +19,14 @@ _SPECIAL_BITS = ((1 << 23, stat.S_ISUID), (1 << 22, stat.S_ISGID), (1 << 20, sta
 
 
 @lru_cache(1024)  # a build context has few distinct modes
-def from_go(mode: int) -> int:
+def from_go_mode(mode: int) -> int:
     """Convert a Go file mode to an `st_mode`."""
     kind = next((unix for go, unix in _FILE_TYPES if mode & go == go), stat.S_IFREG)
     special_bits = sum(unix for go, unix in _SPECIAL_BITS if mode & go)
     return kind | special_bits | mode & _PERMISSIONS
 
 
-def to_go(mode: int) -> int:
+def to_go_mode(mode: int) -> int:
     """Convert an `st_mode` to a Go file mode."""
     kind = next((go for go, unix in _FILE_TYPES if stat.S_IFMT(mode) == unix), 0)
     special_bits = sum(go for go, unix in _SPECIAL_BITS if mode & unix)

@@ -17,11 +17,11 @@ from google.protobuf.message import DecodeError
 
 from api.errors import InvalidArgument
 from engine.adapters.trash import delete_tree_or_raise
-from engine.builder.buildkit.file_modes import from_go
+from engine.builder.buildkit.file_modes import from_go_mode
 from protos.buildkit.files_pb2 import Packet, Stat
 
 _MAX_OPEN_FILES = 64
-_NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+_CREATE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 class InvalidFileList(InvalidArgument):
@@ -37,7 +37,7 @@ class _PendingFile(NamedTuple):
     path: bytes
     mode: int
     times: tuple[int, int]
-    attributes: dict[str, bytes] | None
+    xattrs: dict[str, bytes] | None
 
 
 class _Directory:
@@ -120,10 +120,10 @@ class DirectorySync:
     def _process_entry(self, entry: Stat) -> bool:
         """Process the next entry of the list; return whether its content is needed."""
         path = entry.path
-        directory, name = self._locate(path)
+        directory, name = self._advance_to_parent(path)
         existing = self._stat_existing(directory, name)
         full_path = self._root + path
-        mode = from_go(entry.mode)
+        mode = from_go_mode(entry.mode)
         if entry.linkname and stat.S_ISREG(mode):
             self._hard_links.append((entry.linkname, path))
             return False
@@ -134,8 +134,8 @@ class DirectorySync:
             if _is_unchanged(existing, entry, mode):
                 return False
             times = (entry.modTime, entry.modTime)
-            attributes = dict(entry.xattrs) or None
-            self._pending[self._next_id] = _PendingFile(full_path, mode, times, attributes)
+            xattrs = dict(entry.xattrs) or None
+            self._pending[self._next_id] = _PendingFile(full_path, mode, times, xattrs)
             return True
         if stat.S_ISDIR(mode):
             self._enter_directory(entry, mode, existing)
@@ -143,8 +143,11 @@ class DirectorySync:
             _create_special_file(full_path, entry, mode, existing, self._owner)
         return False
 
-    def _locate(self, path: bytes) -> tuple[_Directory, bytes]:
-        """Return an entry's parent directory and its base name. Errors: InvalidFileList."""
+    def _advance_to_parent(self, path: bytes) -> tuple[_Directory, bytes]:
+        """Leave the directories that are complete; return an entry's parent and its base name.
+
+        Errors:  InvalidFileList.
+        """
         if not self._stack:
             raise InvalidFileList(path, "entry after the end of the file list")
         while not path.startswith(self._stack[-1].prefix):
@@ -159,7 +162,10 @@ class DirectorySync:
         return directory, name
 
     def _stat_existing(self, directory: _Directory, name: bytes) -> os.stat_result | None:
-        """Stat the copy's entry of this name, deleting earlier entries that were not listed."""
+        """Return the stat of a local entry, or None if it does not exist.
+
+        Local entries that sort before `name` are deleted, because the client did not list them.
+        """
         names = directory.names
         while names and names[-1] < name:
             _remove(self._root + directory.prefix + names.pop())
@@ -210,8 +216,8 @@ class DirectorySync:
             if self._owner:
                 os.fchown(fd, *self._owner)
             os.fchmod(fd, stat.S_IMODE(pending.mode))
-            if pending.attributes:
-                _set_xattrs(fd, pending.attributes)
+            if pending.xattrs:
+                _set_xattrs(fd, pending.xattrs)
             os.utime(fd, ns=pending.times)
         finally:
             os.close(fd)
@@ -291,10 +297,10 @@ def _create_special_file(
 
 def _create_file(path: bytes) -> int:
     try:
-        return os.open(path, _NEW_FILE, 0o600)
+        return os.open(path, _CREATE_FLAGS, 0o600)
     except FileExistsError:
         os.unlink(path)
-        return os.open(path, _NEW_FILE, 0o600)
+        return os.open(path, _CREATE_FLAGS, 0o600)
 
 
 def _remove(path: bytes) -> None:
@@ -304,9 +310,9 @@ def _remove(path: bytes) -> None:
         delete_tree_or_raise(Path(os.fsdecode(path)))
 
 
-def _set_xattrs(file: bytes | int, attributes: Mapping[str, bytes]) -> None:
+def _set_xattrs(file: bytes | int, xattrs: Mapping[str, bytes]) -> None:
     """Set capabilities and user xattrs. Other xattrs are specific to a host."""
-    for name, value in attributes.items():
+    for name, value in xattrs.items():
         if name == "security.capability" or name.startswith("user."):
             with suppress(OSError):
                 os.setxattr(file, name, value)

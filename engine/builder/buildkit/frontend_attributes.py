@@ -12,7 +12,7 @@ from api.errors import Forbidden, InvalidArgument, Unsupported
 from engine.builder.attestations.core.options import AttestationOptions, parse_attestations
 from engine.builder.plan.builtin_args import HOSTNAME
 from engine.builder.plan.export_options import parse_bool_attribute
-from engine.builder.plan.options import CONTEXT, BuildOptions, StepLimits, remote_context_kind
+from engine.builder.plan.options import CONTEXT, BuildOptions, StepLimits, detect_context_kind
 from engine.builder.requests import BuildRequest, CacheEntry
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import parse_platform
@@ -147,7 +147,7 @@ def _parse_options(
         allow_insecure=INSECURE in entitlements,
         allow_host_network=HOST_NETWORK in entitlements,
         hostname=build_args.get(HOSTNAME) or attributes.get("hostname", ""),
-        context_kind=remote_context_kind(attributes.get("context", "")),
+        context_kind=detect_context_kind(attributes.get("context", "")),
         limits=StepLimits(
             shm_bytes=_parse_int(attributes, "shm-size"),
             memory_bytes=_parse_int(attributes, "memory"),

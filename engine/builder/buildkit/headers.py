@@ -7,7 +7,11 @@ from urllib.parse import quote
 
 
 def encode_headers(name: str, values: Sequence[str]) -> list[tuple[str, str]]:
-    """Return one header per value. If any needs escaping, escape all and add `NAME-encoded`."""
+    """Return one header per value.
+
+    If a value is not printable ASCII, all values are percent-encoded, and the header
+    `<name>-encoded` is added to tell the client.
+    """
     if all(value.isascii() and value.isprintable() for value in values):
         return [(name, value) for value in values]
     return [(f"{name}-encoded", "1"), *((name, quote(value, safe="")) for value in values)]

@@ -86,18 +86,17 @@ class BuildHistory:
             if not self._is_loaded:
                 self._records = await asyncio.to_thread(self._load)
                 self._is_loaded = True
-        return sorted(self._records.values(), key=lambda build: build.started_ns)
+        return sorted(self._records.values(), key=lambda record: record.started_ns)
 
     async def add(
-        self, build: HistoryRecord, events: Sequence[ProgressEvent], documents: Sequence[str] = ()
+        self, record: HistoryRecord, events: Sequence[ProgressEvent], documents: Sequence[str] = ()
     ) -> None:
         """Store a record with its provenance documents, and evict the oldest records."""
         await self.list_records()
-        await self._put(build, documents, [msgspec.json.encode(event) for event in events])
-        for old in [record for record in await self.list_records() if not record.is_pinned][
-            :-_MAX_RECORDS
-        ]:
-            await self.remove(old.ref)
+        await self._put(record, documents, [msgspec.json.encode(event) for event in events])
+        unpinned = [stored for stored in await self.list_records() if not stored.is_pinned]
+        for evicted in unpinned[:-_MAX_RECORDS]:
+            await self.remove(evicted.ref)
 
     async def has(self, ref: str) -> bool:
         """Return whether the history has a record for this ref."""

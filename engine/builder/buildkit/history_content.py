@@ -13,7 +13,7 @@ from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.methods import server_streaming_handler, unary_handler
 from engine.builder.buildkit.http2.server import Handler
-from engine.builder.buildkit.progress import to_responses
+from engine.builder.buildkit.progress import to_status_responses
 from engine.builder.progress.events import ProgressEvent
 from protos.buildkit import content_pb2 as wire
 
@@ -77,6 +77,6 @@ class HistoryContentService:
 
 
 def _encode_log(events: Iterable[ProgressEvent]) -> Iterator[bytes]:
-    for response in to_responses(events):
+    for response in to_status_responses(events):
         message = response.SerializeToString()
         yield len(message).to_bytes(4, "little") + message

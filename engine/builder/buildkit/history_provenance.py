@@ -9,7 +9,7 @@ import msgspec
 
 from engine.builder.attestations.core.manifest import IN_TOTO_MEDIA_TYPE, PREDICATE_TYPE
 from engine.builder.attestations.core.options import ProvenanceOptions
-from engine.builder.attestations.core.provenance import build_provenance, predicate_type
+from engine.builder.attestations.core.provenance import build_provenance, get_predicate_type
 from engine.builder.buildkit.builds import ClientBuild
 from engine.builder.buildkit.history import HistoryProvenance, HistoryRecord
 from engine.core.images.digest import digest_of
@@ -44,7 +44,7 @@ def to_result_fields(record: HistoryRecord) -> dict[str, Any]:
                     media_type=IN_TOTO_MEDIA_TYPE,
                     digest=provenance.digest,
                     size=provenance.size,
-                    annotations={PREDICATE_TYPE: predicate_type(_MAX_MODE)},
+                    annotations={PREDICATE_TYPE: get_predicate_type(_MAX_MODE)},
                 )
             ]
         )

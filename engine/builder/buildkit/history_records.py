@@ -90,19 +90,19 @@ async def watch_history(
     history: BuildHistory, builds: BuildRegistry, request: BuildHistoryRequest
 ) -> AsyncGenerator[BuildHistoryEvent, None]:
     """Yield an event for each existing build, and then one for each change."""
-    sent: dict[str, BuildHistoryEvent] = {}
+    sent_events: dict[str, BuildHistoryEvent] = {}
     while True:
         change = asyncio.create_task(history.changed.wait())
         try:
-            current = await _list_events(history, builds, request)
-            for ref, event in current.items():
-                if sent.get(ref) != event:
+            current_events = await _list_events(history, builds, request)
+            for ref, event in current_events.items():
+                if sent_events.get(ref) != event:
                     yield event
-            for ref in sent.keys() - current.keys():
+            for ref in sent_events.keys() - current_events.keys():
                 yield BuildHistoryEvent(type=DELETED, record=BuildHistoryRecord(Ref=ref))
             if request.EarlyExit:
                 return
-            sent = current
+            sent_events = current_events
             await change
         finally:
             await cancel(change)

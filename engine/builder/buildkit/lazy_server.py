@@ -20,7 +20,7 @@ TraceEncoder = Callable[[Sequence[ProgressEvent]], Iterable[bytes]]
 """Encodes progress events as serialized `StatusResponse` messages."""
 
 
-class DeferredBuildServer:
+class LazyBuildServer:
     """Creates the `BuildKitServer` on the first call, and forwards all calls to it."""
 
     def __init__(self, env: BuildEnv) -> None:

@@ -1,4 +1,4 @@
-"""LLB definitions that consist of one Git or HTTP source.
+"""Parse LLB definitions that consist of one Git or HTTP source.
 
 Clients send them for bake files and contexts that are given as URLs.
 
@@ -18,7 +18,7 @@ from api.errors import InvalidArgument, Unsupported
 from engine.builder.plan.git_url import is_http_url
 from protos.buildkit.operations_pb2 import Definition, FileActionCopy, Op, SourceOp
 
-_SCRATCH = -1
+_SCRATCH = -1  # LLB's input index for an empty file system
 _MAX_DEPTH = 4
 _GIT = "git://"
 
@@ -41,7 +41,10 @@ def parse_remote_source(definition: Definition) -> RemoteSource:
     Errors:  InvalidArgument (malformed), Unsupported (any other definition).
     """
     try:
-        ops = [(_digest(encoded), Op.FromString(encoded)) for encoded in getattr(definition, "def")]
+        ops = [
+            (_compute_digest(encoded), Op.FromString(encoded))
+            for encoded in getattr(definition, "def")
+        ]
     except DecodeError as error:
         raise InvalidArgument("malformed LLB definition") from error
     if not ops or not ops[-1][1].inputs:
@@ -109,5 +112,5 @@ def _unsupported_error() -> Unsupported:
     )
 
 
-def _digest(op: bytes) -> str:
+def _compute_digest(op: bytes) -> str:
     return f"sha256:{hashlib.sha256(op).hexdigest()}"

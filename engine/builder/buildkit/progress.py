@@ -21,7 +21,7 @@ _MAX_MESSAGE_BYTES = 1 << 20  # per message; old clients accept at most 4 MB
 _VERTEX_BYTES = 1 << 10  # a generous estimate, which also bounds the time to encode a message
 
 
-def to_responses(events: Iterable[ProgressEvent]) -> Iterator[control_pb2.StatusResponse]:
+def to_status_responses(events: Iterable[ProgressEvent]) -> Iterator[control_pb2.StatusResponse]:
     """Yield the events in order, in messages of limited size."""
     response, size = control_pb2.StatusResponse(), 0
     for event in events:
@@ -52,7 +52,7 @@ def to_responses(events: Iterable[ProgressEvent]) -> Iterator[control_pb2.Status
 
 def encode_trace(events: Sequence[ProgressEvent]) -> Iterator[bytes]:
     """Yield the events as serialized `StatusResponse` messages."""
-    return (response.SerializeToString() for response in to_responses(events))
+    return (response.SerializeToString() for response in to_status_responses(events))
 
 
 def to_timestamp(at_ns: int) -> Timestamp | None:

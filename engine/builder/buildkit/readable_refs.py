@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from api.errors import InvalidArgument, NotFound
 from engine.adapters.openat2 import open_in_root
-from engine.builder.buildkit.file_modes import to_go
+from engine.builder.buildkit.file_modes import to_go_mode
 from protos.buildkit.files_pb2 import Stat
 
 _MAX_READ_BYTES = 15 << 20  # clients accept messages of 16 MiB
@@ -21,7 +21,11 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class ReadableRef:
-    """A fetched directory. With a `name`, it holds one file, which the client calls `name`."""
+    """The directory of a fetched Git or HTTP source, which the client can read by its ref.
+
+    If `name` is set, the directory holds a single downloaded file, and the client requests that
+    file under this name.
+    """
 
     root: Path
     name: str = ""
@@ -33,7 +37,7 @@ class ReadableRef:
             stats = os.fstat(fd)
             return Stat(
                 path=os.fsencode(os.path.basename(path)),
-                mode=to_go(stats.st_mode),
+                mode=to_go_mode(stats.st_mode),
                 size=stats.st_size,
                 modTime=stats.st_mtime_ns,
             )

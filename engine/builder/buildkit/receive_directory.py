@@ -1,4 +1,4 @@
-"""Receive a client's local directory into a cached copy."""
+"""Receive a client's build context over DiffCopy, and sync it into a cached local copy."""
 
 from __future__ import annotations
 
@@ -26,20 +26,20 @@ _BATCH_DELAY_S = 0.003
 async def receive_directory(call: Call, root: Path, progress: Callable[[int], None]) -> None:
     """Sync `root` with the client's directory; `progress` gets the bytes received so far.
 
-    A thread writes to disk while more packets arrive. Each batch takes all packets that arrived
-    meanwhile, so that many small files need few thread switches.
+    A thread writes to disk while more packets arrive. Each batch holds all packets that arrived
+    during the previous write, so that many small files need few thread switches.
 
     Errors:  InvalidArgument (invalid paths, the client's own errors), Unavailable, NoSpaceLeft.
     """
     sync = await _run_in_thread(lambda: DirectorySync(os.fsencode(root)))
-    packets = 0
+    packet_count = 0
     try:
         while messages := await call.receive():
             replies = await _run_in_thread(lambda: sync.process(messages))
             call.send_nowait(*replies)
             progress(sync.received)
-            packets += len(messages)
-            if packets > _BATCH_AFTER_PACKETS and sum(map(len, messages)) < _FULL_BATCH_BYTES:
+            packet_count += len(messages)
+            if packet_count > _BATCH_AFTER_PACKETS and sum(map(len, messages)) < _FULL_BATCH_BYTES:
                 await asyncio.sleep(_BATCH_DELAY_S)
     finally:
         await _run_in_thread(sync.close)

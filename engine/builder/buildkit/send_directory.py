@@ -12,7 +12,7 @@ from pathlib import Path
 from google.protobuf.message import DecodeError
 
 from api.errors import InvalidArgument
-from engine.builder.buildkit.file_modes import to_go
+from engine.builder.buildkit.file_modes import to_go_mode
 from engine.builder.buildkit.http2.call import Call
 from process.notifier import Notifier
 from process.tasks import cancel, finish_in_thread
@@ -51,17 +51,17 @@ async def send_directory(call: Call, root: Path, subdirectory: str = "") -> None
 
 
 async def _send(call: Call, sender: DirectorySender, wakeup: Notifier) -> None:
-    entries = sender.stat_packets()
+    entries = sender.iter_stat_packets()
     while batch := await finish_in_thread(_next_batch, entries):
         await call.send(*batch)
     await call.send(Packet(type=Packet.PACKET_STAT).SerializeToString())
-    contents = sender.data_packets()
+    contents = sender.iter_data_packets()
     while not sender.is_finished or sender.requested:
         if not sender.requested:
             await wakeup.wait()
         while batch := await finish_in_thread(_next_batch, contents):
             await call.send(*batch)
-        contents = sender.data_packets()
+        contents = sender.iter_data_packets()
     call.send_nowait(Packet(type=Packet.PACKET_FIN).SerializeToString())
     call.finish()
 
@@ -85,7 +85,10 @@ def _decode(message: bytes) -> Packet:
 
 
 class DirectorySender:
-    """Encodes a directory as packets, under `subdirectory`. Its iterators block."""
+    """Encodes a directory as DiffCopy packets, with `subdirectory` prepended to each path.
+
+    Its iterators do blocking I/O, so advance them in a thread.
+    """
 
     def __init__(self, root: bytes, subdirectory: bytes = b"") -> None:
         self._root = root
@@ -95,7 +98,7 @@ class DirectorySender:
         self.requested: deque[int] = deque()
         self.is_finished = False
 
-    def stat_packets(self) -> Iterator[bytes]:
+    def iter_stat_packets(self) -> Iterator[bytes]:
         """Yield a stat packet for each entry, depth first and in sorted order."""
         if self._subdirectory:
             yield Packet(stat=self._stat_entry(b"")).SerializeToString()
@@ -108,11 +111,11 @@ class DirectorySender:
             path = prefix + names.pop()
             entry = self._stat_entry(path)
             yield Packet(stat=entry).SerializeToString()
-            if entry.mode & to_go(stat.S_IFDIR):
+            if entry.mode & to_go_mode(stat.S_IFDIR):
                 full_path = os.path.join(self._root, path)
                 stack.append((path + b"/", sorted(os.listdir(full_path), reverse=True)))
 
-    def data_packets(self) -> Iterator[bytes]:
+    def iter_data_packets(self) -> Iterator[bytes]:
         """Yield the chunks of the requested files, with an empty chunk after each file."""
         while self.requested:
             file_id = self.requested.popleft()
@@ -129,7 +132,7 @@ class DirectorySender:
         name = b"/".join(filter(None, (self._subdirectory, path)))
         entry = Stat(
             path=name,
-            mode=to_go(stats.st_mode),
+            mode=to_go_mode(stats.st_mode),
             uid=stats.st_uid,
             gid=stats.st_gid,
             modTime=stats.st_mtime_ns,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from api.http.hijack import Duplex
-from engine.builder.build import release
+from engine.builder.build import release_result
 from engine.builder.buildkit.bridge_service import BridgeService
 from engine.builder.buildkit.builds import BuildRegistry
 from engine.builder.buildkit.client import SessionClient
@@ -29,7 +29,7 @@ class BuildKitServer:
     def __init__(self, env: BuildEnv) -> None:
         self._cache_dirs = env.cache_dirs
         self._sessions = SessionManager()
-        self._builds = BuildRegistry(partial(release, env))
+        self._builds = BuildRegistry(partial(release_result, env))
         solver = BuildKitSolver(env=env, builds=self._builds, sessions=self._sessions)
         history = BuildHistory(env.history_dir)
         self._handlers = {

@@ -10,7 +10,7 @@ from contextlib import aclosing
 from google.protobuf.message import DecodeError
 
 from api.errors import InvalidArgument
-from engine.builder.buildkit.file_modes import from_go
+from engine.builder.buildkit.file_modes import from_go_mode
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.client import SMALL_FILE_BYTES
 from protos.buildkit.files_pb2 import Packet, Stat
@@ -52,7 +52,7 @@ class _FileList:
 
     def add(self, entry: Stat) -> None:
         """Add the next entry of the list."""
-        path, mode = _decode(entry.path), from_go(entry.mode)
+        path, mode = _decode(entry.path), from_go_mode(entry.mode)
         if stat.S_ISLNK(mode):
             self._links[path] = _decode(entry.linkname)
         elif stat.S_ISREG(mode):

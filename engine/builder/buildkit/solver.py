@@ -59,7 +59,7 @@ class BuildKitSolver:
         Errors:  those of `parse_frontend_request` and of `build`.
         """
         result_ids = {key: parse_result_id(definition) for key, definition in inputs.items()}
-        remote = {
+        remote_sources = {
             key: parse_remote_source(inputs[key])
             for key, result in result_ids.items()
             if not result
@@ -67,7 +67,7 @@ class BuildKitSolver:
         frontend_request = parse_frontend_request(
             build.ref,
             frontend,
-            resolve_remote_inputs(attributes, remote),
+            resolve_remote_inputs(attributes, remote_sources),
             build.request.Entitlements,
             self.env.images.platform,
         )
@@ -115,9 +115,9 @@ class BuildKitSolver:
 
         Errors:  those of `export`.
         """
-        selected = {ref.id for ref in (result.ref, *result.refs.refs.values()) if ref.id}
-        result_ids = [*(result_id for result_id in build.results if result_id in selected)]
-        result_ids += sorted(selected.difference(result_ids))
+        selected_ids = {ref.id for ref in (result.ref, *result.refs.refs.values()) if ref.id}
+        result_ids = [*(result_id for result_id in build.results if result_id in selected_ids)]
+        result_ids += sorted(selected_ids.difference(result_ids))
         exports = parse_exporters(build.request)
         results = [self.builds.get_result(result_id) for result_id in result_ids]
         if not results:
@@ -139,7 +139,7 @@ class BuildKitSolver:
     async def _open_client(
         self, build: ClientBuild, frontend_request: FrontendRequest | None = None
     ) -> AsyncIterator[BuildClient]:
-        """Yield the build's client. A context that it uploads as a tar is received first."""
+        """Yield the build's `BuildClient`. If the context is a tar upload, it is unpacked first."""
         if not build.request.Session:
             if frontend_request and (
                 frontend_request.upload or frontend_request.request.dockerfile_dir != CONTEXT

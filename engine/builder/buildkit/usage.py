@@ -13,7 +13,7 @@ from protos.buildkit.control_pb2 import PruneRequest, UsageRecord
 _FILTER = re.compile(r"([a-z]+)(?:(==|~=)(.*))?")
 
 
-def to_record(entry: CacheUsage) -> UsageRecord:
+def to_usage_record(entry: CacheUsage) -> UsageRecord:
     """Convert a cache entry to its protobuf message."""
     return UsageRecord(
         ID=entry.id,
@@ -30,7 +30,7 @@ def to_record(entry: CacheUsage) -> UsageRecord:
     )
 
 
-def to_rule(request: PruneRequest) -> PruneRule:
+def to_prune_rule(request: PruneRequest) -> PruneRule:
     """Convert a prune request to a rule. Errors: InvalidArgument."""
     return PruneRule(
         filters=parse_filters(request.filter),

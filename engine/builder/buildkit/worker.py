@@ -26,11 +26,11 @@ async def describe_worker(env: BuildEnv) -> WorkerRecord:
         for platform in await list_supported_platforms(env)
     ]
     return WorkerRecord(
-        ID="skep", Labels=labels, platforms=platforms, BuildkitVersion=builder_version(env)
+        ID="skep", Labels=labels, platforms=platforms, BuildkitVersion=get_builder_version(env)
     )
 
 
-def builder_version(env: BuildEnv) -> BuildkitVersion:
+def get_builder_version(env: BuildEnv) -> BuildkitVersion:
     """Return the builder's name and version."""
     return BuildkitVersion(
         package="skep", version=f"v{env.version}", dockerfileVersion=_DOCKERFILE_VERSION

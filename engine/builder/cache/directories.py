@@ -19,6 +19,7 @@ from process.clock import Clock
 from process.tasks import run_to_completion
 
 Populate = Callable[[Path], Awaitable[None]]
+"""Writes the initial content of a new cache directory."""
 
 
 class CacheDirectories:
@@ -106,7 +107,7 @@ class CacheDirectories:
         await self.drop([name for name in names if not self.is_used(name)])
 
     async def drop(self, names: Sequence[str]) -> None:
-        """Delete directories and their records, except those in use."""
+        """Delete directories and their records, skipping directories that are in use."""
         names = [name for name in names if not self.is_used(name)]
         self._invalidated.update(names)  # so that none is leased while it is being deleted
         await self._records.apply([RecordChange("build folder", name, None) for name in names])

@@ -10,9 +10,9 @@ from engine.builder.cache.core.usage import (
     CacheUsage,
     PruneRule,
     check_filters,
-    default_rule,
+    create_default_gc_rule,
     plan_prune,
-    reclaimed_bytes,
+    sum_reclaimed_bytes,
 )
 from engine.builder.cache.usage import list_cache_usage
 from engine.builder.env import BuildEnv
@@ -29,7 +29,7 @@ async def prune(env: BuildEnv, rule: PruneRule) -> list[CacheUsage]:
     """
     check_filters(rule.filters)
     pruned = await _prune(env, rule)
-    reclaimed = str(reclaimed_bytes(pruned))
+    reclaimed = str(sum_reclaimed_bytes(pruned))
     env.events.publish("builder", "prune", "", {"reclaimed": reclaimed})
     return pruned
 
@@ -45,7 +45,7 @@ async def collect_garbage(env: BuildEnv) -> None:
     env.cache.has_grown = False
     rules = env.settings.current.builder.rules
     if rules is None:
-        rules = (default_rule((await env.snapshotter.disk_space()).total_bytes),)
+        rules = (create_default_gc_rule((await env.snapshotter.disk_space()).total_bytes),)
     for rule in rules:
         await _prune(env, rule, _MAX_SIZE_AGE_NS)
 

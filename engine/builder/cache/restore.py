@@ -12,7 +12,7 @@ from engine.images.record import LayerRecord
 log = structlog.get_logger(__name__)
 
 
-async def restore(env: BuildEnv) -> None:
+async def restore_cache(env: BuildEnv) -> None:
     """Finish interrupted layer renames, and delete the records of missing layers.
 
     Call it after `LayerCache.load` and after restoring images, which deletes incomplete layers.
@@ -35,7 +35,7 @@ async def restore(env: BuildEnv) -> None:
 
 
 async def _finish_rename(env: BuildEnv, record: StepRecord) -> None:
-    """Move a layer to the name in its record, which is written before the rename."""
+    """Finish renaming a layer to its chain ID. The record is written before the rename."""
     images = env.images
     if record.id != record.disk_name and images.snapshotter.has_layer(record.id):
         if images.snapshotter.has_layer(record.chain_id):

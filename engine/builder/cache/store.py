@@ -104,7 +104,10 @@ class LayerCache:
                 raise
 
     async def write_ahead(self, records: Sequence[StepRecord]) -> None:
-        """Persist records before the change that they describe. Readers still see the old ones."""
+        """Persist records before the change that they describe is made on disk.
+
+        Readers keep seeing the previous records until `apply_written` is called.
+        """
         if records:
             async with self._write_lock:
                 await self._write(records)
@@ -182,7 +185,7 @@ class LayerCache:
         self._images.hold(ids)
 
     def release(self, layer_ids: Iterable[str]) -> None:
-        """Undo `acquire`."""
+        """Release the layers that `acquire` protected."""
         ids = list(layer_ids)
         self._ref_counts.subtract(ids)
         self._ref_counts += Counter()  # drops zero counts
@@ -194,7 +197,7 @@ class LayerCache:
         self._images.hold([*image.blobs, *image.chain_ids, image.id])
 
     def release_base(self, image: ImageRecord) -> None:
-        """Undo `acquire_base`."""
+        """Release a base image that `acquire_base` protected."""
         self.bases.remove(image)
         self._images.unhold([*image.blobs, *image.chain_ids, image.id])
 

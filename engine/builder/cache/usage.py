@@ -16,12 +16,12 @@ async def list_cache_usage(env: BuildEnv, max_age_ns: int = 0) -> list[CacheUsag
     steps = env.cache.all()
     step_ids = {step.id for step in steps}
     # Several records may share one layer on disk. Count its size for the first of them only.
-    owner_ids = {step.disk_name: step.id for step in reversed(steps)}
+    first_id_by_disk_name = {step.disk_name: step.id for step in reversed(steps)}
     layers = [
         CacheUsage(
             id=step.id,
             description=step.name,
-            size=max(step.size, 0) if owner_ids[step.disk_name] == step.id else 0,
+            size=max(step.size, 0) if first_id_by_disk_name[step.disk_name] == step.id else 0,
             created_ns=step.created_ns,
             used_ns=step.used_ns,
             uses=step.uses,
@@ -35,7 +35,7 @@ async def list_cache_usage(env: BuildEnv, max_age_ns: int = 0) -> list[CacheUsag
         CacheUsage(
             id=directory.name,
             kind=LOCAL_FILES if directory.cache_id.startswith(LOCAL_COPY_PREFIX) else CACHE_MOUNT,
-            description=_describe(directory.cache_id),
+            description=_describe_cache_dir(directory.cache_id),
             size=directory.size,
             created_ns=directory.created_ns,
             used_ns=directory.used_ns,
@@ -60,7 +60,7 @@ async def list_cache_usage(env: BuildEnv, max_age_ns: int = 0) -> list[CacheUsag
     return layers + directories + sources
 
 
-def _describe(cache_id: str) -> str:
+def _describe_cache_dir(cache_id: str) -> str:
     if not cache_id.startswith(LOCAL_COPY_PREFIX):
         return f"cached mount {cache_id}"
     name, _, _ = cache_id.removeprefix(LOCAL_COPY_PREFIX).partition("\0")

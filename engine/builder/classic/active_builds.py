@@ -1,4 +1,4 @@
-"""The running classic builds, by the build ID that their clients chose."""
+"""Track running `POST /build` requests by the build ID that the client chose."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class BuildCanceled(SkepError):
 
 @dataclass(frozen=True, slots=True)
 class _Upload:
-    """A context that one request uploads and another request, the build, reads."""
+    """A build context that is uploaded in a separate HTTP request from the build that reads it."""
 
     content: asyncio.Future[AsyncIterator[bytes]]
     is_taken: asyncio.Event = field(default_factory=asyncio.Event)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from api.errors import InvalidArgument, SkepError
-from engine.builder.build import build, release
+from engine.builder.build import build, release_result
 from engine.builder.classic.clients import BuildSessions, UploadWithSession
 from engine.builder.classic.output import ClassicOutput
 from engine.builder.classic.progress import ProgressEncoder, ProgressWriter, create_encoder
@@ -21,14 +21,14 @@ from engine.builder.env import BuildEnv
 from engine.builder.exporters.export import export
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, Export
-from engine.builder.sources.read_dockerfile import dockerfile_names, parse_in_thread
+from engine.builder.sources.read_dockerfile import list_dockerfile_candidates, parse_in_thread
 
 _COMMAND = re.compile(r'process "(.*)" did not complete successfully', re.DOTALL)
 _EVENTS_PER_BATCH = 500  # yield to the event loop after each batch
 
 
 class ContextSource(Enum):
-    """The source of a build's context. The values are those of the `remote` parameter."""
+    """Where a build's context comes from. Each value is a value of the `remote` parameter."""
 
     BODY = ""
     SESSION = "client-session"
@@ -110,7 +110,7 @@ async def _read_dockerfile(client: BuildClient, request: BuildRequest) -> Docker
     if request.context:
         return None
     name = request.dockerfile
-    names = dockerfile_names(name)
+    names = list_dockerfile_candidates(name)
     files = await client.read(request.dockerfile_dir, names)
     if not files:
         raise InvalidArgument(f"Cannot locate specified Dockerfile: {name[:200]}")
@@ -124,7 +124,7 @@ async def _build_and_export(
     try:
         return await export(env, result, spec.exports, client, journal)
     finally:
-        release(env, result)
+        release_result(env, result)
 
 
 @asynccontextmanager

@@ -1,4 +1,4 @@
-"""The clients of `POST /build`, whose files arrive in a request or through a session."""
+"""Connect `POST /build` to BuildKit sessions, which provide its secrets and credentials."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ class BuildSessions(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class UploadWithSession:
-    """Implements `BuildClient` with an uploaded context, and a session for the rest."""
+    """A `BuildClient` that reads the context from an uploaded tar archive.
+
+    Secrets, SSH agents, credentials and exports go through a BuildKit session.
+    """
 
     files: BuildClient
     session: BuildClient

@@ -32,7 +32,7 @@ class _StepState:
     pending: list[str] = field(default_factory=list)
     decoders: dict[int, codecs.IncrementalDecoder] = field(default_factory=dict)
 
-    def log(self, event: VertexLog) -> None:
+    def buffer_output(self, event: VertexLog) -> None:
         """Buffer output until this step is rendered. Stderr is colored red."""
         if event.stream not in self.decoders:
             self.decoders[event.stream] = codecs.getincrementaldecoder("utf-8")("replace")
@@ -41,27 +41,31 @@ class _StepState:
 
 
 @dataclass(slots=True)
-class _Entry:
-    """An instruction and its steps.
+class _InstructionEntry:
+    """A Dockerfile instruction, and the build steps that it produced.
 
-    An instruction without a step, such as ENV, is shown as cached if all steps in `cached_with` are
-    cached. These are the steps of the next instruction that creates a layer, whose entry has the
-    index `next_layer`. After the target's last layer, `cached_with` is empty, and the instruction
-    is shown as cached if the image already existed. `cached_with` is None for an instruction that
-    is never shown as cached, such as FROM.
+    An instruction such as ENV has no step. It is shown as cached if the next instruction that
+    creates a layer is cached.
+
+    next_layer_steps: the steps of that next instruction. It is empty after the target's last
+        layer; the instruction is then shown as cached if the image already existed. It is None if
+        the instruction has its own steps or is never shown as cached, such as FROM.
+    next_layer_index: the index of that next instruction's entry, or -1.
     """
 
     text: str
     steps: list[_StepState]
-    cached_with: list[_StepState] | None = None
-    next_layer: int = -1
+    next_layer_steps: list[_StepState] | None = None
+    next_layer_index: int = -1
 
     @property
     def is_complete(self) -> bool:
         """Whether the output is complete, and it is known whether the cache was used."""
-        if self.cached_with is None:
+        if self.next_layer_steps is None:
             return all(step.vertex.completed_ns for step in self.steps)
-        return bool(self.cached_with) and all(step.vertex.started_ns for step in self.cached_with)
+        return bool(self.next_layer_steps) and all(
+            step.vertex.started_ns for step in self.next_layer_steps
+        )
 
 
 class ClassicOutput:
@@ -79,7 +83,7 @@ class ClassicOutput:
         self._uses_cache = uses_cache
         self._steps: dict[str, _StepState] = {}
         self._by_line: dict[int, list[_StepState]] = {}
-        self._entries: list[_Entry] = []
+        self._entries: list[_InstructionEntry] = []
         self._current = -1  # the index of the entry that is being rendered
         self._warnings: list[str] = []
         self._image_exists = False
@@ -90,7 +94,7 @@ class ClassicOutput:
             if isinstance(event, Vertex) and event.lines != (0, 0):
                 self._update_step(event)
             elif isinstance(event, VertexLog) and event.step in self._steps:
-                self._steps[event.step].log(event)
+                self._steps[event.step].buffer_output(event)
             elif isinstance(event, VertexStatus) and event.id == IMAGE_EXISTS:
                 self._image_exists = True
             elif isinstance(event, VertexWarning) and not event.url:  # build checks have a URL
@@ -99,19 +103,19 @@ class ClassicOutput:
             yield from self._flush()
 
     def fail(self) -> Iterator[str]:
-        """Yield the headings up to the step that failed, or at least the first one."""
+        """Yield the `Step N/M` lines up to the step that failed, or at least the first line."""
         self._ensure_entries()
         if not self._entries:
             return
         last = self._current
         if 0 <= self._current < len(self._entries):
-            last = self._entries[self._current].next_layer
+            last = self._entries[self._current].next_layer_index
         while self._current < max(last, 0):
             self._current += 1
             yield self._format_heading()
 
     def finish(self) -> Iterator[str]:
-        """Yield the remaining headings after a successful build, then the warnings."""
+        """Yield the remaining `Step N/M` lines after a successful build, then the warnings."""
         self._ensure_entries()
         yield from self._flush(is_finished=True)
         yield from self._warnings
@@ -131,31 +135,34 @@ class ClassicOutput:
             return
         if self._dockerfile is None:
             self._entries = [
-                _Entry(steps[0].vertex.name.rpartition("] ")[2], steps)
+                _InstructionEntry(steps[0].vertex.name.rpartition("] ")[2], steps)
                 for steps in self._by_line.values()
             ]
             return
         stages = self._dockerfile.stages
         for number, stage in enumerate(stages):
             parts: list[Stage | Instruction] = [stage, *stage.instructions]
-            entries = [_Entry(part.text, self._by_line.get(part.lines.first, [])) for part in parts]
+            entries = [
+                _InstructionEntry(part.text, self._by_line.get(part.lines.first, []))
+                for part in parts
+            ]
             is_target = stage is stages[-1]
             if self._target:
                 is_target = self._target.lower() in {stage.alias, str(number)}
             if is_target or any(entry.steps for entry in entries):
                 self._add_stage(entries, is_target=is_target)
 
-    def _add_stage(self, entries: list[_Entry], *, is_target: bool) -> None:
-        """Append a stage's entries, and set `cached_with` for instructions that have no step."""
+    def _add_stage(self, entries: list[_InstructionEntry], *, is_target: bool) -> None:
+        """Append a stage's entries, and link each instruction without a step to the next layer."""
         layers = [entry.steps for entry in entries[1:] if entry.steps]
-        cached_with = [] if is_target or not layers else layers[-1]
-        next_layer = -1
+        next_layer_steps = [] if is_target or not layers else layers[-1]
+        next_layer_index = -1
         for index in range(len(entries) - 1, 0, -1):
             entry = entries[index]
             if entry.steps:
-                cached_with, next_layer = entry.steps, len(self._entries) + index
-            elif cached_with or is_target:
-                entry.cached_with, entry.next_layer = cached_with, next_layer
+                next_layer_steps, next_layer_index = entry.steps, len(self._entries) + index
+            elif next_layer_steps or is_target:
+                entry.next_layer_steps, entry.next_layer_index = next_layer_steps, next_layer_index
         self._entries += entries
 
     def _flush(self, *, is_finished: bool = False) -> Iterator[str]:
@@ -173,10 +180,10 @@ class ClassicOutput:
             if self._current < len(self._entries):
                 yield self._format_heading()
 
-    def _is_cached(self, entry: _Entry) -> bool:
-        if steps := entry.steps or entry.cached_with:
+    def _is_cached(self, entry: _InstructionEntry) -> bool:
+        if steps := entry.steps or entry.next_layer_steps:
             return all(step.vertex.is_cached for step in steps)
-        return entry.cached_with is not None and self._image_exists and self._uses_cache
+        return entry.next_layer_steps is not None and self._image_exists and self._uses_cache
 
     def _format_heading(self) -> str:
         text = redact_credentials(self._entries[self._current].text)

@@ -25,7 +25,7 @@ class BudgetExceeded(InvalidArgument):
 
 
 class ExpansionBudget:
-    """Counts the bytes that one plan reads from variables and produces."""
+    """Tracks the estimated memory that planning one build uses, and enforces `LIMIT_BYTES`."""
 
     def __init__(self) -> None:
         self._remaining_bytes = LIMIT_BYTES

@@ -15,9 +15,9 @@ from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.healthcheck import parse_healthcheck
 from engine.builder.dockerfile.image_config import (
+    build_shell_command,
     get_variables,
     parse_ports,
-    shell_command,
     with_labels,
     with_ports,
     with_stop_signal,
@@ -65,7 +65,7 @@ def _expand(config: ContainerConfig, text: str) -> str:
 def _parse_command(config: ContainerConfig, text: str) -> list[str]:
     """Return the argv of a command in exec (JSON) form or shell form."""
     args = parse_json_array(text)
-    return shell_command(config, text) if args is None else args
+    return build_shell_command(config, text) if args is None else args
 
 
 def _apply_cmd(config: ContainerConfig, text: str) -> ContainerConfig:

@@ -17,8 +17,8 @@ IGNORE_FILE = ".dockerignore"
 _MAX_BYTES = 512 << 10
 
 
-def ignore_file_names(dockerfile: str) -> tuple[str, str]:
-    """Return the ignore file names by precedence: the Dockerfile's own, then the context's."""
+def list_ignore_file_names(dockerfile: str) -> tuple[str, str]:
+    """Return `<dockerfile>.dockerignore` and `.dockerignore`, in order of precedence."""
     return f"{dockerfile}{IGNORE_FILE}", IGNORE_FILE
 
 
@@ -34,10 +34,10 @@ def parse_dockerignore(content: bytes) -> tuple[str, ...]:
     return tuple(pattern for pattern in patterns if pattern)
 
 
-def ignored_build_files(patterns: Sequence[str], dockerfile: str) -> tuple[str, ...]:
-    """Return patterns for the Dockerfile and the ignore file, if `patterns` exclude them.
+def select_ignored_build_files(patterns: Sequence[str], dockerfile: str) -> tuple[str, ...]:
+    """Return a literal pattern for the Dockerfile and for `.dockerignore`, if each is ignored.
 
-    Errors:  InvalidArgument (a pattern).
+    Errors:  InvalidArgument (an invalid pattern).
     """
     ignored = PathPatterns(patterns)
     paths = (posixpath.normpath(f"/{dockerfile}").lstrip("/"), IGNORE_FILE)

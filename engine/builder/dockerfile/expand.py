@@ -15,6 +15,7 @@ from engine.builder.dockerfile.glob import replace_glob, trim_prefix, trim_suffi
 from engine.builder.dockerfile.words import BACKSLASH
 
 _NAME = re.compile(r"[0-9]+|[@*#?$!-]|\w+")
+_PATTERN_OVERHEAD_CHARS = 8  # the fixed cost of a compiled pattern, in characters
 _MAX_GROWTH = 1 << 20  # the number of characters that variables may add to one word
 _PATTERN_BYTES = 512  # estimated memory per character of a compiled pattern
 
@@ -30,10 +31,10 @@ def expand(
 ) -> str:
     """Return the expanded word. An unknown variable is empty, and its name is added to `undefined`.
 
-    Shape:   `$name`, `${name}`, and the shell's `${name:-other}`, also with + and ?, with or
+    Syntax:  `$name`, `${name}`, and the shell's `${name:-other}`, also with + and ?, with or
              without the colon; `${name#start}`, `##`, `%end`, `%%`, `/old/new`, `//old/new`.
     Characters in single quotes and after the escape character are literal. With `keeps_quotes`
-    quotes are ordinary characters, as in here-documents. `budget` counts the values that are read.
+    quotes are ordinary characters, as in here-documents. Each value is charged to `budget`.
     Errors:  InvalidArgument.
     """
     expander = _Expander(
@@ -76,7 +77,7 @@ class _Expander:
 
         `keeps_escapes` preserves escape characters, for callers that use the result as a pattern.
         """
-        plain = _plain_text_pattern(self._escape + self._quotes + end)
+        plain = _compile_plain_text_pattern(self._escape + self._quotes + end)
         parts: list[str] = []
         while True:
             parts.append(self._consume(plain))
@@ -106,14 +107,14 @@ class _Expander:
         return char
 
     def _read_single_quoted(self) -> str:
-        text = self._consume(_plain_text_pattern("'", expands_variables=False))
+        text = self._consume(_compile_plain_text_pattern("'", expands_variables=False))
         if not self._next_char():
             raise self._error("unexpected end of statement while looking for matching single-quote")
         return text
 
     def _read_double_quoted(self, keeps_escapes: bool) -> str:
         """Expand a double-quoted string, in which only `"`, `$` and the escape can be escaped."""
-        plain = _plain_text_pattern(self._escape + '"')
+        plain = _compile_plain_text_pattern(self._escape + '"')
         parts: list[str] = []
         while True:
             parts.append(self._consume(plain))
@@ -159,14 +160,14 @@ class _Expander:
                 trim = trim_prefix if modifier == "#" else trim_suffix
                 pattern = self.read("}", keeps_escapes=True)
                 is_longest = pattern.startswith(modifier)
-                self._budget.charge(_PATTERN_BYTES * (len(pattern) + 8))
+                self._budget.charge(_PATTERN_BYTES * (len(pattern) + _PATTERN_OVERHEAD_CHARS))
                 return trim(value or "", pattern[is_longest:], is_longest=is_longest)
             case "/":
                 if replaces_all := self._text.startswith("/", self._position):
                     self._position += 1
                 pattern = self.read("/", keeps_escapes=True)
                 replacement = self.read("}", keeps_escapes=True)
-                self._budget.charge(_PATTERN_BYTES * (len(pattern) + 8))
+                self._budget.charge(_PATTERN_BYTES * (len(pattern) + _PATTERN_OVERHEAD_CHARS))
                 return replace_glob(
                     value or "", pattern, replacement, self._budget, replaces_all=replaces_all
                 )
@@ -191,7 +192,7 @@ class _Expander:
 
 
 @cache
-def _plain_text_pattern(special: str, *, expands_variables: bool = True) -> re.Pattern[str]:
+def _compile_plain_text_pattern(special: str, *, expands_variables: bool = True) -> re.Pattern[str]:
     """Return a pattern that matches a run of ordinary characters."""
     chars = re.escape(special + "$" * expands_variables)
     return re.compile(f"[^{chars}]*")

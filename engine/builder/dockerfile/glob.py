@@ -1,4 +1,6 @@
-"""Shell patterns in substitutions: `*` matches any text, `?` any character; a backslash escapes.
+"""Match shell glob patterns in variable substitutions, such as `${name#pattern}`.
+
+`*` matches any text, `?` matches any character, and a backslash escapes the next character.
 
 Patterns are untrusted input, so they are matched with RE2: the `re` module can take exponential
 time.

@@ -9,7 +9,13 @@ import re
 from dataclasses import dataclass
 
 from engine.builder.dockerfile.instructions import Heredoc, Run
-from engine.builder.dockerfile.words import BACKSLASH, parse_json_array, split, split_flags, unquote
+from engine.builder.dockerfile.words import (
+    BACKSLASH,
+    parse_json_array,
+    split_flags,
+    split_words,
+    unquote,
+)
 
 _HEREDOC_INSTRUCTION = re.compile(r"(?:ONBUILD\s+)?(?:RUN|COPY|ADD)\s+", re.IGNORECASE)
 _MARKER = re.compile(r"""[0-9]*<<(-?)((?:"[^"]*"|'[^']*'|\\.|[^\s;&|<>()"'\\]|(?!))++)(?!<)""")
@@ -17,7 +23,10 @@ _MARKER = re.compile(r"""[0-9]*<<(-?)((?:"[^"]*"|'[^']*'|\\.|[^\s;&|<>()"'\\]|(?
 
 @dataclass(frozen=True, slots=True)
 class HeredocMarker:
-    """A `<<NAME` marker. `<<-NAME` sets `strips_tabs`; a quoted name clears `expand`."""
+    """A `<<NAME` marker.
+
+    `strips_tabs` is true for `<<-NAME`. `expand` is false if the name is quoted.
+    """
 
     name: str
     strips_tabs: bool
@@ -35,7 +44,7 @@ def find_heredoc_markers(text: str, escape: str = BACKSLASH) -> list[HeredocMark
     _, arguments = split_flags(text[start.end() :], escape)
     if parse_json_array(arguments) is not None:
         return []
-    return [marker for word in split(arguments) if (marker := parse_heredoc_marker(word))]
+    return [marker for word in split_words(arguments) if (marker := parse_heredoc_marker(word))]
 
 
 def parse_heredoc_marker(word: str) -> HeredocMarker | None:
@@ -54,7 +63,7 @@ def find_script_heredoc(run: Run) -> Heredoc | None:
     return run.heredocs[0] if match and run.heredocs else None
 
 
-def shell_text(run: Run) -> str:
+def build_shell_script(run: Run) -> str:
     """Return the script that the shell runs for a shell-form RUN, including here-documents."""
     if script := find_script_heredoc(run):
         return script.content

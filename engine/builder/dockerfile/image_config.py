@@ -50,7 +50,7 @@ def with_ports(config: ContainerConfig, ports: Iterable[str]) -> ContainerConfig
 
 
 def parse_ports(words: Iterable[str]) -> list[str]:
-    """Return `8000/tcp` for each port of EXPOSE; host addresses and host ports are ignored.
+    """Parse the arguments of EXPOSE into ports such as `8000/tcp`, ignoring any host part.
 
     Errors:  InvalidArgument.
     """
@@ -93,6 +93,6 @@ def with_trigger(config: ContainerConfig, trigger: str) -> ContainerConfig:
     return replace(config, OnBuild=[*(config.OnBuild or []), trigger])
 
 
-def shell_command(config: ContainerConfig, text: str) -> list[str]:
+def build_shell_command(config: ContainerConfig, text: str) -> list[str]:
     """Return the argv that runs a script in the image's shell."""
     return [*(config.Shell or _DEFAULT_SHELL), text]

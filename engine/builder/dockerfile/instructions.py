@@ -41,7 +41,10 @@ class CommandSpec:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Instruction:
-    """Base class of instructions: lines, upper-case name, and text with continuations joined."""
+    """Base class of instructions.
+
+    `name` is the upper-case keyword. `text` is the whole instruction, with continued lines joined.
+    """
 
     lines: LineRange
     name: str

@@ -36,9 +36,9 @@ from engine.builder.dockerfile.unset_flags import check_unset, parse_reset
 from engine.builder.dockerfile.words import (
     parse_json_array,
     parse_key_values,
-    split,
     split_at_whitespace,
     split_flags,
+    split_words,
 )
 
 _STAGE_NAME = re.compile(r"[a-z][a-z0-9_.-]*")
@@ -227,7 +227,7 @@ def _parse_add(parts: _StatementParts) -> Add:
 
 
 def _parse_arg(parts: _StatementParts) -> Arg:
-    words = split(parts.arguments, parts.escape)
+    words = split_words(parts.arguments, parts.escape)
     if not words:
         raise InvalidArgument("ARG requires at least one argument")
     variables = [word.partition("=") for word in words]
@@ -243,7 +243,7 @@ def _parse_arg(parts: _StatementParts) -> Arg:
 
 def _parse_key_values(parts: _StatementParts) -> KeyValueInstruction | Unset:
     if parts.flags.get_bool("unset"):
-        return _to_unset(parts, check_unset(parts.name, split(parts.arguments, parts.escape)))
+        return _to_unset(parts, check_unset(parts.name, split_words(parts.arguments, parts.escape)))
     pairs, is_legacy = parse_key_values(parts.name, parts.arguments, parts.escape)
     return KeyValueInstruction(
         lines=parts.lines,

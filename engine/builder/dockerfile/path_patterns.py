@@ -14,13 +14,14 @@ from itertools import groupby, islice
 import re2
 
 from api.errors import InvalidArgument
-from engine.builder.dockerfile.wildcards import Regex, translate
+from engine.builder.dockerfile.wildcards import Regex, translate_to_regex
 
 _MAX_PATTERNS = 20_000
 _MAX_EXCEPTIONS = 2_500
 _MAX_WILDCARDS = 30_000  # RE2 needs up to a kilobyte for each
-# Matches nothing in a path. It keeps RE2 from building one-pass tables, which are very large.
-_AMBIGUOUS = r"(?:\x00*\x00)?"
+# This prefix matches the empty string, but makes the regex ambiguous.
+# That keeps RE2 from building one-pass tables, which are very large.
+_AMBIGUOUS_PREFIX = r"(?:\x00*\x00)?"
 _MAX_LENGTH = 4096  # PATH_MAX
 _PATTERNS_PER_REGEX = 200  # keeps each RE2 program within a few megabytes
 
@@ -37,14 +38,14 @@ class PathPatterns:
             raise InvalidArgument(f"more than {_MAX_PATTERNS} path patterns")
         if any(len(path) > _MAX_LENGTH for _, path in paths):
             raise InvalidArgument(f"a path pattern is longer than {_MAX_LENGTH} characters")
-        if sum(not is_match for is_match, _ in paths) > _MAX_EXCEPTIONS:
+        if sum(not is_positive for is_positive, _ in paths) > _MAX_EXCEPTIONS:
             raise InvalidArgument(f"more than {_MAX_EXCEPTIONS} path patterns start with !")
         if sum(path.count(char) for _, path in paths for char in "*?[-") > _MAX_WILDCARDS:
             raise InvalidArgument(f"path patterns have more than {_MAX_WILDCARDS} wildcards")
-        regexes = [(is_match, _to_regex(path)) for is_match, path in paths]
+        regexes = [(is_positive, _to_regex(path)) for is_positive, path in paths]
         self._groups: list[tuple[bool, Regex]] = [
-            (is_match, expression)
-            for is_match, group in groupby(regexes, key=lambda pair: pair[0])
+            (is_positive, expression)
+            for is_positive, group in groupby(regexes, key=lambda pair: pair[0])
             for expression in _compile([text for _, text in group])
         ][::-1]
         self._any_pattern = (
@@ -62,7 +63,7 @@ class PathPatterns:
     @property
     def has_exceptions(self) -> bool:
         """Whether a `!` pattern may re-include entries of a matched directory."""
-        return any(not is_match for is_match, _ in self._groups)
+        return any(not is_positive for is_positive, _ in self._groups)
 
     def matches(self, path: str) -> bool:
         """Return whether a path or one of its parent directories matches."""
@@ -70,9 +71,9 @@ class PathPatterns:
             regex.matches(path) for regex in self._any_pattern
         ):
             return False  # fast path: most paths match no pattern at all
-        for is_match, expression in self._groups:
+        for is_positive, expression in self._groups:
             if expression.matches(path):
-                return is_match
+                return is_positive
         return False
 
 
@@ -82,7 +83,7 @@ def _compile(regexes: list[str]) -> list[Regex]:
         for start in range(0, len(regexes), _PATTERNS_PER_REGEX)
     )
     try:
-        return [Regex(f"{_AMBIGUOUS}(?:{'|'.join(batch)})(?:/.*)?") for batch in batches]
+        return [Regex(f"{_AMBIGUOUS_PREFIX}(?:{'|'.join(batch)})(?:/.*)?") for batch in batches]
     except re2.error:
         raise InvalidArgument("the path patterns are too long") from None
 
@@ -92,16 +93,19 @@ def _to_regex(path: str) -> str:
     suffix = path.removeprefix("**")
     if suffix != path and not suffix.startswith("/") and not set("*?[\\") & set(suffix):
         return f".*{re2.escape(suffix)}"
-    return translate(path, allows_double_star=True)
+    return translate_to_regex(path, allows_double_star=True)
 
 
 def _parse_pattern(pattern: str) -> tuple[bool, str]:
-    """Return (False for a `!` exception, the normalized path); the path is "" if blank."""
+    """Return whether a pattern is positive (has no `!`), and its normalized path.
+
+    The path is "" for a blank pattern.
+    """
     text = pattern.strip()
-    is_match = not text.startswith("!")
+    is_positive = not text.startswith("!")
     text = text.removeprefix("!").strip()
     if not text:
-        if not is_match:
+        if not is_positive:
             raise InvalidArgument('illegal exclusion pattern: "!"')
         return True, ""
-    return is_match, posixpath.normpath("/" + text).lstrip("/") or "."
+    return is_positive, posixpath.normpath("/" + text).lstrip("/") or "."

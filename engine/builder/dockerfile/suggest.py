@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-_UNRELATED_DISTANCE = 3
+_UNRELATED_DISTANCE = 3  # words at this edit distance or more are not suggested
 _MAX_LENGTH = 64  # the comparison takes quadratic time
 
 

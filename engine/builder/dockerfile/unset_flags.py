@@ -1,4 +1,4 @@
-"""Flags that remove inherited settings: `FROM --reset`, and `--unset` of ENV, LABEL and VOLUME."""
+"""Parse `FROM --reset`, and `--unset` of ENV, LABEL and VOLUME, which drop inherited settings."""
 
 from __future__ import annotations
 

@@ -56,7 +56,7 @@ def escape_wildcards(name: str) -> str:
     return "".join(f"\\{char}" if char in "*?[\\" else char for char in name)
 
 
-def translate(pattern: str, *, allows_double_star: bool = False) -> str:
+def translate_to_regex(pattern: str, *, allows_double_star: bool = False) -> str:
     """Translate a pattern to a regular expression.
 
     With `allows_double_star`, `**` matches zero or more directories.

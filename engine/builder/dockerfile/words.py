@@ -14,18 +14,17 @@ from api.errors import InvalidArgument
 
 BACKSLASH = "\\"
 
-_WHITESPACE = re.compile(
-    r"[\t\v\f\r ]+"
-)  # without the line feed, which may occur in here-documents
+# Excludes the line feed, which may occur in here-documents.
+_WHITESPACE = re.compile(r"[\t\v\f\r ]+")
 _MAX_FLAGS = 1000
 _SPACE = re.compile(r"\s*")
 _SURROGATES = re.compile("[\ud800-\udfff]")
 _JSON = json.JSONDecoder()
 
 
-def split(text: str, escape: str = BACKSLASH) -> list[str]:
+def split_words(text: str, escape: str = BACKSLASH) -> list[str]:
     """Split at whitespace that is neither quoted nor escaped."""
-    return _word_pattern(escape).findall(text)
+    return _compile_word_pattern(escape).findall(text)
 
 
 def split_at_whitespace(text: str) -> list[str]:
@@ -38,10 +37,10 @@ def parse_key_values(
 ) -> tuple[list[tuple[str, str]], bool]:
     """Return the keys and values of ENV or LABEL, and whether they have the legacy form.
 
-    Shape:   `key=value key2="a b"`, or the legacy form `key value with spaces`.
+    Syntax:  `key=value key2="a b"`, or the legacy form `key value with spaces`.
     Errors:  InvalidArgument with the instruction's `name`.
     """
-    words = split(text, escape)
+    words = split_words(text, escape)
     if not words:
         raise InvalidArgument(f"{name} requires at least one argument")
     if "=" not in words[0]:
@@ -87,7 +86,7 @@ def split_flags(text: str, escape: str = BACKSLASH) -> tuple[list[str], str]:
     flags: list[str] = []
     position = 0
     while text.startswith("--", position) and (
-        match := _word_pattern(escape).match(text, position)
+        match := _compile_word_pattern(escape).match(text, position)
     ):
         position = _SPACE.match(text, match.end()).end()  # type: ignore[union-attr]  # always matches
         flag = unquote(match[0], escape)
@@ -118,7 +117,7 @@ def unquote(word: str, escape: str = BACKSLASH) -> str:
 
 
 @cache
-def _word_pattern(escape: str) -> re.Pattern[str]:
+def _compile_word_pattern(escape: str) -> re.Pattern[str]:
     """Return the pattern of a word. It never backtracks, so it takes linear time."""
     escape_re = re.escape(escape)
     return re.compile(

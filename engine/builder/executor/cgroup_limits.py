@@ -1,4 +1,4 @@
-"""The resource limits of a whole build, as the contents of cgroup files."""
+"""Convert a build's memory, CPU and PID limits to the contents of cgroup v1 or v2 files."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class CgroupLimits:
 
 
 def render_limit_files(limits: CgroupLimits, *, is_unified: bool) -> dict[str, str]:
-    """Return the cgroup files to write, in order. A file's name starts with its controller.
+    """Return the content of each cgroup file, in write order. `is_unified` selects cgroup v2.
 
     Source:  the kernel's admin guide: cgroup-v2.rst, cgroup-v1/memory.rst, sched-bwc.rst.
     """

@@ -1,4 +1,4 @@
-"""The state that the RUN steps of one build share."""
+"""Create the executor of a build, which holds the state that its RUN steps share."""
 
 from __future__ import annotations
 
@@ -22,8 +22,9 @@ from process.tasks import run_to_completion
 class RunExecutor:
     """The host configuration, network sandboxes and inputs of one build's RUN steps.
 
-    `open_source` returns the files of a source other than a step; they stay valid until the build
-    ends. `reset_cache_ids` lists the cache mounts that `--no-cache` has emptied in this build.
+    `open_source` returns the files of a local context, download, Git checkout or here-document.
+    They stay valid until the build ends. `reset_cache_ids` lists the cache mounts that `--no-cache`
+    has emptied in this build.
     """
 
     env: BuildEnv

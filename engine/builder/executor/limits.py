@@ -1,4 +1,4 @@
-"""Apply the daemon's limits to a whole build: its cgroup and its timeout."""
+"""Enforce the daemon's resource limits and timeout on a whole build."""
 
 from __future__ import annotations
 

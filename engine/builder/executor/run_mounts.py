@@ -44,7 +44,7 @@ class _MountPreparer:
     def __init__(
         self,
         executor: RunExecutor,
-        key: str,
+        command_id: str,
         results: Mapping[str, LayerChain],
         cleanup: AsyncExitStack,
         *,
@@ -53,11 +53,11 @@ class _MountPreparer:
         self._executor = executor
         self._no_cache = no_cache
         self._env = executor.env
-        self._pins = executor.env.pins
-        self._key = key
+        self._pinned_paths = executor.env.pins
+        self._command_id = command_id
         self._results = results
         self._cleanup = cleanup
-        self._count = 0
+        self._mount_count = 0
         self.run_mounts = RunMounts()
 
     async def add(self, mount: Mount) -> None:
@@ -89,7 +89,9 @@ class _MountPreparer:
         self.run_mounts.add(spec, is_file=path.is_file())
 
     async def _resolve_source(self, source: Source, path: str, *, writable: bool) -> Path:
-        """Return the host path of `path` in a source; if `writable`, in a temporary snapshot of it.
+        """Return the host path of `path` inside a mount's source: a stage, an image or a context.
+
+        With `writable`, the path is in a temporary snapshot, so writes do not change the source.
 
         Errors:  NotFound.
         """
@@ -103,14 +105,18 @@ class _MountPreparer:
                 )
         if path.strip("/") in {"", "."}:
             return base
-        return await self._pins.pin(self._key, self._next_mount_index(), base, path, is_root=True)
+        return await self._pinned_paths.pin(
+            self._command_id, self._next_mount_index(), base, path, is_root=True
+        )
 
     async def _mount_layers(self, chain: LayerChain, *, writable: bool) -> Path:
         if writable:
             return await self._env.snapshotter.create_snapshot(
                 self._new_snapshot_id(), self._env.cache.disk_names(chain)
             )
-        view = await self._pins.create_mount_point(self._key, self._next_mount_index())
+        view = await self._pinned_paths.create_mount_point(
+            self._command_id, self._next_mount_index()
+        )
         layers = self._env.snapshotter.open_layers(self._env.cache.disk_names(chain), view)
         await self._cleanup.enter_async_context(layers)
         return view
@@ -128,8 +134,8 @@ class _MountPreparer:
             files = FileTree(await self._resolve_source(mount.source, "/", writable=False))
             content = CopyPart(source=mount.source, paths=(f"{mount.source_path.rstrip('/')}/",))
             copy = CopyFiles(parts=(content,), destination="/")
-            ids = self._env.settings.current.id_maps
-            await self._env.files.copy([files], copy, NewLayer(directory), ids)
+            id_maps = self._env.settings.current.id_maps
+            await self._env.files.copy([files], copy, NewLayer(directory), id_maps)
 
         permissions = FilePermissions(mount.uid, mount.gid, mount.mode)
         lease = self._env.cache_dirs.lease(
@@ -149,7 +155,9 @@ class _MountPreparer:
             value = content.decode(errors="surrogateescape")
             self.run_mounts.variables.append(f"{mount.variable}={value}")
         if mount.target:
-            directory = await self._pins.create_mount_point(self._key, self._next_mount_index())
+            directory = await self._pinned_paths.create_mount_point(
+                self._command_id, self._next_mount_index()
+            )
             permissions = FilePermissions(mount.uid, mount.gid, mount.mode)
             (path,) = await self._env.mounts.write_secrets(directory, [(content, permissions)])
             spec = SpecMount(destination=mount.target, source=str(path), read_only=True)
@@ -165,7 +173,9 @@ class _MountPreparer:
         async def forward(requests: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             return await self._executor.client.forward_ssh_agent(agent_id, requests)
 
-        directory = await self._pins.create_mount_point(self._key, self._next_mount_index())
+        directory = await self._pinned_paths.create_mount_point(
+            self._command_id, self._next_mount_index()
+        )
         permissions = FilePermissions(mount.uid, mount.gid, mount.mode)
         listener = self._env.mounts.listen(directory, permissions, forward)
         path = await self._cleanup.enter_async_context(listener)
@@ -177,8 +187,8 @@ class _MountPreparer:
             self.run_mounts.variables.append(f"{_SSH_AUTH_SOCK}={mount.target}")
 
     def _next_mount_index(self) -> int:
-        self._count += 1
-        return self._count
+        self._mount_count += 1
+        return self._mount_count
 
     def _new_snapshot_id(self) -> str:
         """Return the ID for a temporary snapshot, which is discarded after the command."""
@@ -189,14 +199,16 @@ class _MountPreparer:
 
 async def prepare_mounts(
     executor: RunExecutor,
-    key: str,
+    command_id: str,
     mounts: Sequence[Mount],
     results: Mapping[str, LayerChain],
     cleanup: AsyncExitStack,
     *,
     no_cache: bool = False,
 ) -> RunMounts:
-    """Prepare a command's mounts; `cleanup` removes them. `key` identifies the command.
+    """Prepare a command's mounts; `cleanup` removes them.
+
+    `results` maps the ID of each finished step to its layers.
 
     With `no_cache`, each cache mount is emptied the first time that the build uses it. Secrets are
     requested from the client here, so a cached step never requests them.
@@ -204,9 +216,9 @@ async def prepare_mounts(
     Errors:  InvalidArgument (a required secret or SSH agent is missing), NotFound (a source),
              Internal.
     """
-    preparer = _MountPreparer(executor, key, results, cleanup, no_cache=no_cache)
+    preparer = _MountPreparer(executor, command_id, results, cleanup, no_cache=no_cache)
     if mounts:
-        cleanup.push_async_callback(executor.env.pins.release, key)
+        cleanup.push_async_callback(executor.env.pins.release, command_id)
     for mount in mounts:
         await preparer.add(mount)
     return preparer.run_mounts

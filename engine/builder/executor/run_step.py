@@ -74,18 +74,19 @@ async def run_command(
         rootfs = MountedRootfs(root, await _resolve_user(executor, container, root))
         stderr_tail = StderrTail(output)
         try:
-            code = await _run_container(
+            exit_code = await _run_container(
                 executor, container, rootfs, sandbox, run_mounts, command, stderr_tail
             )
         except RuntimeFailed:
             await check_binary_platform(containers, root, command.arguments, command.environment)
             raise
-        if code != 0 and stderr_tail.has_exec_error():
+        if exit_code != 0 and stderr_tail.has_exec_error():
             await check_binary_platform(containers, root, command.arguments, command.environment)
-    if code != 0:
+    if exit_code != 0:
         command_line = json.dumps(" ".join(command.arguments), ensure_ascii=False)
         raise StepFailed(
-            f"process {command_line} did not complete successfully: exit code: {code}", code
+            f"process {command_line} did not complete successfully: exit code: {exit_code}",
+            exit_code,
         )
 
 

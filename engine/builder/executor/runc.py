@@ -84,7 +84,7 @@ class ForegroundRunner:
         if code < 0:
             raise Internal(f"{name_of(request.runtime)} was killed by signal {-code}")
         if code != 0:
-            _check_started(request)
+            _raise_if_runtime_failed(request)
         return code
 
     async def _start_in_thread(self, request: RunRequest) -> _Process:
@@ -229,7 +229,7 @@ def _kill_init(bundle: Path, runtime_pid: int) -> None:
         os.close(init_fd)
 
 
-def _check_started(request: RunRequest) -> None:
+def _raise_if_runtime_failed(request: RunRequest) -> None:
     """Raise RuntimeFailed if the runtime failed, rather than the command."""
     try:
         runtime_log = (request.bundle / _LOG_FILE).read_bytes()

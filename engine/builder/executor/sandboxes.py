@@ -1,4 +1,4 @@
-"""The network sandboxes of RUN steps."""
+"""Reuse network sandboxes (network namespaces and their endpoints) across a build's RUN steps."""
 
 from __future__ import annotations
 
@@ -43,32 +43,32 @@ class SandboxPool:
         mode = container.host_config.NetworkMode
         free = self._free.setdefault(mode, [])
         if free:
-            key, sandbox = free.pop()
+            sandbox_id, sandbox = free.pop()
         else:
             new_sandbox = await open_network(self._env, container)
             if new_sandbox is None:
                 yield None
                 return
-            key, sandbox = container.id, new_sandbox
+            sandbox_id, sandbox = container.id, new_sandbox
         if container.host_config.Privileged:
             try:
                 yield sandbox
             finally:
-                await self._close(key)
+                await self._close(sandbox_id)
             return
         try:
             yield sandbox
         finally:
-            free.append((key, sandbox))
+            free.append((sandbox_id, sandbox))
 
     async def close(self) -> None:
         """Close all sandboxes. No sandbox may still be leased."""
-        keys = [key for free in self._free.values() for key, _ in free]
+        sandbox_ids = [sandbox_id for free in self._free.values() for sandbox_id, _ in free]
         self._free.clear()
-        await asyncio.gather(*map(self._close, keys))
+        await asyncio.gather(*map(self._close, sandbox_ids))
 
-    async def _close(self, key: str) -> None:
+    async def _close(self, sandbox_id: str) -> None:
         try:
-            await close_sandbox(self._env.networks, key)
+            await close_sandbox(self._env.networks, sandbox_id)
         except SkepError as error:
-            log.warning("build.sandbox_left", sandbox=key, reason=error.message)
+            log.warning("build.sandbox_left", sandbox=sandbox_id, reason=error.message)

@@ -18,8 +18,8 @@ from engine.builder.exporters.image import ReportStatus, write_config
 from engine.builder.exporters.index import annotate_image, create_build_index
 from engine.builder.exporters.layers import prepare_image_layers
 from engine.builder.plan.export_options import (
-    index_annotations,
-    manifest_annotations,
+    get_index_annotations,
+    get_manifest_annotations,
     parse_bool_attribute,
 )
 from engine.builder.requests import BuildResult, BuiltImage, Export
@@ -62,17 +62,27 @@ async def export_archive(
             records = []
             for built_image in result.images:
                 image = await _create_image(env, built_image, compression, leases, blobs)
-                annotations = manifest_annotations(exporter.attributes, built_image.target.platform)
+                annotations = get_manifest_annotations(
+                    exporter.attributes, built_image.target.platform
+                )
                 records.append(await annotate_image(images, image, annotations, leases))
             for image in records:
                 descriptor, _ = get_manifest(images, image)
                 report(f"exporting manifest {descriptor.digest}")
                 report(f"exporting config {image.id}")
             saved_image = SavedImage(records[0], list(names))
-            attested = needs_attestations(result, exporter.attributes, include_default=False)
-            if attested or len(records) > 1 or index_annotations(exporter.attributes):
+            with_attestations = needs_attestations(
+                result, exporter.attributes, include_default=False
+            )
+            if with_attestations or len(records) > 1 or get_index_annotations(exporter.attributes):
                 index = await create_build_index(
-                    env, result, records, names, leases, exporter.attributes, attested=attested
+                    env,
+                    result,
+                    records,
+                    names,
+                    leases,
+                    exporter.attributes,
+                    with_attestations=with_attestations,
                 )
                 saved_image.image = next(record for record in records if record.id == index.image)
                 saved_image.index, descriptor = select_index(images, index), index.descriptor

@@ -19,15 +19,15 @@ from engine.builder.exporters.index import export_index
 from engine.builder.exporters.local import export_directory, export_tar
 from engine.builder.plan.export_options import (
     check_exporter,
-    index_annotations,
-    manifest_annotations,
+    get_index_annotations,
+    get_manifest_annotations,
     parse_annotations,
     parse_bool_attribute,
     parse_epoch_s,
 )
 from engine.builder.progress.events import Vertex
 from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import StatusLines, report_step, vertex_id
+from engine.builder.progress.report import StatusLines, compute_vertex_id, report_step
 from engine.builder.requests import STAGE_IDS, BuildResult, Export
 from engine.builder.sources.credentials import get_registry_auth
 from engine.core.images.image_names import parse_new_tag
@@ -101,7 +101,7 @@ async def _export(
 
 
 def _apply_epoch(result: BuildResult, exporter: Export) -> BuildResult:
-    """Return the result with the exporter's `source-date-epoch`, which overrides the build arg."""
+    """Apply the exporter's `source-date-epoch`, which overrides the SOURCE_DATE_EPOCH build arg."""
     epoch_s = parse_epoch_s(exporter.attributes.get("source-date-epoch", ""), "source-date-epoch")
     if epoch_s is None or exporter.kind in {"local", "tar"}:
         return result
@@ -121,19 +121,26 @@ async def _export_to_store(
     """Register the result in the image store, and push it if that is requested."""
     names, attributes = _parse_names(exporter), exporter.attributes
     should_push = bool(parse_bool_attribute(attributes, "push"))
-    attested = needs_attestations(result, attributes, include_default=should_push)
-    annotated = any(
+    with_attestations = needs_attestations(result, attributes, include_default=should_push)
+    with_annotations = any(
         annotation.level in {"manifest", "index"} for annotation in parse_annotations(attributes)
     )
     if not names:
-        _warn_unnamed(status_lines, should_push=should_push, attested=attested, annotated=annotated)
-        attested = annotated = False
+        _warn_unnamed(
+            status_lines,
+            should_push=should_push,
+            with_attestations=with_attestations,
+            with_annotations=with_annotations,
+        )
+        with_attestations = with_annotations = False
     # The store keeps attestations and annotations in an index; a push adds them on the fly.
     needs_index = len(result.images) > 1 or (
-        bool(names and index_annotations(attributes)) if should_push else attested or annotated
+        bool(names and get_index_annotations(attributes))
+        if should_push
+        else with_attestations or with_annotations
     )
     if parse_bool_attribute(attributes, "oci-mediatypes") is False and (
-        needs_index or attested or annotated
+        needs_index or with_attestations or with_annotations
     ):
         status_lines.warn(
             "oci-mediatypes=false has no effect on indexes, attestations and annotations"
@@ -142,7 +149,7 @@ async def _export_to_store(
     manifest_hook = None
     if needs_index:
         index = await export_index(
-            env, result, names, status_lines.start, attributes, attested=attested
+            env, result, names, status_lines.start, attributes, with_attestations=with_attestations
         )
         response = to_exporter_response(index.image, index.descriptor, names)
     else:
@@ -150,7 +157,7 @@ async def _export_to_store(
         response = {"containerimage.config.digest": image.id, "containerimage.digest": image.id}
         if names:
             response["image.name"] = ",".join(map(str, names))
-        attest = Attester(env, result, result.images[0], names).push if attested else None
+        attest = Attester(env, result, result.images[0], names).push if with_attestations else None
         manifest_hook = _create_manifest_hook(attributes, result.images[0].target.platform, attest)
     for name in names if should_push else ():
         status_lines.start(f"pushing {name}")
@@ -161,11 +168,14 @@ async def _export_to_store(
 
 
 def _warn_unnamed(
-    status_lines: StatusLines, *, should_push: bool, attested: bool, annotated: bool
+    status_lines: StatusLines, *, should_push: bool, with_attestations: bool, with_annotations: bool
 ) -> None:
     if should_push:
         status_lines.warn("the image is not pushed, because it has no name")
-    for kind, is_requested in (("attestations", attested), ("annotations", annotated)):
+    for kind, is_requested in (
+        ("attestations", with_attestations),
+        ("annotations", with_annotations),
+    ):
         if is_requested:
             status_lines.warn(f"{kind} are dropped, because the image has no name")
 
@@ -174,7 +184,7 @@ def _create_manifest_hook(
     attributes: Mapping[str, str], platform: OciPlatform, attest: ManifestHook | None
 ) -> ManifestHook | None:
     """Return the push hook that applies annotations and `oci-mediatypes`, then calls `attest`."""
-    annotations = manifest_annotations(attributes, platform)
+    annotations = get_manifest_annotations(attributes, platform)
     if not (annotations or parse_bool_attribute(attributes, "oci-mediatypes")):
         return attest
 
@@ -191,7 +201,7 @@ def _report_export(
 ) -> Iterator[StatusLines]:
     """Report an export as a progress vertex, and yield its status lines."""
     now_ns = env.clock.now_ns
-    step = vertex_id(f"{name} {exporter.index}")
+    step = compute_vertex_id(f"{name} {exporter.index}")
     status_lines = StatusLines(journal, now_ns, step)
     with report_step(journal, now_ns, Vertex(id=step, name=name)):
         yield status_lines

@@ -39,7 +39,7 @@ from engine.images.upload import PushedLayer, PushTarget, detect_layer_compressi
 from engine.images.upload_document import BytesBlobSource
 
 INLINE, _LOCAL = "inline", "local"
-_MANIFEST = "cache.manifest"
+_MANIFEST_RESPONSE_KEY = "cache.manifest"
 _MODES = frozenset({"", "min", "max"})
 
 
@@ -73,7 +73,11 @@ async def export_cache(
             raise
         status_lines.warn(f"the cache was not exported: {error.message}")
         return {}
-    return {_MANIFEST: msgspec.json.encode(manifest).decode()} if entry.kind == _LOCAL else {}
+    return (
+        {_MANIFEST_RESPONSE_KEY: msgspec.json.encode(manifest).decode()}
+        if entry.kind == _LOCAL
+        else {}
+    )
 
 
 def _check_local_caches(entries: Sequence[CacheEntry]) -> None:
@@ -103,7 +107,7 @@ async def _open_store(env: BuildEnv, entry: CacheEntry, client: BuildClient) -> 
 
 
 @dataclass(slots=True)
-class _Layers:
+class _LayerSet:
     """The distinct layers of several chains, with their blobs."""
 
     blob_by_id: dict[str, LayerBlob] = field(default_factory=dict)
@@ -126,7 +130,7 @@ async def _upload_cache(
     mode, compression = attributes.get("mode", ""), parse_compression(attributes)
     if mode not in _MODES:
         raise InvalidArgument(f"invalid cache export mode {mode[:64]!r}: must be min or max")
-    layers = _Layers()
+    layers = _LayerSet()
     try:
         with ExitStack() as leases:
             status_lines.start("preparing build cache for export")
@@ -135,7 +139,7 @@ async def _upload_cache(
             steps = [
                 (layer_id, blob)
                 for layer_id, blob in layers.blob_by_id.items()
-                if _has_key(env, layer_id)
+                if _has_cache_key(env, layer_id)
             ]
             descriptors = []
             for _, blob in steps:
@@ -147,7 +151,7 @@ async def _upload_cache(
     return await _upload_manifest(store, msgspec.json.encode(cache), descriptors, status_lines)
 
 
-def _has_key(env: BuildEnv, layer_id: str) -> bool:
+def _has_cache_key(env: BuildEnv, layer_id: str) -> bool:
     """Return whether a layer was built by a step and has a cache key."""
     record = env.cache.get(layer_id)
     return record is not None and bool(record.keys)
@@ -189,7 +193,10 @@ async def _upload_layer(
 def _collect_chains(
     env: BuildEnv, result: BuildResult, *, with_sources: bool
 ) -> list[tuple[str, ...]]:
-    """Return the images' layer chains; `with_sources` adds the chains that their steps read."""
+    """Return the layer chain of each image.
+
+    With `with_sources`, the chains that their steps read (`COPY --from`) are included as well.
+    """
     chains = dict.fromkeys(image.layers for image in result.images)
     pending = list(chains) if with_sources else []
     while pending:

@@ -34,8 +34,8 @@ async def export_image(
 ) -> ImageRecord:
     """Register an image and tag it. An image that already exists is only tagged.
 
-    Errors:  Conflict (the base image was removed meanwhile), NoSpaceLeft, Internal. On failure, no
-             image, blob or tag is left behind.
+    Errors:  Conflict (the base image was removed during the build), NoSpaceLeft, Internal. On
+             failure, no image, blob or tag is left behind.
     """
     images = env.images
     report("exporting layers")

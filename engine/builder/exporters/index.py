@@ -13,7 +13,7 @@ from engine.builder.attestations.core.manifest import annotate_manifest
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.compression import GZIP, convert_blob
 from engine.builder.exporters.image import ReportStatus, export_image
-from engine.builder.plan.export_options import index_annotations, manifest_annotations
+from engine.builder.plan.export_options import get_index_annotations, get_manifest_annotations
 from engine.builder.requests import BuildResult
 from engine.core.images.platform import matches_platform
 from engine.images.create_index import IndexSpec, PlatformImage, create_index, store_document
@@ -33,7 +33,7 @@ async def export_index(
     report: ReportStatus,
     attributes: Mapping[str, str],
     *,
-    attested: bool,
+    with_attestations: bool,
 ) -> IndexRecord:
     """Register a build's images, and point the names at an index of them.
 
@@ -49,10 +49,10 @@ async def export_index(
                 image = await export_image(env, built_image, (), report)
                 leases.enter_context(images.store.holding([image.id]))
                 image = await _compress_layers(env, image, compressed, leases)
-                annotations = manifest_annotations(attributes, built_image.target.platform)
+                annotations = get_manifest_annotations(attributes, built_image.target.platform)
                 records.append(await annotate_image(images, image, annotations, leases))
             index = await create_build_index(
-                env, result, records, names, leases, attributes, attested=attested
+                env, result, records, names, leases, attributes, with_attestations=with_attestations
             )
             report(f"exporting manifest list {index.descriptor.digest}")
             image = await tag_index(images, index, list(map(str, names)))
@@ -71,7 +71,7 @@ async def create_build_index(
     leases: ExitStack,
     attributes: Mapping[str, str],
     *,
-    attested: bool,
+    with_attestations: bool,
 ) -> IndexRecord:
     """Create an index of a build's images, with the blobs that `records` refer to.
 
@@ -80,7 +80,7 @@ async def create_build_index(
     platform_images = []
     for image, built_image in zip(records, result.images, strict=True):
         attestations = []
-        if attested:
+        if with_attestations:
             attestations.append(
                 await Attester(env, result, built_image, names).store(image, leases)
             )
@@ -101,7 +101,7 @@ async def create_build_index(
     spec = IndexSpec(
         image=default_image.image.id,
         parts=platform_images,
-        annotations=index_annotations(attributes),
+        annotations=get_index_annotations(attributes),
     )
     return await create_index(images, spec, leases)
 

@@ -27,10 +27,10 @@ async def prepare_image_layers(
 ) -> list[tuple[Layer, LayerBlob]]:
     """Prepare a chain's layers for an image: store each by its chain ID, and create its blob.
 
-    A layer that was never part of an image is archived now. `leases` protects all of them from
-    removal.
+    A layer that has no blob yet is packed into a tar archive. `leases` protects the layers and
+    their blobs from removal.
 
-    Errors:  Conflict (the base image was removed meanwhile), NoSpaceLeft, Internal.
+    Errors:  Conflict (the base image was removed during the build), NoSpaceLeft, Internal.
     """
     images = env.images
     semaphore = asyncio.Semaphore(_MAX_CONCURRENT_ARCHIVES)
@@ -54,11 +54,11 @@ async def prepare_image_layers(
 async def _ensure_blob(env: BuildEnv, layer_id: str, leases: ExitStack) -> LayerBlob:
     """Return a layer's blob, creating it if there is none."""
     images, record = env.images, env.cache.get(layer_id)
-    chain = record.chain_id if record else layer_id
-    layer = images.store.layer(chain)
+    chain_id = record.chain_id if record else layer_id
+    layer = images.store.layer(chain_id)
     for image in (*images.store.all(), *env.cache.bases) if layer else ():
-        if layer is not None and chain in image.chain_ids:
-            digest = image.layer_digests[image.chain_ids.index(chain)]
+        if layer is not None and chain_id in image.chain_ids:
+            digest = image.layer_digests[image.chain_ids.index(chain_id)]
             leases.enter_context(images.store.holding([digest]))
             return LayerBlob(digest, layer.diff_id)
     if record is not None and images.blobs.has(record.blob):
@@ -86,7 +86,10 @@ async def _create_blob(env: BuildEnv, record: StepRecord, leases: ExitStack) -> 
 
 
 async def _rename_to_chain_ids(
-    env: BuildEnv, layer_ids: Sequence[str], blobs: Sequence[LayerBlob], chains: Sequence[str]
+    env: BuildEnv,
+    layer_ids: Sequence[str],
+    blobs: Sequence[LayerBlob],
+    new_chain_ids: Sequence[str],
 ) -> None:
     """Rename the layers that were never part of an image to their chain IDs.
 
@@ -95,14 +98,14 @@ async def _rename_to_chain_ids(
     images = env.images
     async with AsyncExitStack() as locks:
         # A `COPY --link` layer has a different chain ID in each image, so lock its own ID too.
-        unnamed = {
+        ids_to_rename = {
             layer for layer in layer_ids if (entry := env.cache.get(layer)) and not entry.chain_id
         }
-        for name in dict.fromkeys((*chains, *sorted(unnamed))):
+        for name in dict.fromkeys((*new_chain_ids, *sorted(ids_to_rename))):
             await locks.enter_async_context(locks.enter_context(images.store.chain_lock(name)))
         renamed_records = {
-            layer_id: replace(record, diff_id=blob.diff_id, chain_id=chain)
-            for layer_id, blob, chain in zip(layer_ids, blobs, chains, strict=True)
+            layer_id: replace(record, diff_id=blob.diff_id, chain_id=chain_id)
+            for layer_id, blob, chain_id in zip(layer_ids, blobs, new_chain_ids, strict=True)
             if (record := env.cache.get(layer_id)) is not None and not record.chain_id
         }
         await env.cache.write_ahead(list(renamed_records.values()))

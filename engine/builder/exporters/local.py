@@ -63,8 +63,8 @@ async def _plan_layout(
     env: BuildEnv, result: BuildResult, attributes: Mapping[str, str]
 ) -> Sequence[tuple[BuiltImage, str]]:
     """Return each image with its subdirectory, such as `linux_arm_v7`, or "" for none."""
-    split = parse_bool_attribute(attributes, "platform-split")
-    if result.is_multi_platform if split is None else split:
+    platform_split = parse_bool_attribute(attributes, "platform-split")
+    if result.is_multi_platform if platform_split is None else platform_split:
         return [
             (image, format_platform(image.target.platform).replace("/", "_"))
             for image in result.images

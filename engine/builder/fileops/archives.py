@@ -32,6 +32,8 @@ if TYPE_CHECKING:
 _MAX_MEMORY_BYTES = 1 << 30
 _DISABLED_OVERLAY_OPTIONS = ("index", "metacopy", "redirect_dir")
 _MAX_ERROR_BYTES = 1000
+_SIGNATURE_BYTES = 6  # the longest compression signature, that of xz
+_USTAR_MAGIC = slice(257, 262)  # the position of "ustar" in a tar header
 # These errors indicate a problem with the host, not with the archive.
 _HOST_ERRNOS = {str(code) for code in (errno.ENOSPC, errno.EDQUOT, errno.EIO)}
 
@@ -39,7 +41,11 @@ _HOST_ERRNOS = {str(code) for code in (errno.ENOSPC, errno.EDQUOT, errno.EIO)}
 def has_archive_header(fd: int) -> bool:
     """Return whether an open file starts with a compression signature or a tar header."""
     head = os.pread(fd, tar.BLOCK, 0)
-    return detect_compression(head[:6]) != "" or head[257:262] == b"ustar" or _is_v7_tar(head)
+    return (
+        detect_compression(head[:_SIGNATURE_BYTES]) != ""
+        or head[_USTAR_MAGIC] == b"ustar"
+        or _is_v7_tar(head)
+    )
 
 
 def _is_archive(fd: int) -> bool:
@@ -74,20 +80,20 @@ class ArchiveUnpacker:
         self._scratch = scratch
 
     def unpack(
-        self, archive: int, directory: str, owner: tuple[int, int] | None, ids: IdMaps | None
+        self, archive_fd: int, directory: str, owner: tuple[int, int] | None, id_maps: IdMaps | None
     ) -> None:
-        """Unpack an open file into a directory of the tree. Errors: CopyConflict, OSError."""
-        reader, writer = os.pipe()
-        child = os.fork()
-        if child == 0:
-            os.close(reader)
-            os._exit(self._unpack_in_child(archive, directory, owner, ids, writer))
-        os.close(writer)
+        """Unpack an open archive into a directory of the layer. Errors: CopyConflict, OSError."""
+        read_fd, write_fd = os.pipe()
+        child_pid = os.fork()
+        if child_pid == 0:
+            os.close(read_fd)
+            os._exit(self._unpack_in_child(archive_fd, directory, owner, id_maps, write_fd))
+        os.close(write_fd)
         error_report = b""
-        while chunk := os.read(reader, _MAX_ERROR_BYTES):
+        while chunk := os.read(read_fd, _MAX_ERROR_BYTES):
             error_report += chunk
-        os.close(reader)
-        _, status = os.waitpid(child, 0)
+        os.close(read_fd)
+        _, status = os.waitpid(child_pid, 0)
         if status != 0:
             error_number, _, message = error_report.decode(errors="replace").partition(" ")
             if error_number in _HOST_ERRNOS:
@@ -98,23 +104,23 @@ class ArchiveUnpacker:
 
     def _unpack_in_child(
         self,
-        archive: int,
+        archive_fd: int,
         directory: str,
         owner: tuple[int, int] | None,
-        ids: IdMaps | None,
+        id_maps: IdMaps | None,
         error_fd: int,
     ) -> int:
         try:
-            load_decompressor(detect_compression(os.pread(archive, 6, 0)), "")
+            load_decompressor(detect_compression(os.pread(archive_fd, _SIGNATURE_BYTES, 0)), "")
             resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
             self._chroot()
-            chunks = decompressed(lambda count: os.read(archive, count))
+            chunks = decompressed(lambda count: os.read(archive_fd, count))
             extract(
                 StreamSource(chunks),
                 directory,
                 no_overwrite_dir_non_dir=False,
                 owner=owner,
-                ids=ids,
+                ids=id_maps,
             )
         except OSError as error:
             report = f"{error.errno or 0} {_format_os_error(error)}"

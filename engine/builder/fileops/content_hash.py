@@ -1,4 +1,4 @@
-"""Content hashes for cache keys: they cover names, file types, permissions, links and contents.
+"""Compute content hashes for cache keys, over names, types, permissions, links and contents.
 
 A directory's hash is computed from the hashes of its entries, so an unchanged directory needs only
 its cached hash. Timestamps are never hashed; owners are hashed only on request.
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 _CHUNK_BYTES = 8 << 20
 _READ_BYTES = 256 << 10  # the buffer size of each thread
 
-# A file's identity (mode, size, mtime in ns, inode), followed by its digest.
+# (mode, size, mtime in ns, inode, digest). The digest is reused while the first four are unchanged.
 FileRecord = tuple[int, int, int, int, bytes]
 
 
@@ -65,53 +65,53 @@ class ContentHasher:
         for number, match in enumerate(matches):
             fd = open_source(self._root, match.path, os.O_PATH)
             try:
-                status = os.fstat(fd)
+                stats = os.fstat(fd)
                 # Symlinks may have resolved to another path in the tree.
                 path = os.readlink(f"/proc/self/fd/{fd}").removeprefix(self._root_path).rstrip("/")
             finally:
                 os.close(fd)
-            if stat.S_ISDIR(status.st_mode):
+            if stat.S_ISDIR(stats.st_mode):
                 # Only a directory's contents are copied, so its name and mode are not hashed.
                 entries[f"{number}"] = (
                     stat.S_IFDIR,
-                    self._hash_directory(path, status, match.filter),
+                    self._hash_directory(path, stats, match.filter),
                 )
             else:
-                entries[f"{number}/{match.name}"] = status.st_mode, self._hash_file(path, status)
+                entries[f"{number}/{match.name}"] = stats.st_mode, self._hash_file(path, stats)
         return f"sha256:{_combine_hashes(entries).hex()}"
 
-    def _hash_directory(self, path: str, status: os.stat_result, path_filter: PathFilter) -> bytes:
+    def _hash_directory(self, path: str, stats: os.stat_result, path_filter: PathFilter) -> bytes:
         """Hash the contents of a directory that the filter includes."""
         if path_filter.includes_all:
-            return self._hash_subtree(path, status, 0)[0]
-        return self._hash_filtered(path, "", status, path_filter, 0)[0]
+            return self._hash_subtree(path, stats, 0)[0]
+        return self._hash_filtered(path, "", stats, path_filter, 0)[0]
 
-    def _hash_file(self, path: str, status: os.stat_result) -> bytes:
+    def _hash_file(self, path: str, stats: os.stat_result) -> bytes:
         parent_path, _, name = path.rpartition("/")
         parent = os.open(f".{parent_path}", DIRECTORY_FLAGS, dir_fd=self._root)
         try:
-            return self._hash_entry(parent, name, status)
+            return self._hash_entry(parent, name, stats)
         finally:
             os.close(parent)
 
-    def _hash_subtree(self, path: str, status: os.stat_result, depth: int) -> tuple[bytes, bytes]:
+    def _hash_subtree(self, path: str, stats: os.stat_result, depth: int) -> tuple[bytes, bytes]:
         """Return the digests of a directory's content and of its own attributes."""
-        directory = self._read_directory(path, status, depth)
+        directory = self._read_directory(path, stats, depth)
         if not directory.subdirs:
             return directory.files_hash, directory.attributes_hash
         entries = {"": (0, directory.files_hash)}
         for name in directory.subdirs:
             child_path = f"{path}/{name}"
-            child_status = os.stat(f".{child_path}", dir_fd=self._root, follow_symlinks=False)
-            content, attributes_hash = self._hash_subtree(child_path, child_status, depth + 1)
-            entries[name] = child_status.st_mode, content + attributes_hash
+            child_stats = os.stat(f".{child_path}", dir_fd=self._root, follow_symlinks=False)
+            content, attributes_hash = self._hash_subtree(child_path, child_stats, depth + 1)
+            entries[name] = child_stats.st_mode, content + attributes_hash
         return _combine_hashes(entries), directory.attributes_hash
 
     def _hash_filtered(
         self,
         path: str,
         relative_path: str,
-        status: os.stat_result,
+        stats: os.stat_result,
         path_filter: PathFilter,
         depth: int,
     ) -> tuple[bytes, bytes]:
@@ -119,7 +119,7 @@ class ContentHasher:
 
         `relative_path` is the directory's path as the filter sees it.
         """
-        directory = self._read_directory(path, status, depth)
+        directory = self._read_directory(path, stats, depth)
         entries = {
             name: (entry[0], entry[-1])
             for name, entry in marshal.loads(directory.entries).items()  # noqa: S302 our own data
@@ -130,35 +130,35 @@ class ContentHasher:
             is_included = path_filter.includes(child_relative_path)
             if not is_included and not path_filter.may_include_children(child_relative_path):
                 continue
-            child_status = os.stat(f".{child_path}", dir_fd=self._root, follow_symlinks=False)
+            child_stats = os.stat(f".{child_path}", dir_fd=self._root, follow_symlinks=False)
             content, attributes_hash = self._hash_filtered(
-                child_path, f"{child_relative_path}/", child_status, path_filter, depth + 1
+                child_path, f"{child_relative_path}/", child_stats, path_filter, depth + 1
             )
             if is_included or content:
-                entries[name] = child_status.st_mode, content + attributes_hash
+                entries[name] = child_stats.st_mode, content + attributes_hash
         return _combine_hashes(entries) if entries else b"", directory.attributes_hash
 
-    def _read_directory(self, path: str, status: os.stat_result, depth: int) -> DirectoryRecord:
+    def _read_directory(self, path: str, stats: os.stat_result, depth: int) -> DirectoryRecord:
         """Return the record of a directory, from the cache if it is unchanged."""
         if depth > MAX_DEPTH:
             raise OSError(errno.ELOOP, "directories are nested too deeply", path[:200])
         cached = self._cache.get(path) if self._cache else None
-        if cached and cached.ctime_ns == status.st_ctime_ns and cached.inode == status.st_ino:
+        if cached and cached.ctime_ns == stats.st_ctime_ns and cached.inode == stats.st_ino:
             return cached
-        self._charge(1)
+        self._charge_budget(1)
         fd = os.open(f".{path}", DIRECTORY_FLAGS, dir_fd=self._root)
         try:
             cached_entries = marshal.loads(cached.entries) if cached else {}  # noqa: S302 our own data
             entries, subdirs = self._scan(fd, cached_entries)
-            attributes_hash = self._mix_in_attributes(b"", fd, status)
+            attributes_hash = self._mix_in_attributes(b"", fd, stats)
         finally:
             os.close(fd)
         files_hash = _combine_hashes(
             {name: (entry[0], entry[-1]) for name, entry in entries.items()}
         )
         directory = DirectoryRecord(
-            status.st_ctime_ns,
-            status.st_ino,
+            stats.st_ctime_ns,
+            stats.st_ino,
             attributes_hash,
             files_hash,
             subdirs,
@@ -179,49 +179,49 @@ class ContentHasher:
                 if item.is_dir(follow_symlinks=False):
                     subdirs.append(item.name)
                     continue
-                status = item.stat(follow_symlinks=False)
-                mode = status.st_mode
-                identity = (mode, status.st_size, status.st_mtime_ns, status.st_ino)
+                stats = item.stat(follow_symlinks=False)
+                mode = stats.st_mode
+                identity = (mode, stats.st_size, stats.st_mtime_ns, stats.st_ino)
                 cached = cached_entries.get(item.name)
                 if cached is not None and cached[:4] == identity:
                     files[item.name] = cached
                 elif not stat.S_ISSOCK(mode):
-                    files[item.name] = (*identity, self._hash_entry(directory, item.name, status))
+                    files[item.name] = (*identity, self._hash_entry(directory, item.name, stats))
         return dict(sorted(files.items())), tuple(sorted(subdirs))
 
-    def _hash_entry(self, parent: int, name: str, status: os.stat_result) -> bytes:
+    def _hash_entry(self, parent: int, name: str, stats: os.stat_result) -> bytes:
         """Hash an entry that is not a directory."""
-        size = status.st_size
-        self._charge(1 + size // _CHUNK_BYTES)
-        if stat.S_ISREG(status.st_mode):
+        size = stats.st_size
+        self._charge_budget(1 + size // _CHUNK_BYTES)
+        if stat.S_ISREG(stats.st_mode):
             fd = os.open(name, READ_FLAGS, dir_fd=parent)
             try:
                 digest = (
                     _hash_range(fd, 0, size) if size < _CHUNK_BYTES else _hash_large_file(fd, size)
                 )
-                return self._mix_in_attributes(digest, fd, status)
+                return self._mix_in_attributes(digest, fd, stats)
             finally:
                 os.close(fd)
-        if stat.S_ISLNK(status.st_mode):
+        if stat.S_ISLNK(stats.st_mode):
             content = os.fsencode(os.readlink(name, dir_fd=parent))
         else:
-            content = b"%d" % status.st_rdev
-        return sha256(content + self._encode_owner(status)).digest()
+            content = b"%d" % stats.st_rdev
+        return sha256(content + self._encode_owner(stats)).digest()
 
-    def _mix_in_attributes(self, digest: bytes, fd: int, status: os.stat_result) -> bytes:
+    def _mix_in_attributes(self, digest: bytes, fd: int, stats: os.stat_result) -> bytes:
         """Mix an open entry's extended attributes and owner into a digest."""
         if (xattrs := read_xattrs(fd)) or self._with_owners:
             encoded = b"".join(
                 b"%s\0%d\0%s" % (os.fsencode(key), len(value), value)
                 for key, value in xattrs.items()
             )
-            return sha256(digest + encoded + self._encode_owner(status)).digest()
+            return sha256(digest + encoded + self._encode_owner(stats)).digest()
         return digest
 
-    def _encode_owner(self, status: os.stat_result) -> bytes:
-        return b"%d:%d" % (status.st_uid, status.st_gid) if self._with_owners else b""
+    def _encode_owner(self, stats: os.stat_result) -> bytes:
+        return b"%d:%d" % (stats.st_uid, stats.st_gid) if self._with_owners else b""
 
-    def _charge(self, count: int) -> None:
+    def _charge_budget(self, count: int) -> None:
         if self._budget >= 0:
             self._budget -= count
             if self._budget < 0:

@@ -37,72 +37,76 @@ _CANNOT_LINK_ERRNOS = frozenset({errno.EXDEV, errno.EMLINK, errno.EPERM, errno.E
 
 
 class CopyAttributes:
-    """The owner and mode of copied files; None preserves the source's.
+    """The owner and mode of copied files; None keeps the value of the source file.
 
-    With `ids`, an owner that has no mapping in the user namespace is replaced by the namespace's
-    root user.
+    With the ID maps `ids`, an owner that has no mapping in the user namespace is replaced by the
+    namespace's root user.
     """
 
-    __slots__ = ("_ids", "_mode", "_owner", "preserves_all")
+    __slots__ = ("_id_maps", "_mode", "_owner", "preserves_all")
 
     def __init__(
         self, owner: tuple[int, int] | None, mode: ChmodSpec | None, ids: IdMaps | None
     ) -> None:
         self._owner = owner
         self._mode = mode
-        self._ids = ids
+        self._id_maps = ids
         self.preserves_all = owner is None and mode is None and ids is None
 
     @property
     def new_owner(self) -> tuple[int, int]:
         """The owner of directories that are created for the destination."""
-        return self._owner or (self._ids.root if self._ids else (0, 0))
+        return self._owner or (self._id_maps.root if self._id_maps else (0, 0))
 
     @property
     def inherits_group(self) -> bool:
         """Whether newly created directories inherit the group of a setgid parent."""
         return self._owner is None
 
-    def owner(self, status: os.stat_result) -> tuple[int, int]:
+    def owner(self, stats: os.stat_result) -> tuple[int, int]:
         """Return the owner of a copy."""
-        owner = status.st_uid, status.st_gid
+        owner = stats.st_uid, stats.st_gid
         if self._owner is not None:
             return self._owner
-        if self._ids and None in {
-            self._ids.users.to_container(owner[0]),
-            self._ids.groups.to_container(owner[1]),
+        if self._id_maps and None in {
+            self._id_maps.users.to_container(owner[0]),
+            self._id_maps.groups.to_container(owner[1]),
         }:
-            return self._ids.root
+            return self._id_maps.root
         return owner
 
-    def mode(self, status: os.stat_result) -> int:
+    def mode(self, stats: os.stat_result) -> int:
         """Return the permission bits of a copy."""
-        mode = stat.S_IMODE(status.st_mode)
-        if self._mode is None or stat.S_ISLNK(status.st_mode):
+        mode = stat.S_IMODE(stats.st_mode)
+        if self._mode is None or stat.S_ISLNK(stats.st_mode):
             return mode
-        return self._mode.apply(mode, is_directory=stat.S_ISDIR(status.st_mode))
+        return self._mode.apply(mode, is_directory=stat.S_ISDIR(stats.st_mode))
 
-    def is_preserved(self, status: os.stat_result) -> bool:
+    def is_preserved(self, stats: os.stat_result) -> bool:
         """Return whether a copy keeps the owner and mode of its source."""
-        keeps_owner = self.owner(status) == (status.st_uid, status.st_gid)
-        return keeps_owner and self.mode(status) == stat.S_IMODE(status.st_mode)
+        keeps_owner = self.owner(stats) == (stats.st_uid, stats.st_gid)
+        return keeps_owner and self.mode(stats) == stat.S_IMODE(stats.st_mode)
 
-    def apply(self, source: int, target: int, status: os.stat_result) -> None:
+    def apply(self, source: int, target: int, stats: os.stat_result) -> None:
         """Set the owner, extended attributes, mode and times of an open copy.
 
         The order matters: changing the owner clears capabilities (an attribute) and setuid.
         """
-        os.fchown(target, *self.owner(status))
+        os.fchown(target, *self.owner(stats))
         for name, value in read_xattrs(source).items():
-            if name == CAPABILITY and self._ids:
-                value = capability_to_host(value, self._ids.root[0])  # noqa: PLW2901
+            if name == CAPABILITY and self._id_maps:
+                value = capability_to_host(value, self._id_maps.root[0])  # noqa: PLW2901
             set_xattr(target, name, value)
-        os.fchmod(target, self.mode(status))
-        os.utime(target, ns=(status.st_atime_ns, status.st_mtime_ns))
+        os.fchmod(target, self.mode(stats))
+        os.utime(target, ns=(stats.st_atime_ns, stats.st_mtime_ns))
 
 
 class SourceDirectory:
-    """A source directory: `view` is the merged view; files are hard-linked from `layers`."""
+    """A directory to copy from.
+
+    `view` is its descriptor in the merged overlay mount. `layers` are its descriptors in the
+    individual layers, from which files can be hard-linked.
+    """
 
     __slots__ = ("layers", "view")
 
@@ -122,7 +126,7 @@ class SourceDirectory:
         )
 
     def open(self, name: str) -> int:
-        """Open a file in its own layer if possible, because only there can it be reflinked."""
+        """Open a file, preferably in its layer, because overlay mounts do not support reflinks."""
         for layer in self.layers:
             try:
                 return os.open(name, READ_FLAGS, dir_fd=layer)
@@ -142,13 +146,13 @@ class Copier:
     def __init__(self, root: LayerDirectory, copy_attributes: CopyAttributes) -> None:
         self._root = root
         self._attributes = copy_attributes
-        self._copied: dict[tuple[int, int], str] = {}
+        self._copy_path_by_inode: dict[tuple[int, int], str] = {}
 
     def copy(self, tree: SourceDirectory, match: SourceMatch, destination: str) -> None:
         """Copy a file, or a directory's contents. Errors: MissingPath, CopyConflict, OSError."""
         fd = open_source(tree.view, match.path, os.O_PATH)
         try:
-            status = os.fstat(fd)
+            stats = os.fstat(fd)
             real_path = os.readlink(f"/proc/self/fd/{fd}")
         finally:
             os.close(fd)
@@ -156,9 +160,9 @@ class Copier:
         path = "." + real_path.removeprefix(os.readlink(f"/proc/self/fd/{tree.view}").rstrip("/"))
         resolved = ResolvedPath(self._root, destination)
         try:
-            if stat.S_ISDIR(status.st_mode):
+            if stat.S_ISDIR(stats.st_mode):
                 self._copy_contents(
-                    SourceDirectory.open_path(tree, path), resolved, match.filter, status
+                    SourceDirectory.open_path(tree, path), resolved, match.filter, stats
                 )
             else:
                 parent, _, name = path.rpartition("/")
@@ -168,7 +172,7 @@ class Copier:
                     resolved,
                     match.name,
                     destination,
-                    status,
+                    stats,
                 )
         finally:
             resolved.close()
@@ -199,11 +203,11 @@ class Copier:
         source: SourceDirectory,
         resolved: ResolvedPath,
         path_filter: PathFilter,
-        status: os.stat_result,
+        stats: os.stat_result,
     ) -> None:
         try:
-            target = self._create_missing(resolved, resolved.missing, _get_times(status))
-            target.times = _get_times(status)  # even if it already existed, as in BuildKit
+            target = self._create_missing(resolved, resolved.missing, _get_times(stats))
+            target.times = _get_times(stats)  # even if it already existed, as in BuildKit
             self._copy_entries(source, target, path_filter, "", 0)
         finally:
             source.close()
@@ -215,14 +219,14 @@ class Copier:
         resolved: ResolvedPath,
         new_name: str,
         destination: str,
-        status: os.stat_result,
+        stats: os.stat_result,
     ) -> None:
         try:
             missing = resolved.missing
             if missing and not destination.endswith("/"):
                 missing, new_name = missing[:-1], missing[-1]
-            target = self._create_missing(resolved, missing, _get_times(status))
-            self._copy_non_directory(source, name, status, target, new_name)
+            target = self._create_missing(resolved, missing, _get_times(stats))
+            self._copy_non_directory(source, name, stats, target, new_name)
         finally:
             source.close()
 
@@ -294,9 +298,9 @@ class Copier:
                 child_target.ensure_upper()
             self._copy_entries(child_source, child_target, path_filter, f"{path}{name}/", depth + 1)
             if child_target.upper >= 0:
-                status = os.fstat(child_source.view)
-                self._attributes.apply(child_source.view, child_target.upper, status)
-                child_target.times = _get_times(status)
+                stats = os.fstat(child_source.view)
+                self._attributes.apply(child_source.view, child_target.upper, stats)
+                child_target.times = _get_times(stats)
         finally:
             child_target.close()
             child_source.close()
@@ -305,15 +309,15 @@ class Copier:
         self,
         source: SourceDirectory,
         name: str,
-        status: os.stat_result,
+        stats: os.stat_result,
         target: LayerDirectory,
         new_name: str,
     ) -> None:
         """Copy a file, symlink or device. Sockets are skipped, as tar does."""
-        kind = stat.S_IFMT(status.st_mode)
+        kind = stat.S_IFMT(stats.st_mode)
         if kind == stat.S_IFSOCK:
             return
-        if kind == stat.S_IFCHR and status.st_rdev == 0:
+        if kind == stat.S_IFCHR and stats.st_rdev == 0:
             raise CopyConflict(
                 f"{name}: cannot copy character device 0:0, which overlayfs treats as a whiteout"
             )
@@ -321,16 +325,16 @@ class Copier:
         directory = target.ensure_upper()
         if (
             source.layers
-            and self._attributes.is_preserved(status)
+            and self._attributes.is_preserved(stats)
             and _hard_link(source, name, directory, new_name)
         ):
             return
-        if status.st_nlink > 1 and self._link_to_earlier_copy(status, target, new_name):
+        if stats.st_nlink > 1 and self._link_to_earlier_copy(stats, target, new_name):
             return
         if kind == stat.S_IFREG:
             self._copy_regular_file(source, name, directory, new_name)
         else:
-            self._copy_special_file(source.view, name, status, directory, new_name)
+            self._copy_special_file(source.view, name, stats, directory, new_name)
 
     def _remove_existing(self, target: LayerDirectory, name: str) -> None:
         existing = target.stat_entry(name)
@@ -340,12 +344,12 @@ class Copier:
         target.unlink(name)
 
     def _link_to_earlier_copy(
-        self, status: os.stat_result, target: LayerDirectory, name: str
+        self, stats: os.stat_result, target: LayerDirectory, name: str
     ) -> bool:
         """Hard-link to an earlier copy of the same inode; return False if there is none."""
-        identity = status.st_dev, status.st_ino
+        identity = stats.st_dev, stats.st_ino
         path = f"{target.path.rstrip('/')}/{name}"
-        first = self._copied.setdefault(identity, path)
+        first = self._copy_path_by_inode.setdefault(identity, path)
         if first == path:
             return False
         os.link(
@@ -361,25 +365,25 @@ class Copier:
         try:
             target_fd = os.open(new_name, _CREATE_FLAGS, 0o600, dir_fd=directory)
             try:
-                status = os.fstat(source_fd)
-                copy_content(source_fd, target_fd, status)
-                self._attributes.apply(source_fd, target_fd, status)
+                stats = os.fstat(source_fd)
+                copy_content(source_fd, target_fd, stats)
+                self._attributes.apply(source_fd, target_fd, stats)
             finally:
                 os.close(target_fd)
         finally:
             os.close(source_fd)
 
     def _copy_special_file(
-        self, parent: int, name: str, status: os.stat_result, directory: int, new_name: str
+        self, parent: int, name: str, stats: os.stat_result, directory: int, new_name: str
     ) -> None:
-        if stat.S_ISLNK(status.st_mode):
+        if stat.S_ISLNK(stats.st_mode):
             os.symlink(os.readlink(name, dir_fd=parent), new_name, dir_fd=directory)
         else:
-            kind = stat.S_IFMT(status.st_mode)
-            os.mknod(new_name, kind | 0o600, status.st_rdev, dir_fd=directory)
-            os.chmod(new_name, self._attributes.mode(status), dir_fd=directory)
-        os.chown(new_name, *self._attributes.owner(status), dir_fd=directory, follow_symlinks=False)
-        os.utime(new_name, ns=_get_times(status), dir_fd=directory, follow_symlinks=False)
+            kind = stat.S_IFMT(stats.st_mode)
+            os.mknod(new_name, kind | 0o600, stats.st_rdev, dir_fd=directory)
+            os.chmod(new_name, self._attributes.mode(stats), dir_fd=directory)
+        os.chown(new_name, *self._attributes.owner(stats), dir_fd=directory, follow_symlinks=False)
+        os.utime(new_name, ns=_get_times(stats), dir_fd=directory, follow_symlinks=False)
 
 
 def _open_in_layers(source: SourceDirectory, open_: Callable[[int], int]) -> tuple[int, list[int]]:
@@ -411,5 +415,5 @@ def _hard_link(source: SourceDirectory, name: str, directory: int, new_name: str
     return False
 
 
-def _get_times(status: os.stat_result) -> tuple[int, int]:
-    return status.st_atime_ns, status.st_mtime_ns
+def _get_times(stats: os.stat_result) -> tuple[int, int]:
+    return stats.st_atime_ns, stats.st_mtime_ns

@@ -1,4 +1,4 @@
-"""Encode the errors of jobs in the worker process, and decode them in the daemon."""
+"""Serialize errors of the file operations worker process, and decode them in the daemon."""
 
 from __future__ import annotations
 

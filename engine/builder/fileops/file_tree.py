@@ -21,7 +21,7 @@ class FileTree:
 
 @dataclass(frozen=True, slots=True)
 class NewLayer:
-    """A layer that is written without a mount, in the form of an overlay's `upper` directory.
+    """A layer that is written directly to an overlayfs upper directory, without a mount.
 
     `upper` is initially empty; its parent directory holds the workers' temporary files. `lower`
     is the merged view of the lower layers, None if there are none.

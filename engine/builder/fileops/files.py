@@ -50,7 +50,7 @@ _MAX_PASSWD_BYTES = 16 << 20
 
 
 class FileOps:
-    """Reads trees and writes layers; no path or symlink can escape them.
+    """Hashes and copies files for build steps. No path or symlink can escape its root directory.
 
     Content hashes are cached in `cache_dir`.
     """
@@ -99,7 +99,7 @@ class FileOps:
         layer: NewLayer,
         ids: IdMaps | None = None,
     ) -> None:
-        """Copy the parts into a layer, each from the tree at the same position in `trees`.
+        """Copy the sources of a COPY into a layer. `trees[i]` holds the files of `action.parts[i]`.
 
         `ids` are the ID maps of `--userns-remap`. Files in the trees and in the layer are owned by
         the remapped host IDs.
@@ -173,7 +173,9 @@ def _copy(
             parts, action.destination, owner, action.mode, *selection, ids.text() if ids else "",
         )  # fmt: skip
         preserves_attributes = not (action.owner or action.mode or ids)
-        if not jobs.is_large(parts, *selection, preserves_attributes=preserves_attributes):
+        if not jobs.needs_worker_process(
+            parts, *selection, preserves_attributes=preserves_attributes
+        ):
             jobs.copy((upper, lower, ""), *job_arguments)
             return
         scratch = Path(tempfile.mkdtemp(prefix="unpack-", dir=layer.upper.parent))
@@ -205,7 +207,7 @@ def _get_source_patterns(tree: FileTree, part: CopyPart) -> list[str]:
 
 
 def _may_unpack(source: Source, unpack: bool | None) -> bool:
-    """Return whether a source's archives are unpacked; downloads only on request."""
+    """Return whether to unpack a source's archives. Downloads are unpacked only with `--unpack`."""
     if isinstance(source, GitFiles):
         return False
     return not isinstance(source, RemoteFile) if unpack is None else unpack

@@ -1,7 +1,8 @@
 """On-disk cache of content hashes, so that unchanged directories are not read again.
 
-Each tree has one file: the tree's path and a newline, a CRC-32, then a marshalled mapping of paths
-to `DirectoryRecord`. A corrupt file, or a file of another version, is ignored.
+Each directory tree, such as a build context, has one cache file. It holds the tree's path and a
+newline, a CRC-32, and then a marshalled mapping of paths to `DirectoryRecord`.
+A corrupt file, or a file of another version, is ignored.
 """
 
 from __future__ import annotations
@@ -22,14 +23,15 @@ VERSION = 1
 # Two changes within one tick of the kernel's clock have the same ctime.
 _TICK_NS = 20_000_000
 
-_Packed = tuple[int, int, bytes, bytes, tuple[str, ...], bytes]
+_RecordTuple = tuple[int, int, bytes, bytes, tuple[str, ...], bytes]
 
 
 class DirectoryRecord:
     """The hashes of one directory, valid while its ctime and inode are unchanged.
 
     `attributes_hash` covers its extended attributes, and `files_hash` all entries except
-    subdirectories. `subdirs` lists the subdirectory names; `entries` holds the rest, marshalled.
+    subdirectories. `subdirs` lists the subdirectory names; `entries` holds the marshalled
+    records of all other entries.
     """
 
     __slots__ = ("attributes_hash", "ctime_ns", "entries", "files_hash", "inode", "subdirs")
@@ -50,7 +52,7 @@ class DirectoryRecord:
         self.subdirs = subdirs
         self.entries = entries
 
-    def to_tuple(self) -> _Packed:
+    def to_tuple(self) -> _RecordTuple:
         """Return the fields in their stored order."""
         return (
             self.ctime_ns,
@@ -136,7 +138,7 @@ class HashCache:
                 pending += [f"{removed}/{name}" for name in DirectoryRecord(*record).subdirs]
 
 
-def _load(file: str) -> dict[str, _Packed]:
+def _load(file: str) -> dict[str, _RecordTuple]:
     try:
         with open(file, "rb") as stream:
             stream.readline()

@@ -66,27 +66,27 @@ def copy(
     keeps_parents: bool,
     ids: str,
 ) -> None:
-    """Copy parts into a layer.
+    """Copy the source paths of each part into a layer, unpacking archives for ADD.
 
     `ids` is the text form of the daemon's user namespace maps. `owner` is a host (uid, gid).
     Errors:  MissingPath, CopyConflict, InvalidArgument, OSError.
     """
-    maps = IdMaps.from_text(ids)
-    container_owner = maps.to_container(*owner) if maps and owner else owner
+    id_maps = IdMaps.from_text(ids)
+    container_owner = id_maps.to_container(*owner) if id_maps and owner else owner
     upper, lower, _ = layer
     target = LayerDirectory.open_root(upper, lower)
     try:
-        copier = Copier(target, CopyAttributes(owner, ChmodSpec(mode) if mode else None, maps))
-        for root, layers, paths, unpacks in parts:
+        copier = Copier(target, CopyAttributes(owner, ChmodSpec(mode) if mode else None, id_maps))
+        for root, layers, paths, should_unpack in parts:
             source = SourceDirectory(root, layers)
             for match in select_sources(root, paths, exclude, keeps_parents=keeps_parents):
-                archive = open_archive(root, match.path) if unpacks else None
+                archive = open_archive(root, match.path) if should_unpack else None
                 if archive is None:
                     copier.copy(source, match, destination)
                     continue
                 try:
                     directory = copier.make_directory(destination, os.fstat(archive))
-                    ArchiveUnpacker(*layer).unpack(archive, directory, container_owner, maps)
+                    ArchiveUnpacker(*layer).unpack(archive, directory, container_owner, id_maps)
                 finally:
                     os.close(archive)
     finally:
@@ -105,7 +105,7 @@ def make_directory(
         target.close()
 
 
-def is_large(
+def needs_worker_process(
     parts: Sequence[Part],
     exclude: Sequence[str],
     keeps_parents: bool,
@@ -117,18 +117,18 @@ def is_large(
     Files that keep their owner and mode are hard-linked, so their size does not count.
     """
     counter = _SizeCounter()
-    for root, layers, paths, unpacks in parts:
+    for root, layers, paths, should_unpack in parts:
         counter.counts_bytes = not (layers and preserves_attributes)
         for match in select_sources(root, paths, exclude, keeps_parents=keeps_parents):
             fd = open_source(root, match.path, os.O_PATH)
             try:
-                status = os.fstat(fd)
-                name = f"/proc/self/fd/{fd}"
-                if stat.S_ISDIR(status.st_mode):
-                    counter.add_directory(os.open(name, os.O_RDONLY | os.O_CLOEXEC))
-                elif stat.S_ISREG(status.st_mode):
-                    counter.add_file(status.st_size)
-                    if unpacks and _is_archive_path(name):
+                stats = os.fstat(fd)
+                fd_path = f"/proc/self/fd/{fd}"
+                if stat.S_ISDIR(stats.st_mode):
+                    counter.add_directory(os.open(fd_path, os.O_RDONLY | os.O_CLOEXEC))
+                elif stat.S_ISREG(stats.st_mode):
+                    counter.add_file(stats.st_size)
+                    if should_unpack and _is_archive_path(fd_path):
                         return True
             finally:
                 os.close(fd)

@@ -2,7 +2,7 @@
 
 The layer is written as overlayfs would write it: a directory that exists only in the lower layers
 is copied up with its attributes before an entry is added. Nothing else may write to the layer
-meanwhile. The worker process imports this module, so its imports must stay fast.
+concurrently. The worker process imports this module, so its imports must stay fast.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ class CopyConflict(Exception):
 class LayerDirectory:
     """A directory, open in the new layer (`upper`) and in the lower layers (`lower`).
 
-    A descriptor is -1 where the directory does not exist. `close` sets `times` (atime and mtime in
-    ns), because adding entries changes the directory's times.
+    A descriptor is -1 where the directory does not exist. `times` are its atime and mtime in ns.
+    They are applied by `close`, because adding entries changes them.
     """
 
     __slots__ = ("_is_new", "lower", "name", "parent", "times", "upper")
@@ -55,13 +55,13 @@ class LayerDirectory:
         """Return the root directory. An empty layer copies the lower root's attributes."""
         if lower != _NO_FD and not os.listdir(upper):
             copy_up_attributes(lower, upper)
-        status = os.fstat(upper)
+        stats = os.fstat(upper)
         return cls(
             None,
             "",
             os.dup(upper),
             os.dup(lower) if lower != _NO_FD else _NO_FD,
-            _get_times(status),
+            _get_times(stats),
         )
 
     @property
@@ -70,16 +70,16 @@ class LayerDirectory:
         return f"{self.parent.path.rstrip('/')}/{self.name}" if self.parent else "/"
 
     def stat_entry(self, name: str) -> os.stat_result | None:
-        """Return the status of an entry, None if there is none."""
+        """Return the stat of an entry, or None if it is missing or is a whiteout."""
         if self._is_new:
             return None
         for directory in (self.upper, self.lower):
             if directory != _NO_FD:
                 try:
-                    status = os.stat(name, dir_fd=directory, follow_symlinks=False)
+                    stats = os.stat(name, dir_fd=directory, follow_symlinks=False)
                 except FileNotFoundError:
                     continue
-                return None if _is_whiteout(status) else status
+                return None if _is_whiteout(stats) else stats
         return None
 
     def read_link(self, name: str) -> str:
@@ -99,8 +99,8 @@ class LayerDirectory:
         lower = (
             _NO_FD if upper != _NO_FD and _is_opaque(upper) else _open_directory(name, self.lower)
         )
-        status = os.fstat(upper if upper != _NO_FD else lower)
-        return LayerDirectory(self, name, upper, lower, _get_times(status))
+        stats = os.fstat(upper if upper != _NO_FD else lower)
+        return LayerDirectory(self, name, upper, lower, _get_times(stats))
 
     def new_child(self, name: str) -> LayerDirectory:
         """Return a missing subdirectory, which is created when it gets its first entry."""
@@ -205,10 +205,10 @@ class ResolvedPath:
             if part == "..":
                 self._leave()
                 continue
-            status = None if self.missing else self.directory.stat_entry(part)
-            if status is None:
+            stats = None if self.missing else self.directory.stat_entry(part)
+            if stats is None:
                 self.missing.append(part)
-            elif stat.S_ISLNK(status.st_mode):
+            elif stat.S_ISLNK(stats.st_mode):
                 links += 1
                 if links > _MAX_SYMLINKS:
                     raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
@@ -216,7 +216,7 @@ class ResolvedPath:
                 if target.startswith("/"):
                     self.directory = self._root
                 parts += target.split("/")[::-1]
-            elif stat.S_ISDIR(status.st_mode):
+            elif stat.S_ISDIR(stats.st_mode):
                 self._enter(part)
             elif any(later_part not in {"", "."} for later_part in parts):
                 raise CopyConflict(f"{self.directory.path.rstrip('/')}/{part}: not a directory")
@@ -238,16 +238,16 @@ class ResolvedPath:
 
 def copy_up_attributes(source: int, target: int) -> None:
     """Copy the owner, xattrs, mode and times from one open directory to another."""
-    status = os.fstat(source)
-    os.fchown(target, status.st_uid, status.st_gid)
+    stats = os.fstat(source)
+    os.fchown(target, stats.st_uid, stats.st_gid)
     for name, value in read_xattrs(source).items():
         set_xattr(target, name, value)
-    os.fchmod(target, stat.S_IMODE(status.st_mode))
-    os.utime(target, ns=_get_times(status))
+    os.fchmod(target, stat.S_IMODE(stats.st_mode))
+    os.utime(target, ns=_get_times(stats))
 
 
-def _get_times(status: os.stat_result) -> tuple[int, int]:
-    return status.st_atime_ns, status.st_mtime_ns
+def _get_times(stats: os.stat_result) -> tuple[int, int]:
+    return stats.st_atime_ns, stats.st_mtime_ns
 
 
 def _open_directory(name: str, parent: int) -> int:
@@ -264,8 +264,8 @@ def _open_directory(name: str, parent: int) -> int:
         raise
 
 
-def _is_whiteout(status: os.stat_result) -> bool:
-    return stat.S_ISCHR(status.st_mode) and status.st_rdev == 0
+def _is_whiteout(stats: os.stat_result) -> bool:
+    return stat.S_ISCHR(stats.st_mode) and stats.st_rdev == 0
 
 
 def _is_opaque(directory: int) -> bool:

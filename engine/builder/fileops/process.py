@@ -1,4 +1,4 @@
-"""Run a job of `jobs.py` in a worker process."""
+"""Run a large hash or copy job of COPY or ADD (see `jobs.py`) in a worker process."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ _MAX_DIRECTORY_BYTES = 256 << 20
 
 
 def compute_checksums(root: int) -> dict[str, str]:
-    """Return `sha256:<hex>` of each regular file of an open tree, by its path, in order."""
+    """Return the SHA-256 digest of each regular file below the directory fd `root`, by path."""
     checksums = {}
     for parent, subdirs, names, fd in os.fwalk(".", dir_fd=root):
         subdirs.sort()

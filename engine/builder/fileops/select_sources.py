@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 READ_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
 MAX_DEPTH = 400
-_PIVOT = "/./"
+_PIVOT = "/./"  # `COPY --parents` keeps only the directories after this marker
 _NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG})
 
 
@@ -124,10 +124,10 @@ def read_small_file(root: int, path: str, limit: int) -> bytes | None:
     except MissingPath:
         return None
     try:
-        status = os.fstat(fd)
-        if not stat.S_ISREG(status.st_mode):
+        stats = os.fstat(fd)
+        if not stat.S_ISREG(stats.st_mode):
             return None
-        return os.read(fd, min(status.st_size, limit))
+        return os.read(fd, min(stats.st_size, limit))
     finally:
         os.close(fd)
 
@@ -171,14 +171,14 @@ def _select_with_parents(
 
 def _glob(root: int, pattern: str) -> list[str]:
     """Return the paths that match a pattern, sorted by name."""
-    from engine.builder.dockerfile.wildcards import Regex, translate  # noqa: PLC0415 lazy
+    from engine.builder.dockerfile.wildcards import Regex, translate_to_regex  # noqa: PLC0415 lazy
 
     parts = pattern.strip("/").split("/")
     paths = ["/"]
     while parts and not _is_pattern(parts[0]):
         paths = [posixpath.join(paths[0], _unescape(parts.pop(0)))]
     for index, part in enumerate(parts):
-        regex = Regex(translate(part))
+        regex = Regex(translate_to_regex(part))
         is_last = index == len(parts) - 1
         paths = [
             posixpath.join(parent, name)

@@ -78,14 +78,14 @@ def _check_ports(instruction: SimpleInstruction, linter: Linter) -> None:
 
 def check_repeated_instructions(stage: Stage, linter: Linter) -> None:
     """Warn about a repeated CMD, ENTRYPOINT or HEALTHCHECK: only the last takes effect."""
-    last: dict[str, LineRange] = {}
+    previous_lines: dict[str, LineRange] = {}
     for instruction in stage.instructions:
         name = instruction.name
         if name in _SINGLE_USE:
-            if name in last:
+            if name in previous_lines:
                 message = (
                     f"Multiple {name} instructions should not be used in the same stage "
                     "because only the last one will be used"
                 )
-                linter.warn(rules.MULTIPLE_INSTRUCTIONS, last[name], message)
-            last[name] = instruction.lines
+                linter.warn(rules.MULTIPLE_INSTRUCTIONS, previous_lines[name], message)
+            previous_lines[name] = instruction.lines

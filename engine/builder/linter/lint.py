@@ -72,18 +72,23 @@ def _read_statements(dockerfile: Dockerfile) -> Iterator[Statement]:
 
 def _check_statements(dockerfile: Dockerfile, linter: Linter) -> None:
     """Check empty continuation lines and comments, which the syntax tree does not keep."""
-    names = {stage.lines.first: ("FROM", [stage.alias]) for stage in dockerfile.stages}
+    definitions_by_line = {
+        stage.lines.first: ("FROM", [stage.alias]) for stage in dockerfile.stages
+    }
     instructions = [
         instruction for stage in dockerfile.stages for instruction in stage.instructions
     ]
     for instruction in [*dockerfile.arguments, *instructions]:
         if isinstance(instruction, Arg):
-            names[instruction.lines.first] = ("ARG", [name for name, _ in instruction.variables])
+            definitions_by_line[instruction.lines.first] = (
+                "ARG",
+                [name for name, _ in instruction.variables],
+            )
     for statement in _read_statements(dockerfile):
         if statement.empty_lines:
-            last = LineRange(statement.lines.last, statement.lines.last)
-            linter.warn(rules.NO_EMPTY_CONTINUATION, last, "Empty continuation line")
-        kind, keys = names.get(statement.lines.first, ("", [""]))
+            last_line = LineRange(statement.lines.last, statement.lines.last)
+            linter.warn(rules.NO_EMPTY_CONTINUATION, last_line, "Empty continuation line")
+        kind, keys = definitions_by_line.get(statement.lines.first, ("", [""]))
         if keys[0] and statement.comments and statement.comments[-1].split(None, 1)[0] not in keys:
             key = "<arg_key>" if keys[1:] else keys[0]
             message = f"Comment for {kind} should follow the format: `# {key} <description>`"

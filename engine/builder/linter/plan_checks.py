@@ -24,7 +24,7 @@ def check_variables(
 ) -> None:
     """Warn about undefined variables in an instruction.
 
-    `undefined` are the names that `expand` did not find, except the stage's ARGs without a value.
+    `undefined` are the names that `expand` did not find, excluding ARGs declared without a value.
     `defined` are the candidates for a suggestion.
     """
     for name in sorted(undefined):
@@ -34,14 +34,14 @@ def check_variables(
 
 
 def check_workdir(linter: Linter, lines: LineRange, path: str) -> None:
-    """Warn if the first WORKDIR of a stage and its parent stages is relative."""
+    """Warn if the first WORKDIR of a stage, including its parent stages, is a relative path."""
     if not path.startswith("/"):
         message = f'Relative workdir "{path}" can have unexpected results if the base image changes'
         linter.warn(rules.WORKDIR_RELATIVE_PATH, lines, message)
 
 
 def warn_ignored_source(linter: Linter, lines: LineRange, name: str, path: str) -> None:
-    """Warn that the ignore file excludes a source of COPY or ADD."""
+    """Warn that `.dockerignore` excludes a source path of COPY or ADD."""
     message = f'Attempting to {name.capitalize()} file "{path}" that is excluded by .dockerignore'
     linter.warn(rules.COPY_IGNORED_FILE, lines, message)
 

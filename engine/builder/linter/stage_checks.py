@@ -17,6 +17,7 @@ from engine.builder.linter.warnings import Linter
 
 _RESERVED = frozenset({"context", "scratch"})
 _TARGET_PLATFORM = re.compile(r"\$TARGETPLATFORM|\$\{TARGETPLATFORM\}")
+# Placeholder values: the checks only need the built-in platform ARGs to be defined.
 _PLATFORM = {
     "OS": "linux",
     "ARCH": "amd64",

@@ -20,12 +20,12 @@ from engine.builder.linter.rules import LintRule
 from engine.builder.progress.events import VertexWarning
 
 _ALL = "all"
-_NAMES = frozenset(
+_RULE_NAMES = frozenset(
     {_ALL, *(rule.name for rule in vars(check_rules).values() if isinstance(rule, LintRule))}
 )
 _MAX_WARNINGS = 1000
-_MAX_TEXT = 1000
-_MAX_SETTING = 1000
+_MAX_TEXT_LENGTH = 1000
+_MAX_SETTING_LENGTH = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,14 +62,14 @@ class LintConfig:
 
 def parse_lint_config(text: str) -> LintConfig:
     """Parse `skip=A,B;error=true;experimental=all`. Errors: InvalidArgument."""
-    if len(text) > _MAX_SETTING:
-        raise InvalidArgument(f"a check option is longer than {_MAX_SETTING} characters")
+    if len(text) > _MAX_SETTING_LENGTH:
+        raise InvalidArgument(f"a check option is longer than {_MAX_SETTING_LENGTH} characters")
     values: dict[str, Any] = {}
     for option in filter(str.strip, text.split(";")):
         key, equals, value = option.partition("=")
         match key.strip():
             case ("skip" | "experimental") as name if equals:
-                rules = _NAMES.intersection(rule.strip() for rule in value.split(","))
+                rules = _RULE_NAMES.intersection(rule.strip() for rule in value.split(","))
                 values["skipped" if name == "skip" else name] = rules
             case "error" if (is_error := parse_bool(value.strip())) is not None:
                 values["is_error"] = is_error
@@ -106,7 +106,7 @@ class Linter:
             return
         skipped = self._skipped.get(lines.first, frozenset())
         if self._config.is_enabled(rule) and not {rule.name, _ALL} & skipped:
-            self._warnings[LintWarning(rule, text[:_MAX_TEXT], lines)] = None
+            self._warnings[LintWarning(rule, text[:_MAX_TEXT_LENGTH], lines)] = None
 
     def raise_if_error(self, dockerfile: Dockerfile) -> None:
         """Fail the build if there are warnings and the Dockerfile sets `error=true`.

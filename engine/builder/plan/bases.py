@@ -1,4 +1,4 @@
-"""The initial root file system and configuration of a stage, from its FROM."""
+"""Set up a stage's initial root file system and image config from its FROM instruction."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def start_stage(
         planned=planned,
         resolved=resolved,
         total_steps=sum(map(_creates_layer, instructions)),
-        image=_empty_image(scope.platform),
+        image=_create_empty_image(scope.platform),
         variables={},
         lines=resolved.stage.lines,
     )
@@ -79,16 +79,16 @@ def resolve_from_source(state: StageState, name: str) -> tuple[StageState, Sourc
 
     Errors:  InvalidArgument.
     """
-    origin = resolve_from_flag(state.scope, state.stages, state.resolved, name)
-    if isinstance(origin, int):
-        rootfs_step = state.planned[origin].rootfs_step
+    referenced = resolve_from_flag(state.scope, state.stages, state.resolved, name)
+    if isinstance(referenced, int):
+        rootfs_step = state.planned[referenced].rootfs_step
         if rootfs_step is not None:
             return state, StepFiles(rootfs_step)
-        origin = None
-    if not (origin is None or isinstance(origin, ImageRequest)):
-        return state, origin
-    image = state.scope.images[origin] if origin else None
-    action = _use_image_action(image)
+        referenced = None
+    if not (referenced is None or isinstance(referenced, ImageRequest)):
+        return state, referenced
+    image = state.scope.images[referenced] if referenced else None
+    action = _to_use_image_action(image)
     step = BuildStep(
         id=compute_step_id(action, None), name=f"FROM {action.reference}", action=action
     )
@@ -125,11 +125,11 @@ def _inherit_stage(state: StageState, parent: StageState) -> StageState:
 
 
 def _inherit_image(state: StageState, image: BaseImage) -> StageState:
-    state = replace(state, image=_inheritable_config(image.config), base_digest=image.digest)
+    state = replace(state, image=_select_inherited_config(image.config), base_digest=image.digest)
     if not image.chain_ids:
         return state
     state = replace(state, total_steps=state.total_steps + 1)
-    step = state.create_step(_use_image_action(image), f"FROM {image.reference}")
+    step = state.create_step(_to_use_image_action(image), f"FROM {image.reference}")
     return replace(state, step_count=1, rootfs_step=step.id, steps=(step,))
 
 
@@ -142,7 +142,7 @@ def _start_from_files(state: StageState, files: Source) -> StageState:
     return replace(state, step_count=1, rootfs_step=step.id, layers=(step.id,), steps=(step,))
 
 
-def _empty_image(platform: OciPlatform) -> ImageConfigFile:
+def _create_empty_image(platform: OciPlatform) -> ImageConfigFile:
     return ImageConfigFile(
         architecture=platform.architecture,
         variant=platform.variant,
@@ -152,8 +152,8 @@ def _empty_image(platform: OciPlatform) -> ImageConfigFile:
     )
 
 
-def _inheritable_config(image: ImageConfigFile) -> ImageConfigFile:
-    """Return the part of a base image's config that is inherited, without container fields."""
+def _select_inherited_config(image: ImageConfigFile) -> ImageConfigFile:
+    """Return the fields of a base image's config that a stage inherits."""
     config = image.config
     return structs.replace(
         image,
@@ -179,7 +179,7 @@ def _inheritable_config(image: ImageConfigFile) -> ImageConfigFile:
     )
 
 
-def _use_image_action(image: BaseImage | None) -> UseImage:
+def _to_use_image_action(image: BaseImage | None) -> UseImage:
     if image is None:
         return UseImage(reference=SCRATCH, chain_ids=())
     return UseImage(reference=image.reference, chain_ids=image.chain_ids)

@@ -15,8 +15,8 @@ from api.errors import InvalidArgument
 from api.types.containers import HealthConfig
 from engine.builder.dockerfile.healthcheck import parse_healthcheck
 from engine.builder.dockerfile.image_config import (
+    build_shell_command,
     parse_ports,
-    shell_command,
     with_labels,
     with_ports,
     with_stop_signal,
@@ -37,7 +37,10 @@ _PORT_BYTES = 200  # estimated memory per exposed port, charged to the expansion
 
 
 def apply_arg(state: StageState, instruction: Arg) -> StageState:
-    """Apply ARG. The value is the build argument, else the default, else the global ARG's."""
+    """Apply ARG.
+
+    The value comes from `--build-arg`, then from the default, then from the global ARG.
+    """
     build_args, entries = state.scope.options.build_args, []
     for name, default in instruction.variables:
         if name in build_args:
@@ -120,7 +123,7 @@ def to_argv(state: StageState, command: CommandSpec) -> list[str]:
     if command.shell_text is None:
         return list(command.args)
     state.scope.budget.charge_strings(state.config.Shell or ())
-    return shell_command(state.config, command.shell_text)
+    return build_shell_command(state.config, command.shell_text)
 
 
 def _with_author(state: StageState, author: str) -> StageState:

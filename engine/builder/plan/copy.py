@@ -66,7 +66,8 @@ def apply_copy(state: StageState, instruction: Copy) -> StageState:
         exclude=tuple(map(state.expand_word, instruction.exclude)),
         keeps_parents=instruction.parents,
         # `COPY --link` is ignored with a named owner, which must be looked up in the lower layers.
-        # As in BuildKit, it is also ignored with --chmod, so existing directories keep owners.
+        # As in BuildKit, it is also ignored with --chmod, so existing directories keep their
+        # owners.
         is_link=instruction.link and not mode and _NUMERIC_OWNER.fullmatch(owner) is not None,
         is_add=is_add,
         unpack=instruction.unpack if isinstance(instruction, Add) else False,

@@ -11,7 +11,7 @@ from engine.builder.dockerfile.budget import ITEM_BYTES
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Copy, Instruction, LineRange, OnBuild, Run
 from engine.builder.dockerfile.parse import parse_trigger
-from engine.builder.plan.resolve_name import Origin, resolve_external_name
+from engine.builder.plan.resolve_name import FromTarget, resolve_external_name
 from engine.builder.plan.scope import PlatformScope
 from engine.builder.plan.stages import ResolvedStage, find_stage
 from engine.builder.plan.steps import ImageRequest
@@ -32,27 +32,27 @@ def find_dependencies(
 
     The ONBUILD triggers of an unresolved image are not known yet, and may add dependencies.
     """
-    needed = {target.number}
+    required_stages = {target.number}
     images: dict[ImageRequest, None] = {}
     # A stage depends only on earlier stages, so one backward pass finds them all.
     for resolved in reversed(stages[: target.number + 1]):
-        if resolved.number not in needed:
+        if resolved.number not in required_stages:
             continue
-        origins = [
+        from_targets = [
             (resolved.base, resolved.stage.lines),
-            *_find_instruction_origins(scope, stages, resolved),
+            *_find_from_targets(scope, stages, resolved),
         ]
-        for origin, lines in origins:
-            if isinstance(origin, int):
-                needed.add(origin)
-            elif isinstance(origin, ImageRequest):
-                images.setdefault(replace(origin, lines=lines))
-    return StageDependencies(tuple(sorted(needed)), tuple(images))
+        for from_target, lines in from_targets:
+            if isinstance(from_target, int):
+                required_stages.add(from_target)
+            elif isinstance(from_target, ImageRequest):
+                images.setdefault(replace(from_target, lines=lines))
+    return StageDependencies(tuple(sorted(required_stages)), tuple(images))
 
 
 def resolve_from_flag(
     scope: PlatformScope, stages: Sequence[ResolvedStage], resolved: ResolvedStage, name: str
-) -> Origin:
+) -> FromTarget:
     """Resolve `COPY --from` or a mount's `from` in a stage. Errors: InvalidArgument."""
     scope.budget.charge(len(stages))  # the search is linear
     number = find_stage(stages[: resolved.number], name)
@@ -92,9 +92,9 @@ def parse_triggers(
     return tuple(parse_trigger(text, resolved.stage.lines) for text in texts)
 
 
-def _find_instruction_origins(
+def _find_from_targets(
     scope: PlatformScope, stages: Sequence[ResolvedStage], resolved: ResolvedStage
-) -> Iterator[tuple[Origin, LineRange]]:
+) -> Iterator[tuple[FromTarget, LineRange]]:
     """Yield each stage, image or context that a stage's instructions read, with its lines."""
     for instruction in (*parse_triggers(scope, stages, resolved), *resolved.instructions):
         try:

@@ -1,4 +1,4 @@
-"""Dispatch each instruction to its handler."""
+"""Dispatch each Dockerfile instruction to the function that applies it to a stage."""
 
 from __future__ import annotations
 
@@ -31,7 +31,8 @@ from engine.builder.plan.unset import apply_unset
 def dispatch(state: StageState, instruction: Instruction) -> StageState:  # noqa: C901, PLR0911  (one case per kind)
     """Apply an instruction to a stage and return the new state. Errors: InvalidArgument."""
     if isinstance(instruction, (SimpleInstruction, KeyValueInstruction, Unset)):
-        # These instructions may copy the config's labels, ports or volumes, so charge for the copy.
+        # These instructions may copy the config's labels, ports or volumes. Charge a quarter of a
+        # byte per entry to the expansion budget, which bounds the CPU time of a huge Dockerfile.
         config = state.config
         sizes = (len(items or ()) for items in (config.Labels, config.ExposedPorts, config.Volumes))
         state.scope.budget.charge(sum(sizes) // 4)

@@ -53,7 +53,10 @@ _MAX_EPOCH_S = 253_402_300_799  # the end of the year 9999
 
 @dataclass(frozen=True, slots=True)
 class Annotation:
-    """An `--annotation`. `level` is where it applies, such as "index"; `platform` "" means all."""
+    """An OCI annotation from `--annotation`.
+
+    `level` is where it applies, such as "manifest" or "index". An empty `platform` means all.
+    """
 
     level: str
     platform: str
@@ -95,7 +98,9 @@ def parse_annotations(attributes: Mapping[str, str]) -> list[Annotation]:
     return annotations
 
 
-def manifest_annotations(attributes: Mapping[str, str], platform: OciPlatform) -> dict[str, str]:
+def get_manifest_annotations(
+    attributes: Mapping[str, str], platform: OciPlatform
+) -> dict[str, str]:
     """Return the annotations of one platform's manifest. Errors: InvalidArgument."""
     annotations = sorted(
         parse_annotations(attributes), key=lambda annotation: (annotation.key, annotation.platform)
@@ -104,11 +109,11 @@ def manifest_annotations(attributes: Mapping[str, str], platform: OciPlatform) -
         annotation.key: annotation.value
         for annotation in annotations
         if annotation.level == "manifest"
-        and (not annotation.platform or _is_platform(annotation.platform, platform))
+        and (not annotation.platform or _is_same_platform(annotation.platform, platform))
     }
 
 
-def index_annotations(attributes: Mapping[str, str]) -> dict[str, str]:
+def get_index_annotations(attributes: Mapping[str, str]) -> dict[str, str]:
     """Return the annotations of the index. Errors: InvalidArgument."""
     return {
         annotation.key: annotation.value
@@ -171,7 +176,7 @@ def _is_supported_annotation(name: str) -> bool:
     return match is not None and match[1] in {None, "manifest", "index"}
 
 
-def _is_platform(text: str, platform: OciPlatform) -> bool:
+def _is_same_platform(text: str, platform: OciPlatform) -> bool:
     return normalized(parse_platform(text, platform)) == normalized(platform)
 
 

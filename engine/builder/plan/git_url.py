@@ -105,7 +105,7 @@ def is_commit_prefix(ref: str) -> bool:
     return _COMMIT_PREFIX.fullmatch(ref) is not None
 
 
-def url_cache_key(url: str) -> str:
+def compute_url_cache_key(url: str) -> str:
     """Return a cache key that distinguishes credentials without containing them."""
     public = redact_credentials(url)
     if public == url:

@@ -1,4 +1,4 @@
-"""Collect the paths that a plan reads from local contexts, so that only these are transferred."""
+"""Collect the paths that a plan reads from local build contexts, to transfer only those paths."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ from engine.builder.plan.steps import BuildStep, CopyFiles, LocalFiles, RunComma
 
 
 def collect_local_paths(steps: Iterable[BuildStep]) -> dict[str, tuple[str, ...]]:
-    """Return the paths read from each local context, with wildcards; () means everything."""
+    """Return the path patterns that are read from each local context, by context name.
+
+    An empty tuple means that the whole context is read.
+    """
     by_context: dict[str, set[str]] = {}
     for step in steps:
         for source, paths in _list_sources(step):

@@ -14,20 +14,20 @@ CPU_PERIOD_US = 100_000  # the kernel's default
 
 
 class ContextKind(Enum):
-    """The origin of the main build context, which determines ignore rules and file owners."""
+    """The kind of the main build context, which determines ignore rules and file owners."""
 
     LOCAL = auto()
-    """A client's directory: the ignore file applies, and root owns all files."""
+    """A client's directory: `.dockerignore` applies, and root owns all files."""
     GIT = auto()
-    """A git repository: no ignore file applies."""
+    """A git repository: `.dockerignore` does not apply."""
     ARCHIVE = auto()
-    """A tar for BuildKit: no ignore file applies, and files keep their owners."""
+    """A tar for BuildKit: `.dockerignore` does not apply, and files keep their owners."""
     CLASSIC = auto()
     """A tar for the classic builder: root owns all files, and `.dockerignore` applies only to
     itself and the Dockerfile. The client has already excluded all other files."""
 
 
-def remote_context_kind(url: str) -> ContextKind:
+def detect_context_kind(url: str) -> ContextKind:
     """Return the kind of a BuildKit context from its URL; "" is a local context."""
     if not url:
         return ContextKind.LOCAL
@@ -66,15 +66,18 @@ class StepLimits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuildOptions:
-    """Options that determine what is built. Context and exporters are set elsewhere.
+    """Options that determine what is built. The context and exporters are set elsewhere.
 
-    `build_args` has None for an argument that the client unsets. `no_cache` is None to use the
-    cache, () to rebuild every stage, or the names of the stages to rebuild. `named_contexts`
-    replace the stage or image of that name: `local:NAME`, `docker-image://REF`, `input:KEY`, a URL.
-    `add_hosts` are (name, address). `network` is "" (the default), "none", "host" or a network's
-    name. `pull` queries the registry even for base images that exist locally. An empty `platforms`
-    means the host's. `sbom_generator` is the scanner image, "" for no SBOM. `exports_stages` also
-    creates an image for each stage before the target.
+    build_args: the `--build-arg` values. None marks an argument that the client unsets.
+    platforms: the target platforms. If empty, the host's platform is used.
+    no_cache: None to use the cache, () to rebuild all stages, or the stage names to rebuild.
+    pull: query the registry even for base images that exist locally.
+    named_contexts: the `--build-context` values, each of which replaces the stage or image of that
+        name. A value is `local:NAME`, `docker-image://REF`, `input:KEY` or a URL.
+    add_hosts: extra /etc/hosts entries, as (name, address).
+    network: "" for the default, "none", "host", or the name of a network.
+    sbom_generator: the SBOM scanner image, or "" for no SBOM.
+    exports_stages: also create an image for each stage before the target.
     """
 
     target: str = ""

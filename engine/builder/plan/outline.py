@@ -71,7 +71,7 @@ def build_outline(
         return planned
     stage = planned.target.resolved.stage
     comments = _index_comments(dockerfile)
-    build_args = sorted(_collect_build_args(scope, planned).items(), key=_first_line)
+    build_args = sorted(_collect_build_args(scope, planned).items(), key=_get_first_line)
     arguments = [
         _build_row(
             lines, name=name, description=_find_description(comments, lines, name), value=value
@@ -91,7 +91,7 @@ def build_outline(
     return SubrequestResult(_encode_json(dockerfile, {**header, **content}), "".join(parts))
 
 
-def _first_line(build_arg: tuple[str, tuple[LineRange, str]]) -> int:
+def _get_first_line(build_arg: tuple[str, tuple[LineRange, str]]) -> int:
     _, (lines, _) = build_arg
     return lines.first
 
@@ -105,10 +105,10 @@ def _collect_build_args(
         for argument in scope.dockerfile.arguments
         for name, default in argument.variables
     }
-    used: list[str] = []
+    used_names: list[str] = []
     build_args: dict[str, tuple[LineRange, str]] = {}
     for state in planned.stages:
-        used += _find_variables(state.resolved.stage.image) + _find_variables(
+        used_names += _find_variables(state.resolved.stage.image) + _find_variables(
             state.resolved.stage.platform
         )
         for instruction in state.resolved.instructions:
@@ -116,14 +116,14 @@ def _collect_build_args(
                 continue
             for name, default in instruction.variables:
                 if default is None and name in scope.arguments:
-                    used.append(name)
+                    used_names.append(name)
                 else:
                     build_args.setdefault(name, (instruction.lines, state.variables.get(name, "")))
-    for name in used:  # the loop appends the variables that default values refer to
+    for name in used_names:  # the loop appends the variables that default values refer to
         if name in declared and name not in build_args:
             lines, default = declared[name]
             build_args[name] = (lines, scope.arguments.get(name, ""))
-            used += _find_variables(default)
+            used_names += _find_variables(default)
     return build_args
 
 

@@ -12,7 +12,7 @@ from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.linter.warnings import Linter
 from engine.builder.plan.local_sources import collect_local_paths
 from engine.builder.plan.options import BuildOptions
-from engine.builder.plan.sbom_scan import generator_request, plan_sbom_scan
+from engine.builder.plan.sbom_scan import create_generator_request, plan_sbom_scan
 from engine.builder.plan.scope import PlatformScope, create_scopes
 from engine.builder.plan.state import StageState
 from engine.builder.plan.steps import (
@@ -39,7 +39,7 @@ def plan_build(
     """Return the steps of a build, or the images that must be resolved first.
 
     A second call may request more images, because ONBUILD triggers can refer to them. `linter`
-    collects warnings. `ignored` holds the paths that the ignore file excludes from the context.
+    collects warnings. `ignored` holds the paths that `.dockerignore` excludes from the context.
     Errors:  DockerfileError with the lines.
     """
     steps: list[BuildStep] = []
@@ -61,8 +61,10 @@ def plan_build(
                 target = replace(target, sbom_step=sbom_steps[-1].id)
             targets.append(target)
             if options.exports_stages:
-                unlabelled = replace(scope, options=replace(options, labels={}))
-                stages += [_build_target(unlabelled, stage) for stage in planned.stages[:-1]]
+                scope_without_labels = replace(scope, options=replace(options, labels={}))
+                stages += [
+                    _build_target(scope_without_labels, stage) for stage in planned.stages[:-1]
+                ]
     if missing:
         return MissingImages(tuple(missing))
     merged = _deduplicate(steps)
@@ -79,7 +81,7 @@ def _find_sbom_generator(
 ) -> BaseImage | ImageRequest | None:
     if not options.sbom_generator:
         return None
-    request = generator_request(options, build_platform)
+    request = create_generator_request(options, build_platform)
     return images.get(request, request)
 
 

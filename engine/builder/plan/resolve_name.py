@@ -19,12 +19,13 @@ from engine.core.images.platform import format_platform
 
 SCRATCH = "scratch"
 
-# A stage index, an image, the files of a named context, or None for `scratch`.
-Origin = int | ImageRequest | Source | None
+# The target of a name in FROM or `--from`: a stage index, an image, the files of a named context,
+# or None for `scratch`.
+FromTarget = int | ImageRequest | Source | None
 
 
-def resolve_external_name(options: BuildOptions, name: str, platform: OciPlatform) -> Origin:
-    """Resolve a name that is not a stage: to a named context, else to an image.
+def resolve_external_name(options: BuildOptions, name: str, platform: OciPlatform) -> FromTarget:
+    """Resolve a name that is not a stage to a named context, or otherwise to an image.
 
     Errors:  InvalidArgument.
     """
@@ -33,7 +34,7 @@ def resolve_external_name(options: BuildOptions, name: str, platform: OciPlatfor
     url = find_named_context(options, name, platform)
     if url:
         return _resolve_context_url(name, url, platform)
-    return _image_request(name, platform)
+    return _create_image_request(name, platform)
 
 
 def find_named_context(options: BuildOptions, name: str, platform: OciPlatform) -> str:
@@ -48,7 +49,7 @@ def find_named_context(options: BuildOptions, name: str, platform: OciPlatform) 
     return contexts.get(f"{name}::{format_platform(platform)}") or contexts.get(name, "")
 
 
-def _image_request(name: str, platform: OciPlatform) -> ImageRequest:
+def _create_image_request(name: str, platform: OciPlatform) -> ImageRequest:
     try:
         reference = parse_normalized(name).with_default_tag()
     except InvalidArgument as error:
@@ -56,7 +57,7 @@ def _image_request(name: str, platform: OciPlatform) -> ImageRequest:
     return ImageRequest(str(reference), format_platform(platform))
 
 
-def _resolve_context_url(name: str, url: str, platform: OciPlatform) -> Origin:
+def _resolve_context_url(name: str, url: str, platform: OciPlatform) -> FromTarget:
     kind, colon, rest = url.partition(":")
     if not colon:
         raise InvalidArgument(
@@ -67,7 +68,7 @@ def _resolve_context_url(name: str, url: str, platform: OciPlatform) -> Origin:
     match kind:
         case "docker-image":
             reference = rest.removeprefix("//")
-            return None if reference == SCRATCH else _image_request(reference, platform)
+            return None if reference == SCRATCH else _create_image_request(reference, platform)
         case "local":
             return LocalFiles(rest)
         case "http" | "https":

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import chain
 
-from engine.builder.dockerfile.heredocs import find_script_heredoc, shell_text
+from engine.builder.dockerfile.heredocs import build_shell_script, find_script_heredoc
 from engine.builder.dockerfile.instructions import CommandSpec, Run
 from engine.builder.plan.bases import resolve_from_source
 from engine.builder.plan.builtin_args import CACHE_MOUNT_NS
@@ -24,7 +24,7 @@ def apply_run(state: StageState, instruction: Run) -> StageState:
     """Apply RUN, and return the new state."""
     command = instruction.command
     if command.shell_text is not None:
-        command = CommandSpec(shell_text=shell_text(instruction))
+        command = CommandSpec(shell_text=build_shell_script(instruction))
     mounts: list[Mount] = []
     heredoc = find_script_heredoc(instruction)
     if heredoc is not None and heredoc.content.startswith("#!"):

@@ -37,11 +37,11 @@ from engine.core.images.platform import format_platform
 SBOM_OUTPUT_DIR = "/run/out"
 MAIN_SBOM_NAME = "sbom"
 
-_CORE, _EXTRAS = "/run/src/core", "/run/src/extras"
+_MAIN_SCAN_DIR, _EXTRA_SCAN_DIR = "/run/src/core", "/run/src/extras"
 _SCAN_STAGE, _SCAN_CONTEXT = "BUILDKIT_SBOM_SCAN_STAGE", "BUILDKIT_SBOM_SCAN_CONTEXT"
 
 
-def generator_request(options: BuildOptions, build_platform: OciPlatform) -> ImageRequest:
+def create_generator_request(options: BuildOptions, build_platform: OciPlatform) -> ImageRequest:
     """Return the request for the scanner image, which runs natively. Errors: DockerfileError."""
     try:
         reference = parse_normalized(options.sbom_generator).with_default_tag()
@@ -67,12 +67,14 @@ def plan_sbom_scan(
     variables = {
         **get_variables(config),
         "BUILDKIT_SCAN_DESTINATION": SBOM_OUTPUT_DIR,
-        "BUILDKIT_SCAN_SOURCE": f"{_CORE}/{MAIN_SBOM_NAME}",
-        **({"BUILDKIT_SCAN_SOURCE_EXTRAS": _EXTRAS} if extras else {}),
+        "BUILDKIT_SCAN_SOURCE": f"{_MAIN_SCAN_DIR}/{MAIN_SBOM_NAME}",
+        **({"BUILDKIT_SCAN_SOURCE_EXTRAS": _EXTRA_SCAN_DIR} if extras else {}),
     }
     rootfs: Source = StepFiles(target.rootfs_step) if target.rootfs_step else InlineFiles(())
-    bind_mounts = {f"{_CORE}/{MAIN_SBOM_NAME}": rootfs}
-    bind_mounts |= {f"{_EXTRAS}/{MAIN_SBOM_NAME}-{name}": source for name, source in extras.items()}
+    bind_mounts = {f"{_MAIN_SCAN_DIR}/{MAIN_SBOM_NAME}": rootfs}
+    bind_mounts |= {
+        f"{_EXTRA_SCAN_DIR}/{MAIN_SBOM_NAME}-{name}": source for name, source in extras.items()
+    }
     command = RunCommand(
         arguments=args,
         environment=tuple(f"{name}={value}" for name, value in variables.items()),

@@ -25,8 +25,8 @@ class PlatformScope:
     """The inputs for planning one target platform.
 
     `arguments` are the global ARGs, which a stage must redeclare to use. `linter` collects
-    warnings. `ignored` holds the paths that the client does not send. All platforms of a build
-    share one `budget`.
+    warnings. `ignored` holds the paths that `.dockerignore` excludes. `budget` limits the memory
+    that planning may use, and is shared by all platforms of a build.
     """
 
     dockerfile: Dockerfile

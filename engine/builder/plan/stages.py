@@ -11,7 +11,7 @@ from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.instructions import Copy, Dockerfile, Instruction, Run, Stage
 from engine.builder.dockerfile.suggest import suggest
-from engine.builder.plan.resolve_name import Origin, find_named_context, resolve_external_name
+from engine.builder.plan.resolve_name import FromTarget, find_named_context, resolve_external_name
 from engine.builder.plan.scope import PlatformScope
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import parse_platform
@@ -31,7 +31,7 @@ class ResolvedStage:
     stage: Stage
     label: str
     platform: OciPlatform
-    base: Origin
+    base: FromTarget
     instructions: tuple[Instruction, ...]
     is_replaced: bool = False
 
@@ -92,7 +92,7 @@ def _resolve_stage(
     return ResolvedStage(
         number=number,
         stage=stage,
-        label=(stage.alias or f"stage-{number}") if _has_labels(scope.dockerfile) else "",
+        label=(stage.alias or f"stage-{number}") if _shows_stage_labels(scope.dockerfile) else "",
         platform=platform,
         base=base,
         instructions=() if is_replaced else stage.instructions,
@@ -100,8 +100,10 @@ def _resolve_stage(
     )
 
 
-def _has_labels(dockerfile: Dockerfile) -> bool:
-    """Return whether step names include the stage. Only a single self-contained stage omits it.
+def _shows_stage_labels(dockerfile: Dockerfile) -> bool:
+    """Return whether step names are prefixed with their stage, as in `[build 2/4]`.
+
+    The prefix is omitted only if there is a single stage, and it uses no `--from`.
 
     BuildKit also counts mounted images and caches as stages.
     """

@@ -30,6 +30,7 @@ from engine.builder.plan.steps import (
 from engine.core.images.image_config import History, ImageConfigFile
 
 _COMMENT = "buildkit.dockerfile.v0"
+_POINTER_BYTES = 8  # the cost of copying a reference to a history entry
 _STEP_BYTES = 1024  # estimated memory per step, charged to the expansion budget
 
 
@@ -37,6 +38,8 @@ _STEP_BYTES = 1024  # estimated memory per step, charged to the expansion budget
 class StageState:
     """The planner's state for one stage. Each instruction takes a state and returns the next.
 
+    planned: the final states of earlier stages, by index.
+    resolved: this stage's FROM, with its base and platform resolved.
     variables: the environment of a RUN, which has both the ENV and the ARG values.
     arguments: the names of the stage's ARGs.
     environment: the ENV values only.
@@ -91,7 +94,7 @@ class StageState:
         return expanded
 
     def with_history(self, text: str, *, has_layer: bool = False) -> StageState:
-        """Return the state with one more entry in the image's history."""
+        """Append an entry to the image's history in place, and return this state."""
         self.scope.budget.charge_strings([text])
         entry = History(created_by=text, comment=_COMMENT, empty_layer=not has_layer)
         self.history.append(entry)
@@ -105,7 +108,10 @@ class StageState:
         return replace(self, image=structs.replace(self.image, config=config, history=history))
 
     def _charge_for_stage(self, config: ContainerConfig, history_length: int) -> None:
-        """Charge for the data that each stage copies from its base. Errors: BudgetExceeded."""
+        """Charge the expansion budget for the data that a stage copies from its base.
+
+        Errors:  BudgetExceeded.
+        """
         self.scope.budget.charge_strings(config.Env or ())
         entries = [
             config.Labels,
@@ -115,7 +121,8 @@ class StageState:
             self.arguments,
         ]
         self.scope.budget.charge(
-            ITEM_BYTES * sum(len(items or ()) for items in entries) + 8 * history_length
+            ITEM_BYTES * sum(len(items or ()) for items in entries)
+            + _POINTER_BYTES * history_length
         )
 
     def with_config(self, config: ContainerConfig) -> StageState:

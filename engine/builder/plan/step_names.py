@@ -1,4 +1,4 @@
-"""Step names in BuildKit's format: `[build 2/4] RUN make`."""
+"""Format step names as BuildKit does, for example `[build 2/4] RUN make`."""
 
 from __future__ import annotations
 
@@ -73,6 +73,6 @@ def _format_run_command(
 
     heredoc = find_script_heredoc(run)
     if heredoc is not None:
-        first, more, _ = heredoc.content.strip().partition("\n")
-        text = f"{text} ({first.rstrip()}{'...' if more else ''})"
+        first_line, newline, _ = heredoc.content.strip().partition("\n")
+        text = f"{text} ({first_line.rstrip()}{'...' if newline else ''})"
     return _VARIABLE.sub(substitute, text)

@@ -44,6 +44,7 @@ def apply_unset(state: StageState, instruction: Unset) -> StageState:
             raise InvalidArgument("VOLUME specified can not be an empty string")
         raise InvalidArgument(f"{instruction.name} --unset names can not be blank")
     removed = set(names)
+    # The entries are copied below, so charge their approximate cost to the expansion budget.
     state.scope.budget.charge(
         4 * sum(len(items or ()) for items in (config.Env, config.Labels, config.Volumes))
     )

@@ -12,7 +12,7 @@ _MAX_BUILD_LOG_BYTES = 128 << 20
 
 
 class ProgressJournal:
-    """An append-only list of progress events. Each follower reads it from the start."""
+    """An append-only list of progress events. Each subscriber reads it from the start."""
 
     def __init__(self) -> None:
         self._events: list[ProgressEvent] = []
@@ -22,14 +22,14 @@ class ProgressJournal:
         self._total_log_bytes = 0
 
     def add(self, event: ProgressEvent) -> None:
-        """Append an event and wake the followers."""
+        """Append an event and wake the subscribers."""
         if isinstance(event, VertexLog) and not self._admit_log(event):
             return
         self._events.append(event)
         self._changed.notify()
 
     def close(self) -> None:
-        """Close the journal. Followers stop after they have read the remaining events."""
+        """Close the journal. Subscribers stop after they have read the remaining events."""
         self._is_closed = True
         self._changed.notify()
 

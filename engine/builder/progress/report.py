@@ -15,7 +15,7 @@ from engine.builder.progress.journal import ProgressJournal
 _UPDATE_INTERVAL_NS = 100_000_000
 
 
-def vertex_id(name: str) -> str:
+def compute_vertex_id(name: str) -> str:
     """Return a stable digest for an internal vertex, which is not a step of the plan."""
     return f"sha256:{hashlib.sha256(name.encode()).hexdigest()}"
 

@@ -1,9 +1,9 @@
-"""Create missing mount points outside of a step's snapshot.
+"""Create the missing mount points of a RUN step without adding them to its layer.
 
 The runtime would create them in the snapshot, and they would end up in the layer. So they are
-created in a separate directory, which is mounted between the layers and the upper directory. It
-also holds their parents, with the attributes that they have in the rootfs, because overlayfs shows
-the attributes of the topmost directory.
+created in a separate directory, which is mounted between the layers and the upper directory. This
+stub directory also holds their parent directories. Those get the owner and mode that they have in
+the rootfs, because overlayfs shows the attributes of the topmost directory.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from engine.adapters.openat2 import open_in_root
 from engine.adapters.tree_copy import copy_metadata
 
 _MAX_SYMLINKS = 40
-_MODE = 0o755
-_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_DIRECTORY_MODE = 0o755
+_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,16 +41,16 @@ def create_mount_points(
     root_fd = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         for mount_point in mount_points:
-            existing, missing = _resolve(root_fd, mount_point.path)
+            existing, missing = _resolve_path(root_fd, mount_point.path)
             if missing:
-                stub_dir.mkdir(mode=_MODE, exist_ok=True)
-                _create(root_fd, stub_dir, existing, missing, mount_point, owner)
+                stub_dir.mkdir(mode=_DIRECTORY_MODE, exist_ok=True)
+                _create_stub(root_fd, stub_dir, existing, missing, mount_point, owner)
     finally:
         os.close(root_fd)
     return stub_dir.exists()
 
 
-def _resolve(root_fd: int, path: str) -> tuple[list[str], list[str]]:
+def _resolve_path(root_fd: int, path: str) -> tuple[list[str], list[str]]:
     """Resolve the symlinks in a path; return its existing components and its missing ones.
 
     A path through a file or a symlink loop has no missing components: the runtime rejects it later.
@@ -88,7 +88,7 @@ def _resolve(root_fd: int, path: str) -> tuple[list[str], list[str]]:
     return existing, []
 
 
-def _create(
+def _create_stub(
     root_fd: int,
     stub_dir: Path,
     existing: Sequence[str],
@@ -107,8 +107,8 @@ def _create(
     for name in missing[: len(missing) - mount_point.is_file]:
         current /= name
         if not current.exists():
-            current.mkdir(mode=_MODE)
-            current.chmod(_MODE)
+            current.mkdir(mode=_DIRECTORY_MODE)
+            current.chmod(_DIRECTORY_MODE)
             os.chown(current, *owner)
     if mount_point.is_file:
         fd = os.open(current / missing[-1], os.O_CREAT | os.O_CLOEXEC, 0o644)
@@ -117,8 +117,8 @@ def _create(
 
 
 def _copy_attributes(root_fd: int, path: str, directory: Path) -> None:
-    source = open_in_root(root_fd, path, _DIRECTORY)
-    target = os.open(directory, _DIRECTORY)
+    source = open_in_root(root_fd, path, _DIRECTORY_FLAGS)
+    target = os.open(directory, _DIRECTORY_FLAGS)
     try:
         copy_metadata(source, target, os.fstat(source))
     finally:

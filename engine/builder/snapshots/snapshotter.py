@@ -43,8 +43,8 @@ class StepSnapshotter(OverlaySnapshotter):
 
     This is a subclass because builds, images and containers share one layer directory. A layer in
     use by any of them must not be removed, and a rename must not race with a mount, so they need
-    one index of layers and one lock. The base class's underscored members are therefore its
-    protected interface, and this class is their only outside user.
+    one index of layers and one lock. This class therefore uses the protected members of its
+    base class.
     """
 
     async def create_snapshot(
@@ -193,7 +193,7 @@ class StepSnapshotter(OverlaySnapshotter):
         detach(snapshot_dir / "merged")
         staging = new_staging_path(self._layers)
         staging.mkdir(mode=0o700)
-        (staging / "unlisted").touch()  # overlayfs has set all directory attributes
+        (staging / "unlisted").touch()  # marker: all directory attributes in this layer are final
         (snapshot_dir / "upper").rename(staging / "diff")
         try:
             self._link_by_chain[layer_id] = self._commit(staging, layer_id)

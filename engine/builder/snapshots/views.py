@@ -13,10 +13,10 @@ from engine.builder.fileops.file_tree import FileTree
 @asynccontextmanager
 async def view_layers(env: BuildEnv, chain: Sequence[str]) -> AsyncIterator[FileTree]:
     """Yield a read-only mount of a layer chain. Errors: NotFound (a layer), Internal."""
-    key = new_id()
-    view = await env.pins.create_mount_point(key, 0)
+    mount_id = new_id()
+    view = await env.pins.create_mount_point(mount_id, 0)
     try:
         async with env.snapshotter.open_layers(env.cache.disk_names(chain), view) as directories:
             yield FileTree(view, tuple(reversed(directories)))
     finally:
-        await env.pins.release(key)
+        await env.pins.release(mount_id)

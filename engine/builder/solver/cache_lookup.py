@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from engine.builder.cache.core.keys import (
     RunEnvironment,
     compute_cache_key,
-    inline_digest,
-    layers_digest,
+    compute_inline_digest,
+    compute_layers_digest,
     list_inputs,
 )
 from engine.builder.cache.record import LayerChain, StepRecord
@@ -77,7 +77,7 @@ async def find_cached(job: BuildJob, query: CacheQuery) -> StepRecord | None:
     if record is not None or not query.sources:
         return record
     candidate = cache.find(query.keys[1])
-    if candidate is None or not _has_sources(job, candidate):
+    if candidate is None or not _has_source_layers(job, candidate):
         return None
     parts = [part for part in list_inputs(query.step.action) if isinstance(part.source, StepFiles)]
     with cache.hold([candidate.id, *(layer for chain in candidate.sources for layer in chain)]):
@@ -109,9 +109,9 @@ async def _digest_input(
     """Return the digest that represents one input in the cache key."""
     match part.source:
         case StepFiles(step=source_step):
-            return layers_digest(results[source_step])
+            return compute_layers_digest(results[source_step])
         case InlineFiles():
-            return inline_digest(part.source)
+            return compute_inline_digest(part.source)
         case _:
             files = await job.open_source(part.source)
             is_archive = job.options.context_kind is ContextKind.ARCHIVE
@@ -137,7 +137,7 @@ async def _hash_files(
     )
 
 
-def _has_sources(job: BuildJob, record: StepRecord) -> bool:
+def _has_source_layers(job: BuildJob, record: StepRecord) -> bool:
     """Return whether the layers that a cached step read still exist."""
     layers = [layer for chain in record.sources for layer in chain]
     has_layer = job.env.images.snapshotter.has_layer

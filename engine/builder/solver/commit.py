@@ -28,7 +28,7 @@ async def commit_layer(job: BuildJob, snapshot_id: str, query: CacheQuery) -> St
         keys=query.keys,
         parents=[] if is_linked else list(query.parents),
         sources=[list(chain) for chain in query.sources],
-        size=-1,
+        size=-1,  # unknown until `write_records` measures it
         created_ns=now,
         used_ns=now,
     )

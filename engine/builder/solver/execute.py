@@ -55,12 +55,12 @@ async def _run_action(
             )
         case CopyFiles() as copy:
             await _copy(job, snapshot_id, query.parents, copy, results)
-        case MakeDirectory() as directory:
+        case MakeDirectory() as mkdir:
             layer = await env.snapshotter.create_unmounted(
                 snapshot_id, env.cache.disk_names(query.parents)
             )
-            ids = env.settings.current.id_maps
-            await env.files.make_directory(directory, layer, ids)
+            id_maps = env.settings.current.id_maps
+            await env.files.make_directory(mkdir, layer, id_maps)
         case UseImage():
             raise AssertionError("a base image is not executed")
 

@@ -20,7 +20,7 @@ from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.progress.events import Vertex
 from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import report_step, vertex_id
+from engine.builder.progress.report import compute_vertex_id, report_step
 from engine.builder.requests import CacheEntry
 from engine.builder.sources.base_images import PullProgress
 from engine.builder.sources.blob_stores import (
@@ -37,7 +37,7 @@ from engine.images.release import release
 
 @dataclass(frozen=True, slots=True)
 class _ImportedLayer:
-    """A layer that an imported cache contains, and its location."""
+    """A layer in an imported cache: its cache record, its store and its blob."""
 
     step: ExportedStep
     store: RemoteBlobStore
@@ -64,21 +64,21 @@ class ImportedCache:
         The layer is used only if it was built on the same parent layers.
         """
         imported = self._layers.get(key)
-        chains = self._get_chain_ids(parents)
-        if imported is None or list(parents) != imported.step.parents or chains is None:
+        parent_chain_ids = self._get_chain_ids(parents)
+        if imported is None or list(parents) != imported.step.parents or parent_chain_ids is None:
             return None
         title = f"importing layer of {name}"
-        vertex = Vertex(id=vertex_id(f"{title} {key}"), name=title)
+        vertex = Vertex(id=compute_vertex_id(f"{title} {key}"), name=title)
         try:
             with report_step(self._journal, self._images.clock.now_ns, vertex):
-                return await self._fetch(imported, parents, chains, vertex.id)
+                return await self._fetch(imported, parents, parent_chain_ids, vertex.id)
         except SkepError:
             return None  # the failure was reported, and the step can still be executed
 
     async def _load(self, entry: CacheEntry) -> None:
         location = entry.attributes.get("ref") or entry.attributes.get("src") or entry.kind
         name = f"importing cache manifest from {location}"
-        vertex = Vertex(id=vertex_id(name), name=name)
+        vertex = Vertex(id=compute_vertex_id(name), name=name)
         try:
             with report_step(self._journal, self._images.clock.now_ns, vertex):
                 await self._read(entry)
@@ -136,24 +136,28 @@ class ImportedCache:
     def _get_chain_ids(self, parents: Sequence[str]) -> list[str] | None:
         """Return the layers' chain IDs, or None if a layer has never been part of an image."""
         records = [self._env.cache.get(layer) for layer in parents]
-        chains = [
+        parent_chain_ids = [
             record.chain_id if record else layer
             for record, layer in zip(records, parents, strict=True)
         ]
-        return chains if all(chains) else None
+        return parent_chain_ids if all(parent_chain_ids) else None
 
     async def _fetch(
-        self, imported: _ImportedLayer, parents: Sequence[str], chains: Sequence[str], step: str
+        self,
+        imported: _ImportedLayer,
+        parents: Sequence[str],
+        parent_chain_ids: Sequence[str],
+        step: str,
     ) -> StepRecord:
         images, exported = self._images, imported.step
-        parent = chains[-1] if chains else None
-        chain = chain_id(parent, exported.diff_id)
+        parent = parent_chain_ids[-1] if parent_chain_ids else None
+        layer_chain_id = chain_id(parent, exported.diff_id)
         plan = LayerPlan(
-            blob=imported.blob, diff_id=exported.diff_id, chain_id=chain, parent=parent,
+            blob=imported.blob, diff_id=exported.diff_id, chain_id=layer_chain_id, parent=parent,
             unpacked=False, fetched=False,
         )  # fmt: skip
         progress = PullProgress(self._journal, images.clock.now_ns, step)
-        with images.store.holding([imported.blob.digest, chain, *chains]):
+        with images.store.holding([imported.blob.digest, layer_chain_id, *parent_chain_ids]):
             layer = await imported.store.fetch_layer(plan, progress)
             now = images.clock.now_ns()
             record = StepRecord(

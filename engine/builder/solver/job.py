@@ -21,9 +21,9 @@ from engine.builder.solver.import_cache import ImportedCache
 class BuildJob:
     """One running build.
 
-    `open_source` returns the files of a source other than a step; they stay valid until the build
-    ends. `imported_cache` holds the caches of `--cache-from`. `used_layers` are protected from
-    pruning until the job ends.
+    `open_source` returns the files of a local context, download, Git checkout or here-document.
+    They stay valid until the build ends. `imported_cache` holds the caches of `--cache-from`.
+    `used_layers` are protected from pruning until the job ends.
     """
 
     env: BuildEnv

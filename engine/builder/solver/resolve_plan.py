@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 CHECK_ARG = "BUILDKIT_DOCKERFILE_CHECK"
 """The build arg that configures the build checks; it overrides the `# check=` directive."""
-_MAX_QUOTED_BYTES = 4 << 20  # total size of the Dockerfile copies attached to warnings
+_MAX_ATTACHED_SOURCE_BYTES = 4 << 20  # total size of the Dockerfile copies attached to warnings
 
 
 async def plan_with_images(
@@ -63,7 +63,7 @@ def report_lint_warnings(
     """Send the lint warnings to the client. Errors: DockerfileError, if they fail the build."""
     for number, warning in enumerate(linter.warnings, 1):
         event = to_vertex_warning(warning, definition.dockerfile, definition.step)
-        # Each warning carries the whole Dockerfile, for the client to quote.
-        is_quoted = number * len(event.source) <= _MAX_QUOTED_BYTES
-        journal.add(event if is_quoted else replace(event, source=b"", lines=()))
+        # Each warning carries the whole Dockerfile, so that the client can show an excerpt.
+        includes_source = number * len(event.source) <= _MAX_ATTACHED_SOURCE_BYTES
+        journal.add(event if includes_source else replace(event, source=b"", lines=()))
     linter.raise_if_error(definition.dockerfile)

@@ -18,7 +18,11 @@ _MIN_CONCURRENCY = 4
 
 @dataclass(slots=True)
 class _RunningStep:
-    """A running step. `outcome` is None after a cancellation or a build-specific error."""
+    """A running step, and the builds that wait for it.
+
+    `outcome` stays None if the step was cancelled, or failed with an error that is specific to the
+    build that ran it. `backlog` holds the output so far, as (stream number, bytes).
+    """
 
     finished: asyncio.Event = field(default_factory=asyncio.Event)
     outcome: StepRecord | StepFailed | None = None
@@ -74,7 +78,7 @@ class RunningSteps:
 
         If the build that runs the step is cancelled, the next waiting build takes over.
 
-        Errors:  StepFailed is raised in all waiting builds, other errors only in the running one.
+        Errors:  StepFailed in all waiting builds. Other errors reach only the caller of `work`.
         """
         while (running := self._running.get(key)) is not None:
             for stream, content in running.backlog:

@@ -68,7 +68,7 @@ async def _solve_step(state: _SolveState, step: BuildStep) -> None:
     for dependency in _list_dependencies(step):
         await state.finished[dependency].wait()
     try:
-        state.results[step.id] = await _get_layers(state, step)
+        state.results[step.id] = await _load_or_execute(state, step)
     except DockerfileError as error:
         error.lines = error.lines or (step.lines,)
         raise
@@ -78,7 +78,8 @@ async def _solve_step(state: _SolveState, step: BuildStep) -> None:
     await write_records(state.job.env)
 
 
-async def _get_layers(state: _SolveState, step: BuildStep) -> LayerChain:
+async def _load_or_execute(state: _SolveState, step: BuildStep) -> LayerChain:
+    """Return the layer chain of a step, executing the step on a cache miss."""
     job, parents = state.job, state.results[step.base] if step.base else ()
     vertex = _to_vertex(step)
     if isinstance(step.action, UseImage):

@@ -7,14 +7,14 @@ from collections.abc import Callable, Mapping, Sequence
 
 from api.errors import NoSuchImage, NotFound, SkepError
 from api.references import parse_normalized
-from engine.builder.cache.core.keys import layers_digest
+from engine.builder.cache.core.keys import compute_layers_digest
 from engine.builder.client import BuildClient
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
 from engine.builder.plan.steps import BaseImage, ImageRequest
 from engine.builder.progress.events import Vertex, VertexStatus
 from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import report_step, vertex_id
+from engine.builder.progress.report import compute_vertex_id, report_step
 from engine.builder.requests import BuildRequest, BuiltImage
 from engine.builder.sources.credentials import get_registry_auth
 from engine.builder.sources.oci_layout import OCI_LAYOUT_SCHEME, fetch_from_layout
@@ -75,7 +75,7 @@ class BaseImages:
         if request.reference.startswith(_INPUT):
             return _image_from_input(self._request.inputs, request.reference.removeprefix(_INPUT))
         name = f"[internal] load metadata for {request.reference}"
-        step = vertex_id(name)
+        step = compute_vertex_id(name)
         with report_step(self._journal, self._images.clock.now_ns, Vertex(id=step, name=name)):
             if request.reference.startswith(OCI_LAYOUT_SCHEME):
                 progress = PullProgress(self._journal, self._images.clock.now_ns, step)
@@ -117,13 +117,13 @@ class BaseImages:
 
 
 def release_base_image(env: BuildEnv, image: ImageRecord) -> None:
-    """Release a base image; delete its layers and blobs if it was removed meanwhile."""
+    """Release a base image. If it was removed during the build, delete its layers and blobs."""
     env.cache.release_base(image)
     if image not in env.cache.bases and env.images.store.find(image.id) is None:
-        env.live.spawn(_delete_leftovers(env, image), f"base:{image.id}")
+        env.live.spawn(_delete_image_content(env, image), f"base:{image.id}")
 
 
-async def _delete_leftovers(env: BuildEnv, image: ImageRecord) -> None:
+async def _delete_image_content(env: BuildEnv, image: ImageRecord) -> None:
     await release(env.images, image.blobs, image.chain_ids[::-1])
 
 
@@ -173,7 +173,7 @@ def _image_from_input(inputs: Mapping[str, BuiltImage], key: str) -> BaseImage:
     built = inputs[key]
     return BaseImage(
         reference=f"{_INPUT}{key}",
-        digest=layers_digest(built.layers),
+        digest=compute_layers_digest(built.layers),
         chain_ids=built.layers,
         config=built.target.config,
     )

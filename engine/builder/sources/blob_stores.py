@@ -21,7 +21,7 @@ from engine.ports.storage import Layer
 
 @dataclass(frozen=True, slots=True)
 class RemoteBlobStore:
-    """A remote store of blobs, and the `reference` of a manifest in it.
+    """A registry repository or a client's content store, and a manifest `reference` in it.
 
     `images.registry` points to the store, so that pull and push also work for a client's store.
     """

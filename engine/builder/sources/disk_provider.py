@@ -47,7 +47,7 @@ class DiskSourceProvider:
         self._downloader: HttpDownloader | None = None
         self._git = GitSource(self._cache)
 
-    async def inline(self, source: InlineFiles) -> SourceLease:
+    async def write_inline_files(self, source: InlineFiles) -> SourceLease:
         """Provide here-documents as files."""
         staging = await finish_in_thread(self._write_heredocs, source)
         root = staging / "files"
@@ -73,7 +73,7 @@ class DiskSourceProvider:
         """Provide the checkout of a commit."""
         return await self._git.acquire(url, credentials)
 
-    async def context(
+    async def fetch_context(
         self,
         url: str,
         dockerfile: str,
@@ -114,7 +114,7 @@ class DiskSourceProvider:
         return self._cache.list_cached()
 
     def remove(self, ids: Sequence[str]) -> None:
-        """Delete cached sources, except those in use."""
+        """Delete cached sources, skipping any that are in use."""
         self._cache.remove(ids)
 
     def close(self) -> None:

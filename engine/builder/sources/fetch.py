@@ -20,7 +20,7 @@ from engine.builder.plan.git_url import GitUrl, is_http_url, parse_git_url
 from engine.builder.plan.steps import GitFiles, InlineFiles, RemoteFile
 from engine.builder.progress.events import Vertex, VertexStatus
 from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import report_step, vertex_id
+from engine.builder.progress.report import compute_vertex_id, report_step
 from engine.builder.sources.provider import (
     DownloadProgress,
     GitCredentials,
@@ -36,7 +36,7 @@ _GIT_USER = "x-access-token"  # the user name that Git hosts expect with a token
 
 
 class SourceFetcher:
-    """Fetches each source once, when a step first reads it, and holds it until `close`.
+    """Fetches each source once, when a step first reads it, and keeps it until `close`.
 
     `digests` maps the URL of each remote source to its digest.
     """
@@ -76,7 +76,7 @@ class SourceFetcher:
             authorization = await self._get_http_authorization(url)
             return await self._download_with_progress(
                 title,
-                lambda progress: sources.context(
+                lambda progress: sources.fetch_context(
                     url, dockerfile, progress, authorization, owner=owner
                 ),
             )
@@ -102,7 +102,7 @@ class SourceFetcher:
         sources = self._env.sources
         match source:
             case InlineFiles():
-                return await sources.inline(source)
+                return await sources.write_inline_files(source)
             case RemoteFile():
                 authorization = await self._get_http_authorization(source.url)
                 return await self._download_with_progress(
@@ -114,15 +114,15 @@ class SourceFetcher:
                     source.url, keeps_git_dir=source.keep_git_dir, checksum=source.checksum
                 )
                 title = f"[internal] load git source {redact_credentials(source.url)}"
-                with report_step(self._journal, self._now_ns, _internal_vertex(title)):
-                    async with self._git_credentials(git_url) as credentials:
+                with report_step(self._journal, self._now_ns, _create_internal_vertex(title)):
+                    async with self._open_git_credentials(git_url) as credentials:
                         return await sources.clone(git_url, credentials)
 
     async def _download_with_progress(
         self, title: str, fetch: Callable[[DownloadProgress], Awaitable[SourceLease]]
     ) -> SourceLease:
         """Run a download as a vertex, and report its progress."""
-        step = _internal_vertex(title)
+        step = _create_internal_vertex(title)
         line = VertexStatus(id="downloading", step=step.id, started_ns=self._now_ns())
 
         def report(current: int, total: int) -> None:
@@ -139,7 +139,7 @@ class SourceFetcher:
             return await fetch(report)
 
     @asynccontextmanager
-    async def _git_credentials(self, git_url: GitUrl) -> AsyncIterator[GitCredentials]:
+    async def _open_git_credentials(self, git_url: GitUrl) -> AsyncIterator[GitCredentials]:
         """Yield the client's credentials for a repository: its SSH agent, or a secret."""
         async with AsyncExitStack() as stack:
             if git_url.remote.startswith(("http://", "https://")):
@@ -192,5 +192,5 @@ class SourceFetcher:
         return await stack.enter_async_context(listener)
 
 
-def _internal_vertex(title: str) -> Vertex:
-    return Vertex(id=vertex_id(title), name=title)
+def _create_internal_vertex(title: str) -> Vertex:
+    return Vertex(id=compute_vertex_id(title), name=title)

@@ -28,17 +28,17 @@ from engine.adapters.worker_launcher import (
 )
 from engine.builder.plan.git_url import (
     GitUrl,
+    compute_url_cache_key,
     is_commit_prefix,
     resolve_commit,
     resolve_ref,
-    url_cache_key,
 )
 from engine.builder.sources.provider import GitCredentials, SourceLease
 from engine.builder.sources.source_cache import SourceCache, SourceMetadata
 
 _KIND = "source.git.checkout"
 _MAX_THREADS = 4
-_SETTINGS = {
+_GIT_CONFIG = {
     "advice.detachedHead": "false",
     "core.fsmonitor": "false",
     "core.hooksPath": "/dev/null",
@@ -74,7 +74,11 @@ class GitNotInstalled(Unsupported):
 
 @dataclass(frozen=True, slots=True)
 class _Revision:
-    """A commit, the full name of the ref that resolved to it, and the ref's (tag) object ID."""
+    """A resolved Git ref.
+
+    `ref` is its full name. `tag_object` is the object that it points to directly, which differs
+    from `commit` for an annotated tag.
+    """
 
     commit: str
     ref: str = ""
@@ -96,7 +100,7 @@ class GitSource:
         revision = _Revision(url.commit)
         # Skip `ls-remote` if this ref and commit were verified before: the cache key includes both.
         is_pinned = url.commit and (
-            url.ref == url.commit or self._cache.find(_cache_key(url, url.commit))
+            url.ref == url.commit or self._cache.find(_compute_cache_key(url, url.commit))
         )
         if not is_pinned:
             revision = await run_with_processes(
@@ -107,7 +111,7 @@ class GitSource:
             object_id.startswith(url.checksum) for object_id in (commit, revision.tag_object)
         ):
             raise InvalidArgument(f"expected checksum to match {url.checksum}, got {commit}")
-        key = _cache_key(url, commit)
+        key = _compute_cache_key(url, commit)
         async with self._locks.setdefault(key, asyncio.Lock()):
             if self._cache.find(key) is None:
                 await self._check_out(key, revision, url, credentials)
@@ -131,7 +135,7 @@ class GitSource:
 
             def work(processes: ProcessRunner) -> int:
                 _GitCli(processes, url, credentials).check_out(revision, files)
-                return _disk_usage(files)
+                return _measure_disk_usage(files)
 
             size = await run_with_processes(self._executor, work)
             name = f"git snapshot for {redact_credentials(url.remote)}#{revision.commit}"
@@ -223,26 +227,26 @@ class _GitCli:
         return output.decode(errors="replace")
 
 
-def _cache_key(url: GitUrl, commit: str) -> str:
+def _compute_cache_key(url: GitUrl, commit: str) -> str:
     """Return the cache key of a checkout."""
     flags = f"{url.keeps_git_dir:d}{url.has_submodules:d}"
     ref = f" ref={url.ref}" if url.keeps_git_dir or url.checksum else ""
-    return f"git {url_cache_key(url.remote)} {commit} {flags}{ref}"
+    return f"git {compute_url_cache_key(url.remote)} {commit} {flags}{ref}"
 
 
 def _build_git_environment(remote: str, credentials: GitCredentials) -> dict[str, str]:
     """Return the complete environment for `git`."""
-    settings = dict(_SETTINGS)
+    settings = dict(_GIT_CONFIG)
     if remote.startswith(("http://", "https://")):
         parts = urlsplit(remote)
         # Scope the credentials to this server: submodules may be on other hosts.
         origin = f"{parts.scheme}://{parts.netloc}/"
-        public = strip_credentials(origin)
-        if public != origin:
+        public_origin = strip_credentials(origin)
+        if public_origin != origin:
             # Git adds the credentials when it connects, and so never writes them into `.git`.
-            settings[f"url.{origin}.insteadOf"] = public
+            settings[f"url.{origin}.insteadOf"] = public_origin
         if credentials.header:
-            settings[f"http.{public}.extraHeader"] = credentials.header
+            settings[f"http.{public_origin}.extraHeader"] = credentials.header
     agent = str(credentials.agent) if credentials.agent else "none"
     options = {
         "BatchMode": "yes", "StrictHostKeyChecking": "accept-new", "LogLevel": "ERROR",
@@ -281,7 +285,7 @@ def _resolve_subdir(root: Path, subdir: str) -> str:
         os.close(root_fd)
 
 
-def _disk_usage(directory: Path) -> int:
+def _measure_disk_usage(directory: Path) -> int:
     return sum(
         os.lstat(os.path.join(parent, name)).st_size
         for parent, _, names in os.walk(directory)

@@ -24,7 +24,7 @@ from api.trust import allow_partial_chain
 from api.url_credentials import redact_credentials
 from engine.adapters.registry.registry_download import BlobFile
 from engine.adapters.registry.registry_session import translate_errors
-from engine.builder.plan.git_url import url_cache_key
+from engine.builder.plan.git_url import compute_url_cache_key
 from engine.builder.plan.steps import RemoteFile
 from engine.builder.sources.provider import DownloadProgress, SourceLease
 from engine.builder.sources.source_cache import SourceCache, SourceMetadata
@@ -38,6 +38,7 @@ _UNNAMED = "__unnamed__"
 _MODE = 0o600
 _REDIRECTS = frozenset({301, 302, 303, 307, 308})
 _MAX_REDIRECTS = 10
+_MAX_NAME_BYTES = 255  # NAME_MAX
 _SECOND_NS = 1_000_000_000
 
 
@@ -66,7 +67,7 @@ class HttpDownloader:
             raise InvalidArgument(
                 f"unsupported checksum {checksum[:100]!r}: must be sha256:<64 hex digits>"
             )
-        key = f"http {url_cache_key(source.url)}"
+        key = f"http {compute_url_cache_key(source.url)}"
         async with self._locks.setdefault(key, asyncio.Lock()):
             cached = self._cache.find(key)
             if cached is None or not checksum or cached.digest != checksum:
@@ -94,7 +95,7 @@ class HttpDownloader:
             async with (
                 session,
                 await self._get(
-                    session, source.url, _conditional_headers(cached), authorization
+                    session, source.url, _build_conditional_headers(cached), authorization
                 ) as response,
             ):
                 if response.status == HTTPStatus.NOT_MODIFIED and cached is not None:
@@ -116,7 +117,7 @@ class HttpDownloader:
         target = url
         for _ in range(_MAX_REDIRECTS + 1):
             request_url, request_headers = exact_url(target), dict(headers)
-            if authorization and _may_authorize(exact_url(url), request_url):
+            if authorization and _may_send_credentials(exact_url(url), request_url):
                 request_url, request_headers["Authorization"] = (
                     request_url.with_user(None),
                     authorization,
@@ -125,7 +126,7 @@ class HttpDownloader:
                 request_url,
                 headers=request_headers,
                 proxy=proxy_for(read_proxies(os.environ), target) or None,
-                ssl=await self._tls_context() if request_url.scheme == "https" else True,
+                ssl=await self._get_tls_context() if request_url.scheme == "https" else True,
                 allow_redirects=False,
             )
             if response.status not in _REDIRECTS or "Location" not in response.headers:
@@ -137,7 +138,7 @@ class HttpDownloader:
             f"stopped after {_MAX_REDIRECTS} redirects"
         )
 
-    async def _tls_context(self) -> ssl.SSLContext:
+    async def _get_tls_context(self) -> ssl.SSLContext:
         if self._tls is None:
             self._tls = await asyncio.to_thread(ssl.create_default_context)
             allow_partial_chain(self._tls)
@@ -155,7 +156,7 @@ class HttpDownloader:
             raise _too_large_error(source.url, self._max_bytes)
         staging = await asyncio.to_thread(self._cache.create_staging)
         try:
-            path = staging / "files" / _file_name(source.url)
+            path = staging / "files" / _derive_file_name(source.url)
             stream = _HashingStream(response.content.iter_any())
             async with BlobFile.open(
                 path, self._max_bytes, lambda size: progress(size, content_length or 0)
@@ -190,14 +191,16 @@ class _HashingStream:
             yield chunk
 
 
-def _may_authorize(first: URL, target: URL) -> bool:
+def _may_send_credentials(original: URL, target: URL) -> bool:
     """Return whether a redirect may get credentials: same origin, or an upgrade to HTTPS."""
-    is_upgrade = target.scheme == "https" and target.is_default_port() and first.is_default_port()
-    is_same = (target.scheme, target.port) == (first.scheme, first.port)
-    return target.host == first.host and (is_same or is_upgrade)
+    is_upgrade = (
+        target.scheme == "https" and target.is_default_port() and original.is_default_port()
+    )
+    is_same = (target.scheme, target.port) == (original.scheme, original.port)
+    return target.host == original.host and (is_same or is_upgrade)
 
 
-def _conditional_headers(cached: SourceMetadata | None) -> Mapping[str, str]:
+def _build_conditional_headers(cached: SourceMetadata | None) -> Mapping[str, str]:
     """Return the headers that revalidate a cached file."""
     if cached is None:
         return {}
@@ -225,10 +228,14 @@ def _verify_checksum(digest: str, source: RemoteFile) -> None:
         raise ChecksumMismatch(digest, source.checksum)
 
 
-def _file_name(url: str) -> str:
+def _derive_file_name(url: str) -> str:
     """Return the name of a downloaded file: the last segment of its URL path."""
     name = unquote(urlsplit(url).path).rpartition("/")[2].replace("\0", "")
-    return name if name not in {"", ".", ".."} and len(os.fsencode(name)) <= 255 else _UNNAMED
+    return (
+        name
+        if name not in {"", ".", ".."} and len(os.fsencode(name)) <= _MAX_NAME_BYTES
+        else _UNNAMED
+    )
 
 
 def _set_mode_and_mtime(path: Path, modified: str) -> None:

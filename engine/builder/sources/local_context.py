@@ -1,4 +1,4 @@
-"""Transfer the local contexts that a build's steps read from the client."""
+"""Transfer the client's local build contexts, without the files that `.dockerignore` excludes."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import CONTEXT
 from engine.builder.progress.events import Vertex
 from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import TransferProgress, report_step, vertex_id
+from engine.builder.progress.report import TransferProgress, compute_vertex_id, report_step
 from process.tasks import cancel
 
 
 class LocalContexts:
-    """Requests each local context once, in `fetch`, and holds it until `close`."""
+    """Requests each local context once, in `fetch`, and keeps it open until `close`."""
 
     def __init__(
         self, client: BuildClient, journal: ProgressJournal, now_ns: Callable[[], int]
@@ -29,22 +29,22 @@ class LocalContexts:
         self._journal = journal
         self._now_ns = now_ns
         self._trees: dict[str, asyncio.Future[FileTree]] = {}
-        self._holders: list[asyncio.Task[None]] = []
+        self._tasks: list[asyncio.Task[None]] = []
 
     def fetch(self, paths: Mapping[str, tuple[str, ...]], ignored: Sequence[str]) -> None:
         """Start the transfers, so that they overlap with the steps that need no context.
 
         `paths` are the paths that the plan reads from each context, () for all. `ignored` has the
-        ignore patterns of the main context. A named context has its own ignore file.
+        `.dockerignore` patterns of the main context. A named context has its own `.dockerignore`.
         """
         for name, follow in paths.items():
             request = LocalFilesRequest(name, follow, ignored if name == CONTEXT else ())
             future = self._trees[name] = asyncio.get_running_loop().create_future()
-            holder = asyncio.create_task(
-                self._transfer_and_hold(request), name=f"local-context:{name}"
+            task = asyncio.create_task(
+                self._transfer_and_keep_open(request), name=f"local-context:{name}"
             )
-            holder.add_done_callback(partial(_propagate_failure, future=future))
-            self._holders.append(holder)
+            task.add_done_callback(partial(_propagate_failure, future=future))
+            self._tasks.append(task)
 
     async def wait_for_files(self, name: str) -> FileTree:
         """Wait for a local context and return its files. Errors: as `open_directory`."""
@@ -52,10 +52,10 @@ class LocalContexts:
 
     async def close(self) -> None:
         """Release all contexts."""
-        for holder in self._holders:
-            await cancel(holder)
+        for task in self._tasks:
+            await cancel(task)
 
-    async def _transfer_and_hold(self, request: LocalFilesRequest) -> None:
+    async def _transfer_and_keep_open(self, request: LocalFilesRequest) -> None:
         """Transfer a context, and keep it open until this task is cancelled.
 
         The task that enters the context manager must also exit it.
@@ -63,31 +63,31 @@ class LocalContexts:
         name = request.name
         is_main = name == CONTEXT
         title = "[internal] load build context" if is_main else f"[context {name}] load from client"
-        step = Vertex(id=vertex_id(title), name=title)
+        step = Vertex(id=compute_vertex_id(title), name=title)
         line = "transferring context:" if is_main else f"transferring {name}:"
         async with AsyncExitStack() as stack:
             with report_step(self._journal, self._now_ns, step):
                 transfer = TransferProgress(self._journal, self._now_ns, step.id, line)
                 if not is_main:
-                    request = replace(request, exclude=await self._read_ignore(name))
+                    request = replace(request, exclude=await self._read_dockerignore(name))
                 directory = self._client.open_directory(request, transfer.update)
                 root = await stack.enter_async_context(directory)
                 transfer.finish()
             self._trees[name].set_result(FileTree(root, (root,)))
             await asyncio.Event().wait()
 
-    async def _read_ignore(self, name: str) -> tuple[str, ...]:
-        """Return the patterns of a named context's ignore file. Errors: InvalidArgument."""
+    async def _read_dockerignore(self, name: str) -> tuple[str, ...]:
+        """Return the patterns of a named context's `.dockerignore`. Errors: InvalidArgument."""
         content = (await self._client.read(name, [IGNORE_FILE])).get(IGNORE_FILE, b"")
         patterns = await asyncio.to_thread(parse_dockerignore, content)
         await asyncio.to_thread(PathPatterns, patterns)  # validates them, and their limits
         return patterns
 
 
-def _propagate_failure(holder: asyncio.Task[None], future: asyncio.Future[FileTree]) -> None:
+def _propagate_failure(task: asyncio.Task[None], future: asyncio.Future[FileTree]) -> None:
     """Pass the failure or cancellation of a transfer on to its waiters."""
-    if holder.cancelled():
+    if task.cancelled():
         future.cancel()
-    elif (error := holder.exception()) is not None and not future.done():
+    elif (error := task.exception()) is not None and not future.done():
         future.set_exception(error)
         future.exception()  # mark it as retrieved: there may be no waiter

@@ -1,4 +1,4 @@
-"""The interface for sources that are not local contexts: here-documents, HTTP and Git."""
+"""The interface that fetches the non-local sources of a build: here-documents, HTTP and Git."""
 
 from __future__ import annotations
 
@@ -53,9 +53,9 @@ class CachedSource:
 
 
 class SourceProvider(Protocol):
-    """Provides directories of files; their owners are 0:0."""
+    """Fetches sources into local directories. The files are owned by root (0:0)."""
 
-    async def inline(self, source: InlineFiles) -> SourceLease:
+    async def write_inline_files(self, source: InlineFiles) -> SourceLease:
         """Provide here-documents as files."""
 
     async def download(
@@ -76,7 +76,7 @@ class SourceProvider(Protocol):
                  message), Unsupported (git is not installed), NoSpaceLeft.
         """
 
-    async def context(
+    async def fetch_context(
         self,
         url: str,
         dockerfile: str,

@@ -1,4 +1,4 @@
-"""Read a build's Dockerfile and ignore file from the client."""
+"""Read a build's Dockerfile and `.dockerignore` from the client."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from api.errors import NotFound
 from engine.builder.client import BuildClient
 from engine.builder.dockerfile.dockerignore import (
     IGNORE_FILE,
-    ignore_file_names,
-    ignored_build_files,
+    list_ignore_file_names,
     parse_dockerignore,
+    select_ignored_build_files,
 )
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Dockerfile
@@ -22,7 +22,7 @@ from engine.builder.plan.builtin_args import SYNTAX
 from engine.builder.plan.options import CONTEXT, ContextKind
 from engine.builder.progress.events import Vertex
 from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import TransferProgress, report_step, vertex_id
+from engine.builder.progress.report import TransferProgress, compute_vertex_id, report_step
 from engine.builder.requests import BuildRequest
 
 _DEFAULT_NAME = "Dockerfile"
@@ -30,7 +30,7 @@ _DEFAULT_NAME = "Dockerfile"
 
 @dataclass(frozen=True, slots=True)
 class BuildDefinition:
-    """A Dockerfile, the context's ignore patterns, and the id of the vertex that read them.
+    """A parsed Dockerfile, its `.dockerignore` patterns, and the progress vertex that read them.
 
     Clients show lint warnings below that vertex.
     """
@@ -45,13 +45,13 @@ async def read_definition(
 ) -> BuildDefinition:
     """Read and parse the Dockerfile and ignore file. Errors: DockerfileError, client errors."""
     name, kind = request.dockerfile, request.options.context_kind
-    dockerfile_ignore, _ = ignore_file_names(name)
-    names = dockerfile_names(name)
+    dockerfile_ignore, _ = list_ignore_file_names(name)
+    names = list_dockerfile_candidates(name)
 
     async def read(
         title: str, line: str, context_name: str, paths: Sequence[str]
     ) -> dict[str, bytes]:
-        step = vertex_id(title)
+        step = compute_vertex_id(title)
         with report_step(journal, now_ns, Vertex(id=step, name=title)):
             transfer = TransferProgress(journal, now_ns, step, line)
             files = await client.read(context_name, paths)
@@ -85,11 +85,11 @@ async def read_definition(
     return BuildDefinition(
         parsed if parsed and parsed.source == content else await parse_in_thread(request, content),
         await asyncio.to_thread(_parse_ignore_patterns, request, ignore_file),
-        vertex_id(title),
+        compute_vertex_id(title),
     )
 
 
-def dockerfile_names(name: str) -> list[str]:
+def list_dockerfile_candidates(name: str) -> list[str]:
     """Return the candidate paths of a Dockerfile: `Dockerfile` falls back to `dockerfile`."""
     directory, base = posixpath.split(name)
     return [name, posixpath.join(directory, base.lower())] if base == _DEFAULT_NAME else [name]
@@ -104,5 +104,5 @@ async def parse_in_thread(request: BuildRequest, content: bytes) -> Dockerfile:
 def _parse_ignore_patterns(request: BuildRequest, ignore_file: bytes) -> tuple[str, ...]:
     patterns = parse_dockerignore(ignore_file)
     if request.options.context_kind is ContextKind.CLASSIC:
-        return () if request.context else ignored_build_files(patterns, request.dockerfile)
+        return () if request.context else select_ignored_build_files(patterns, request.dockerfile)
     return patterns

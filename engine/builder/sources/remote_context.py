@@ -1,4 +1,4 @@
-"""A remote build context: `docker build URL`."""
+"""Serve a remote build context, a Git repository or a tar archive, for `docker build URL`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from engine.ports.registry import Registry
 class RemoteContext:
     """A `BuildClient` that serves the main context from a fetched tree, and delegates the rest.
 
-    As in BuildKit, the ignore file does not apply to a remote context.
+    As in BuildKit, `.dockerignore` does not apply to a remote context.
     """
 
     def __init__(self, client: BuildClient, sources: SourceProvider, tree: FileTree) -> None:

@@ -1,4 +1,4 @@
-"""Build contexts uploaded as a tar, each unpacked into a directory for one build."""
+"""Unpack build contexts that are uploaded as a tar archive, and apply `.dockerignore` to them."""
 
 from __future__ import annotations
 
@@ -31,6 +31,7 @@ from process.tasks import finish_in_thread
 
 _CONTEXT_NAMES = frozenset({CONTEXT, "dockerfile"})
 _TRASH = ".trash"
+_SIGNATURE_BYTES = 6  # the longest compression signature, that of xz
 _NOT_A_TAR = "the build context must be a tar, plain or compressed with gzip, bzip2, xz or zstd"
 
 
@@ -74,7 +75,9 @@ class UploadedContexts:
 
     async def _unpack(self, files: Path, chunks: AsyncIterator[bytes], is_classic: bool) -> None:
         head = await _read_head(chunks, BLOCK)
-        if head and not (is_classic or detect_compression(head[:6]) or b"\0" in head[:BLOCK]):
+        if head and not (
+            is_classic or detect_compression(head[:_SIGNATURE_BYTES]) or b"\0" in head[:BLOCK]
+        ):
             # A plain Dockerfile. Keep one byte more than the limit, so that `read` rejects it.
             text = head + await _read_head(chunks, SMALL_FILE_BYTES + 1 - len(head))
             await finish_in_thread((files / "Dockerfile").write_bytes, text)
@@ -164,26 +167,26 @@ class UploadedClient:
                 ) from error
         return None
 
-    def _move_ignored(self, ignored: PathPatterns) -> None:
+    def _move_ignored(self, patterns: PathPatterns) -> None:
         """Move ignored files out of the context, except those that a `!` pattern re-includes."""
-        pending = [""] if ignored else []
-        emptied: list[Path] = []
+        pending = [""] if patterns else []
+        ignored_dirs: list[Path] = []
         while pending:
             directory = pending.pop()
             for item in os.scandir(self._files / directory):
                 path = f"{directory}/{item.name}".lstrip("/")
                 is_directory = item.is_dir(follow_symlinks=False)
-                if ignored.matches(path) and not (is_directory and ignored.has_exceptions):
+                if patterns.matches(path) and not (is_directory and patterns.has_exceptions):
                     target = self._ignored / path
                     target.parent.mkdir(parents=True, exist_ok=True)
                     os.rename(item.path, target)
                 elif is_directory:
                     pending.append(path)
-                    if ignored.matches(path):
-                        emptied.append(Path(item.path))
-        for emptied_path in reversed(emptied):
-            with suppress(OSError):  # it is not empty
-                emptied_path.rmdir()
+                    if patterns.matches(path):
+                        ignored_dirs.append(Path(item.path))
+        for ignored_dir in reversed(ignored_dirs):
+            with suppress(OSError):  # it still contains re-included files
+                ignored_dir.rmdir()
 
 
 async def _read_head(chunks: AsyncIterator[bytes], size: int) -> bytes:

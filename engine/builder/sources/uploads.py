@@ -1,4 +1,4 @@
-"""Build contexts that clients upload whole, as a tar, with their request."""
+"""The interface for build contexts that are uploaded as a tar archive in the request body."""
 
 from __future__ import annotations
 
@@ -19,10 +19,14 @@ class BuildUploads(Protocol):
         *,
         is_classic: bool = False,
     ) -> AbstractAsyncContextManager[BuildClient]:
-        """Unpack a plain or compressed tar, yield it as the client of a build, then delete it.
+        """Unpack a plain or compressed tar archive, and yield a `BuildClient` that serves it.
 
-        The local contexts "context" and "dockerfile" are both the tar's root, empty without a tar.
-        `credentials` are keyed by registry host. With `is_classic` root owns all files; otherwise
-        files keep their owners, and plain text is taken as the Dockerfile.
-        Errors:  InvalidArgument for a malformed tar, Internal (disk). No files remain afterwards.
+        The client serves the archive's root as both the "context" and the "dockerfile" directory.
+        Both are empty if `chunks` is None. The files are deleted when the block exits.
+
+        `credentials` are keyed by registry host. With `is_classic` (the classic builder), root owns
+        all files. Otherwise files keep their owners, and a plain-text upload is treated as the
+        Dockerfile.
+
+        Errors:  InvalidArgument for a malformed tar, Internal (disk).
         """

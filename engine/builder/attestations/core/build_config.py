@@ -1,4 +1,4 @@
-"""The `buildConfig` of a `mode=max` provenance: the build's steps as LLB.
+"""Generate the `buildConfig` of a `mode=max` provenance: the build's steps as LLB operations.
 
 Source:  BuildKit's documentation of `llbDefinition`: the JSON form of its graph of operations.
 """
@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from api.url_credentials import redact_credentials
-from engine.builder.attestations.core.capture import ProvenanceCapture, required_steps
+from engine.builder.attestations.core.capture import ProvenanceCapture, list_required_steps
 from engine.builder.cache.core.keys import list_inputs
 from engine.builder.plan.steps import (
     Action,
@@ -46,8 +46,8 @@ class LlbDefinition:
         self._dockerfile = capture.dockerfile
         self.op_names: dict[str, str] = {}  # maps each step ID to its LLB name, `step<N>`
         self._locations: Json = {}
-        for step in required_steps(capture.steps, [target.rootfs_step]):
-            self._add(step)
+        for step in list_required_steps(capture.steps, [target.rootfs_step]):
+            self._add_step(step)
 
     def to_build_config(self) -> Json:
         """Return the provenance's `buildConfig`."""
@@ -62,14 +62,14 @@ class LlbDefinition:
         }
         return {"locations": self._locations, "infos": [info]}
 
-    def _add(self, step: BuildStep) -> None:
+    def _add_step(self, step: BuildStep) -> None:
         source_inputs = [self._ensure_source(part.source) for part in list_inputs(step.action)]
         base_input = [self._indexes[StepFiles(step.base)]] if step.base else []
         # List each input once, starting with the step's base.
         inputs = list(dict.fromkeys([*base_input, *source_inputs]))
         positions = [inputs.index(index) for index in source_inputs]
         op = _encode_action_op(step.action, self._images, 0 if base_input else _NO_INDEX, positions)
-        name = self._append(op, inputs)
+        name = self._append_op(op, inputs)
         self._indexes[StepFiles(step.id)] = len(self._steps) - 1
         self.op_names[step.id] = name
         if step.lines.first:
@@ -78,11 +78,11 @@ class LlbDefinition:
 
     def _ensure_source(self, source: Source) -> int:
         if source not in self._indexes:
-            self._append(_encode_source_op(source), [])
+            self._append_op(_encode_source_op(source), [])
             self._indexes[source] = len(self._steps) - 1
         return self._indexes[source]
 
-    def _append(self, op: Json, inputs: Sequence[int]) -> str:
+    def _append_op(self, op: Json, inputs: Sequence[int]) -> str:
         name = f"step{len(self._steps)}"
         entry: Json = {"id": name, "op": {"Op": op}}
         if inputs:

@@ -18,7 +18,8 @@ class ProvenanceCapture:
     `attributes` are the frontend attributes as the client sent them. `context` is the URL of a
     remote context. `is_local_dockerfile` is true if the client sent the Dockerfile. `digests` maps
     the URLs of remote sources to `sha1:<commit>` (Git) or `sha256:…` (HTTP). `inputs` are the
-    builds whose results this build uses, by the KEY of `input:KEY`. `started_ns` is Unix time.
+    builds whose results this build uses, keyed by the name in `input:<name>`. `started_ns` is in
+    nanoseconds since the Unix epoch.
     """
 
     ref: str
@@ -36,16 +37,16 @@ class ProvenanceCapture:
     started_ns: int = 0
 
 
-def required_steps(
+def list_required_steps(
     steps: Sequence[BuildStep], final_steps: Iterable[str | None]
 ) -> list[BuildStep]:
     """Return the steps that the given final steps depend on, in plan order."""
-    needed = {step_id for step_id in final_steps if step_id}
+    required_ids = {step_id for step_id in final_steps if step_id}
     required = []
     for step in reversed(steps):
-        if step.id in needed:
+        if step.id in required_ids:
             required.append(step)
             sources = [part.source for part in list_inputs(step.action)]
-            needed |= {source.step for source in sources if isinstance(source, StepFiles)}
-            needed |= {step.base} if step.base else set()
+            required_ids |= {source.step for source in sources if isinstance(source, StepFiles)}
+            required_ids |= {step.base} if step.base else set()
     return required[::-1]

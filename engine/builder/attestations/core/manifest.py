@@ -44,14 +44,14 @@ def create_attestation_manifest(
         "config": {},
         "rootfs": {"type": "layers", "diff_ids": [layer.digest for layer in layers]},
     }
-    configuration = msgspec.json.encode(config)
+    config_blob = msgspec.json.encode(config)
     manifest = Manifest(
         schemaVersion=2,
         mediaType=OCI_MANIFEST,
-        config=_to_descriptor(OCI_CONFIG, configuration, {}),
+        config=_to_descriptor(OCI_CONFIG, config_blob, {}),
         layers=layers,
     )
-    return manifest, [configuration, *documents]
+    return manifest, [config_blob, *documents]
 
 
 def to_oci_manifest(manifest: Manifest) -> Manifest:

@@ -1,4 +1,7 @@
-"""The materials of a build: base images, Git repositories, downloads and local contexts."""
+"""Collect the materials of a build, which is SLSA provenance's term for its inputs.
+
+Materials are base images, Git repositories, downloads and local contexts.
+"""
 
 from __future__ import annotations
 
@@ -7,8 +10,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from api.url_credentials import redact_credentials
-from engine.builder.attestations.core.capture import ProvenanceCapture, required_steps
-from engine.builder.attestations.core.purl import image_purl
+from engine.builder.attestations.core.capture import ProvenanceCapture, list_required_steps
+from engine.builder.attestations.core.purl import format_image_purl
 from engine.builder.cache.core.keys import list_inputs
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.steps import (
@@ -25,7 +28,7 @@ from engine.builder.plan.steps import (
 )
 from engine.core.images.platform import parse_platform
 
-_INPUT, _LAYOUT = "input:", "oci-layout://"
+_INPUT_PREFIX, _OCI_LAYOUT_PREFIX = "input:", "oci-layout://"
 _DOCKERFILE = "dockerfile"
 
 
@@ -74,12 +77,12 @@ def _collect(materials: Materials, capture: ProvenanceCapture, target: BuildTarg
     if capture.context:
         uri = redact_credentials(capture.context)
         materials.digests[uri] = capture.digests.get(capture.context, "")
-    steps = required_steps(capture.steps, [target.rootfs_step, target.sbom_step])
+    steps = list_required_steps(capture.steps, [target.rootfs_step, target.sbom_step])
     for request, image in _find_used_images(capture, target, steps):
-        if request.reference.startswith(_INPUT):
-            _collect(materials, *capture.inputs[request.reference.removeprefix(_INPUT)])
+        if request.reference.startswith(_INPUT_PREFIX):
+            _collect(materials, *capture.inputs[request.reference.removeprefix(_INPUT_PREFIX)])
         else:
-            materials.digests[_image_uri(capture, request)] = image.digest
+            materials.digests[_format_image_uri(capture, request)] = image.digest
     for step in steps:
         for part in list_inputs(step.action):
             _add_source(materials, capture, part.source)
@@ -97,10 +100,12 @@ def _find_used_images(
             yield request, image
 
 
-def _image_uri(capture: ProvenanceCapture, request: ImageRequest) -> str:
-    if request.reference.startswith(_LAYOUT):
-        return f"pkg:oci/{request.reference.removeprefix(_LAYOUT)}"
-    return image_purl(request.reference, parse_platform(request.platform, capture.build_platform))
+def _format_image_uri(capture: ProvenanceCapture, request: ImageRequest) -> str:
+    if request.reference.startswith(_OCI_LAYOUT_PREFIX):
+        return f"pkg:oci/{request.reference.removeprefix(_OCI_LAYOUT_PREFIX)}"
+    return format_image_purl(
+        request.reference, parse_platform(request.platform, capture.build_platform)
+    )
 
 
 def _add_source(materials: Materials, capture: ProvenanceCapture, source: Source) -> None:

@@ -36,7 +36,7 @@ _PRIVATE_PREFIXES = ("build-arg:", "label:")
 Json = dict[str, Any]
 
 
-def predicate_type(options: ProvenanceOptions) -> str:
+def get_predicate_type(options: ProvenanceOptions) -> str:
     """Return the in-toto predicate type of the provenance."""
     return f"https://slsa.dev/provenance/{options.version}"
 
@@ -88,10 +88,10 @@ def _collect_data(
 ) -> _ProvenanceData:
     materials = collect_materials(capture, target)
     arguments = _select_frontend_args(capture)
-    public = {
+    public_arguments = {
         name: value for name, value in arguments.items() if not name.startswith(_PRIVATE_PREFIXES)
     }
-    included = arguments if options.is_max_mode else public
+    included_arguments = arguments if options.is_max_mode else public_arguments
     vcs = {
         name.removeprefix(_VCS): redact_credentials(value)
         for name, value in capture.attributes.items()
@@ -103,13 +103,13 @@ def _collect_data(
         llb = LlbDefinition(capture, target)
         build_config = llb.to_build_config()
         metadata["source"] = llb.to_source_map()
-        if by_step := _map_layers_to_steps(llb, target, layers):
-            metadata["layers"] = by_step
+        if layers_by_step := _map_layers_to_steps(llb, target, layers):
+            metadata["layers"] = layers_by_step
     return _ProvenanceData(
         builder_id=options.builder_id,
         config=_build_config_source(capture),
         request=_build_request_parameters(
-            capture, included, materials, is_max_mode=options.is_max_mode
+            capture, included_arguments, materials, is_max_mode=options.is_max_mode
         ),
         build_config=build_config,
         platform=format_platform(normalized(capture.build_platform)),
@@ -118,7 +118,7 @@ def _collect_data(
         ref=capture.ref,
         started=f"{format_utc(capture.started_ns)}Z",
         finished=f"{format_utc(finished_ns)}Z",
-        has_all_parameters=included == arguments,
+        has_all_parameters=included_arguments == arguments,
         is_reproducible=options.is_reproducible,
     )
 
@@ -218,11 +218,11 @@ def _map_layers_to_steps(
     llb: LlbDefinition, target: BuildTarget, layers: Sequence[Descriptor]
 ) -> Json:
     """Return the full layer chain of each step that created a layer, lowest layer first."""
-    first = len(layers) - len(target.layers)
-    if not layers or first < 0:
+    base_layer_count = len(layers) - len(target.layers)
+    if not layers or base_layer_count < 0:
         return {}
     return {
-        f"{llb.op_names[step]}:0": [layers[: first + number + 1]]
+        f"{llb.op_names[step]}:0": [layers[: base_layer_count + number + 1]]
         for number, step in enumerate(target.layers)
         if step in llb.op_names
     }

@@ -12,8 +12,11 @@ from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, normalized
 
 
-def image_purl(reference: str, platform: OciPlatform | None) -> str:
-    """Return `pkg:docker/alpine@3.17?platform=linux%2Famd64`. Errors: InvalidReference."""
+def format_image_purl(reference: str, platform: OciPlatform | None) -> str:
+    """Return the purl of an image, such as `pkg:docker/alpine@3.17?platform=linux%2Famd64`.
+
+    Errors:  InvalidReference.
+    """
     parsed = parse_normalized(reference)
     if not parsed.digest:
         parsed = parsed.with_default_tag()

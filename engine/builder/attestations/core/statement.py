@@ -1,4 +1,4 @@
-"""In-toto statements: a predicate about files or images that are identified by digest.
+"""Encode and parse in-toto statements, which bind a provenance or an SBOM to its subjects.
 
 Source:  the in-toto attestation framework, Statement v1.
 """
@@ -22,7 +22,7 @@ _SUFFIX = ".json"
 
 
 class Subject(Struct, frozen=True):
-    """A file or an image: a name, and digests by algorithm."""
+    """The file or image that a statement describes: its name, and its digests by algorithm."""
 
     name: str
     digest: dict[str, str]
@@ -30,7 +30,10 @@ class Subject(Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Attestation:
-    """A predicate and its type. `name` is the file name; `subjects` default to the build result."""
+    """An in-toto predicate, such as a provenance or an SBOM, and its type.
+
+    `name` is the file name. If `subjects` is empty, the subject is the build result.
+    """
 
     name: str
     predicate_type: str
@@ -57,7 +60,10 @@ def to_subject(name: str, digest: str) -> Subject:
 
 
 def encode_statement(attestation: Attestation, subjects: Iterable[Subject]) -> bytes:
-    """Encode an attestation as a statement about its own subjects, or else about `subjects`."""
+    """Encode an attestation as an in-toto statement.
+
+    `subjects` are used only if the attestation has no subjects of its own.
+    """
     return msgspec.json.encode(
         _InTotoStatement(
             predicate_type=attestation.predicate_type,

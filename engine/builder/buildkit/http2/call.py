@@ -20,7 +20,7 @@ Headers = Sequence[tuple[str, str]]
 
 
 class Call:
-    """A call, on the client's or the server's side; `headers` are the request's.
+    """A gRPC call, on the client or the server side. `headers` are the request headers.
 
     The connection calls `end_stream`, if it is set, once it has sent all of `unsent`.
     """

@@ -35,7 +35,9 @@ class GrpcClient(Http2Connection):
 
     @asynccontextmanager
     async def call(self, path: str, metadata: Headers = ()) -> AsyncIterator[Call]:
-        """Open a call, and cancel it after the block. Waits while the peer's stream limit is hit.
+        """Open a call, and cancel it after the block.
+
+        If the peer's limit on concurrent streams is reached, this waits for a free stream.
 
         Errors:  Unavailable after a GOAWAY, or once the connection is closed.
         """

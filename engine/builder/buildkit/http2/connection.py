@@ -94,7 +94,10 @@ class Http2Connection(ABC):
             await cancel(writer)
 
     def flush(self, call: Call) -> None:
-        """Send as much of a call's data as flow control allows; then end the stream, if due."""
+        """Send as much of a call's queued data as flow control allows.
+
+        Once the queue is empty, a pending `call.end_stream` callback is run.
+        """
         unsent = call.unsent
         with self._sending():
             budget = _SEND_BUFFER_BYTES - len(self._unsent)

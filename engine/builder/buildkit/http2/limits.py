@@ -64,6 +64,7 @@ class FrameBatcher:
             payload_start = offset + FRAME_HEADER_BYTES
             if payload_start + size > len(data):
                 break
+            # A valid GOAWAY is on stream 0, and starts with the 31-bit last stream ID.
             if kind == _GOAWAY and size >= 8 and not any(data[offset + 5 : payload_start]):
                 yield data[start:offset]
                 yield int.from_bytes(data[payload_start : payload_start + 4]) & 0x7FFFFFFF

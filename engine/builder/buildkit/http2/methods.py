@@ -1,4 +1,4 @@
-"""Adapt functions on protobuf messages to gRPC handlers."""
+"""Wrap unary and server-streaming service methods as gRPC call handlers."""
 
 from __future__ import annotations
 

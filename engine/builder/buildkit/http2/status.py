@@ -26,7 +26,7 @@ _CODES = (
 )  # fmt: skip
 CANCELLED = _CODES.index("CANCELLED")
 UNKNOWN = _CODES.index("UNKNOWN")
-_CLASSES: Mapping[str, type[SkepError]] = {
+_ERROR_CLASS_BY_CODE: Mapping[str, type[SkepError]] = {
     "INVALID_ARGUMENT": InvalidArgument,
     "DEADLINE_EXCEEDED": Expired,
     "NOT_FOUND": NotFound,
@@ -60,4 +60,6 @@ def parse_trailers(trailers: Mapping[str, str]) -> SkepError | None:
         else "UNKNOWN"
     )
     message = unquote(trailers.get("grpc-message", ""))
-    return _CLASSES.get(name, Internal)(message or f"the client's gRPC status is {name}")
+    return _ERROR_CLASS_BY_CODE.get(name, Internal)(
+        message or f"the client's gRPC status is {name}"
+    )

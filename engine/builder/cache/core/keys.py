@@ -1,7 +1,7 @@
 """Cache keys: digests of a step's action and inputs. Equal keys mean equal results.
 
 Each input is represented by one digest: the content hash of the files that are read, or
-`layers_digest` for another step's result, which avoids reading that step's files.
+`compute_layers_digest` for another step's result, which avoids reading that step's files.
 """
 
 from __future__ import annotations
@@ -48,12 +48,12 @@ def list_inputs(action: Action) -> tuple[CopyPart, ...]:
             return ()
 
 
-def layers_digest(chain: Sequence[str]) -> str:
+def compute_layers_digest(chain: Sequence[str]) -> str:
     """Return the digest that identifies a layer chain, given base first."""
     return _digest("tree", tuple(chain))
 
 
-def inline_digest(source: InlineFiles) -> str:
+def compute_inline_digest(source: InlineFiles) -> str:
     """Return the digest of here-documents."""
     return _digest("inline", [(name, hashlib.sha256(text).digest()) for name, text in source.files])
 

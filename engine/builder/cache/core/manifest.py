@@ -23,7 +23,12 @@ _INLINE_FIELD = "moby.buildkit.cache.v0"
 
 
 class ExportedStep(Struct, frozen=True, kw_only=True):
-    """The exported form of a `StepRecord`. `diff_id` is the digest of the layer's content."""
+    """The exported form of a `StepRecord`.
+
+    `keys` are its cache keys, with the exact key first. `parents` are its parent layers, and
+    `sources` are the layer chains of the other steps that it read. `diff_id` is the digest of the
+    layer's content.
+    """
 
     id: str
     name: str = ""

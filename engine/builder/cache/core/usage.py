@@ -61,8 +61,11 @@ class PruneRule:
     min_free_bytes: int = 0
 
 
-def default_rule(disk_bytes: int) -> PruneRule:
-    """Return the default garbage collection rule: BuildKit's fractions of the disk."""
+def create_default_gc_rule(disk_bytes: int) -> PruneRule:
+    """Return the default garbage collection rule, with BuildKit's limits.
+
+    The cache may always use 10% of the disk and at most 60%, and 20% of the disk should stay free.
+    """
     return PruneRule(
         reserved_bytes=disk_bytes // 10,
         max_used_bytes=disk_bytes * 6 // 10,
@@ -106,7 +109,7 @@ def plan_prune(
     return pruned
 
 
-def reclaimed_bytes(entries: Iterable[CacheUsage]) -> int:
+def sum_reclaimed_bytes(entries: Iterable[CacheUsage]) -> int:
     """Return the space that pruning these entries frees."""
     return sum(entry.size for entry in entries if not entry.is_shared)
 

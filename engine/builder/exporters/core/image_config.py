@@ -54,11 +54,11 @@ def _fill_layer_times(history: Sequence[History], layer_times: Sequence[str]) ->
 def _fill_remaining_times(history: Sequence[History]) -> list[History]:
     """Fill in the times of history entries that have no layer."""
     first_gap = next((n for n, entry in enumerate(history) if not entry.created), len(history))
-    later = (entry.created for entry in history[first_gap:] if entry.created)
-    earlier = (entry.created for entry in reversed(history[:first_gap]))
-    time = next(later, next(earlier, ""))
+    later_times = (entry.created for entry in history[first_gap:] if entry.created)
+    earlier_times = (entry.created for entry in reversed(history[:first_gap]))
+    created = next(later_times, next(earlier_times, ""))
     result = list(history[:first_gap])
     for entry in history[first_gap:]:
-        time = entry.created or time
-        result.append(replace(entry, created=time))
+        created = entry.created or created
+        result.append(replace(entry, created=created))
     return result

@@ -11,10 +11,10 @@ _SHIFTS = {"u": 6, "g": 3, "o": 0}
 _BITS = {"r": 4, "w": 2, "x": 1}
 _SET_ID = {"u": 0o4000, "g": 0o2000}
 _STICKY = 0o1000
-_ALL = 0o7777
+_MODE_MASK = 0o7777
 
 
-class BadMode(InvalidArgument):
+class InvalidChmod(InvalidArgument):
     """A `--chmod` value is neither octal nor symbolic."""
 
     def __init__(self, text: str) -> None:
@@ -30,7 +30,7 @@ class ChmodSpec:
     __slots__ = ("_operations", "octal")
 
     def __init__(self, text: str) -> None:
-        """Parse a `--chmod` value. Errors: BadMode."""
+        """Parse a `--chmod` value. Errors: InvalidChmod."""
         self.octal: int | None = None
         self._operations: list[tuple[str, str, str]] = []
         if text[:1].isdigit():
@@ -44,23 +44,25 @@ class ChmodSpec:
         if self.octal is not None:
             return self.octal
         for classes, operator, permissions in self._operations:
-            changed = _permission_bits(classes, permissions, mode, is_directory=is_directory)
+            changed = _compute_permission_bits(
+                classes, permissions, mode, is_directory=is_directory
+            )
             if operator == "+":
                 mode |= changed
             elif operator == "-":
                 mode &= ~changed
             else:
-                mode = mode & ~_cleared_bits(classes, is_directory=is_directory) | changed
-        return mode & _ALL
+                mode = mode & ~_compute_cleared_bits(classes, is_directory=is_directory) | changed
+        return mode & _MODE_MASK
 
 
 def _parse_octal(text: str) -> int:
     try:
         mode = int(text, 8)
     except ValueError:
-        raise BadMode(text) from None
-    if mode > _ALL:
-        raise BadMode(text)
+        raise InvalidChmod(text) from None
+    if mode > _MODE_MASK:
+        raise InvalidChmod(text)
     return mode
 
 
@@ -76,14 +78,16 @@ def _parse_clause(clause: str, text: str) -> list[tuple[str, str, str]]:
         rest = rest[len(permissions) :]
         is_copy = permissions in _SHIFTS
         if operator not in "+-=" or (not is_copy and permissions.strip("rwxXst")):
-            raise BadMode(text)
+            raise InvalidChmod(text)
         changes.append((classes, operator, permissions))
     if not changes:
-        raise BadMode(text)
+        raise InvalidChmod(text)
     return changes
 
 
-def _permission_bits(classes: str, permissions: str, mode: int, *, is_directory: bool) -> int:
+def _compute_permission_bits(
+    classes: str, permissions: str, mode: int, *, is_directory: bool
+) -> int:
     if permissions in _SHIFTS:
         rwx = mode >> _SHIFTS[permissions] & 7
     else:
@@ -96,7 +100,7 @@ def _permission_bits(classes: str, permissions: str, mode: int, *, is_directory:
     return bits | (_STICKY if "t" in permissions else 0)
 
 
-def _cleared_bits(classes: str, *, is_directory: bool) -> int:
+def _compute_cleared_bits(classes: str, *, is_directory: bool) -> int:
     """Return the bits that `=` clears; directories keep their setuid and setgid bits."""
     special = 0 if is_directory else sum(_SET_ID.get(user_class, 0) for user_class in set(classes))
     return sum(7 << _SHIFTS[user_class] for user_class in set(classes)) | special

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from engine.builder.build import build, release
+from engine.builder.build import build, release_result
 from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.export import export
@@ -160,7 +160,7 @@ class BuildHarness:
         try:
             yield built
         finally:
-            release(self.env, built)
+            release_result(self.env, built)
 
     async def build(self, dockerfile: str, name: str = "", **options: Any) -> ImageRecord:
         """Build a Dockerfile and export it to the image store."""

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from engine.builder.cache.core.usage import PruneRule, reclaimed_bytes
+from engine.builder.cache.core.usage import PruneRule, sum_reclaimed_bytes
 from engine.builder.cache.prune import prune
 from engine.builder.cache.usage import list_cache_usage
 from engine.builder.dockerfile.errors import DockerfileError
@@ -237,7 +237,7 @@ async def test_prune_empties_the_cache_and_keeps_images_intact(harness: BuildHar
 
     pruned = await prune(harness.env, PruneRule(all=True))
 
-    assert reclaimed_bytes(pruned) > 0
+    assert sum_reclaimed_bytes(pruned) > 0
     assert [] == await list_cache_usage(harness.env)
     assert "kept\n" == (harness.layer(tuple(image.chain_ids)) / "kept").read_text()
     images = harness.env.images

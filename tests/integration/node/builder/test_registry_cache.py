@@ -10,7 +10,7 @@ import pytest
 import pytest_asyncio
 
 from api.errors import Unsupported
-from engine.builder.build import build, release
+from engine.builder.build import build, release_result
 from engine.builder.cache.core.usage import PruneRule
 from engine.builder.cache.prune import prune
 from engine.builder.exporters.export import export
@@ -64,7 +64,7 @@ async def build_with_cache(
         exporter = Export(kind="moby", attributes={"name": name})
         response = await export(harness.env, result, [exporter], harness.client, harness.journal)
     finally:
-        release(harness.env, result)
+        release_result(harness.env, result)
     return response["containerimage.digest"]
 
 

@@ -13,7 +13,7 @@ import pytest_asyncio
 
 from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.attestations.core.provenance import build_provenance
-from engine.builder.build import build, release
+from engine.builder.build import build, release_result
 from engine.builder.dockerfile.errors import DockerfileError
 from tests.integration.node.builder.harness import BuildHarness, running_builder
 from tests.integration.node.builder.servers import (
@@ -90,7 +90,7 @@ async def test_failed_download_reports_its_dockerfile_line(
 async def build_remote_context(harness: BuildHarness, context: str) -> str:
     """Build a remote context, and return the output of its RUN steps."""
     request = replace(harness.request(""), context=context, dockerfile_dir="context")
-    release(harness.env, await build(harness.env, request, harness.client, harness.journal))
+    release_result(harness.env, await build(harness.env, request, harness.client, harness.journal))
     return harness.output()
 
 
@@ -119,7 +119,7 @@ async def test_provenance_lists_the_digests_of_remote_sources(
     commit = server.commit("made.git", {"Dockerfile": f"FROM scratch\nADD {file} /\nCOPY . /\n"})
     request = replace(harness.request(""), context=url, dockerfile_dir="context")
     built = await build(harness.env, request, harness.client, harness.journal)
-    release(harness.env, built)
+    release_result(harness.env, built)
 
     [image] = built.images
     assert image.capture is not None

@@ -10,15 +10,15 @@ from pathlib import Path
 import pytest
 
 from api.errors import InvalidArgument
-from engine.builder.buildkit.file_modes import to_go
+from engine.builder.buildkit.file_modes import to_go_mode
 from engine.builder.buildkit.file_sync import DirectorySync, InvalidFileList
 from engine.builder.buildkit.send_directory import DirectorySender
 from protos.buildkit.files_pb2 import Packet, Stat
 
 END = Packet(type=Packet.PACKET_STAT)
-FILE = to_go(stat.S_IFREG | 0o644)
-DIRECTORY = to_go(stat.S_IFDIR | 0o755)
-LINK = to_go(stat.S_IFLNK | 0o777)
+FILE = to_go_mode(stat.S_IFREG | 0o644)
+DIRECTORY = to_go_mode(stat.S_IFDIR | 0o755)
+LINK = to_go_mode(stat.S_IFLNK | 0o777)
 
 
 @pytest.fixture
@@ -50,14 +50,14 @@ def copy(tmp_path: Path) -> Path:
 def sync_directory(source: Path, copy: Path) -> list[str]:
     """Sync a directory; return the names of the files that were requested."""
     sender, sync = DirectorySender(os.fsencode(source)), DirectorySync(os.fsencode(copy))
-    listing = list(sender.stat_packets())
+    listing = list(sender.iter_stat_packets())
     replies = sync.process([*listing, END.SerializeToString()])
     packets = [Packet.FromString(reply) for reply in replies]
     sender.requested.extend(packet.ID for packet in packets if packet.type == Packet.PACKET_REQ)
     names = [
         os.fsdecode(Packet.FromString(listing[number]).stat.path) for number in sender.requested
     ]
-    sync.process(list(sender.data_packets()))
+    sync.process(list(sender.iter_data_packets()))
     assert sync.is_complete
     return names
 
@@ -131,7 +131,7 @@ def test_only_changed_files_are_transferred(source: Path, copy: Path) -> None:
 
 def test_partially_received_file_is_requested_again(source: Path, copy: Path) -> None:
     sender, sync = DirectorySender(os.fsencode(source)), DirectorySync(os.fsencode(copy))
-    sync.process([*sender.stat_packets(), END.SerializeToString()])
+    sync.process([*sender.iter_stat_packets(), END.SerializeToString()])
     sync.process([Packet(type=Packet.PACKET_DATA, ID=2, data=b"deep").SerializeToString()])
     sync.close()
 

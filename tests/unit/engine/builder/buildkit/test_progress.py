@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.errors import NotFound
 from engine.builder.buildkit.errors import to_status
-from engine.builder.buildkit.progress import to_responses
+from engine.builder.buildkit.progress import to_status_responses
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.progress.events import Vertex, VertexLog, VertexStatus, VertexWarning
@@ -13,7 +13,7 @@ from protos.buildkit.errors_pb2 import Source
 
 def test_each_event_type_maps_to_its_status_response_field() -> None:
     second = 10**9
-    (response,) = to_responses(
+    (response,) = to_status_responses(
         [
             Vertex(id="s", name="RUN x", inputs=("b",), started_ns=second + 5, error="bad"),
             VertexStatus(id="transferring", step="s", current=3, total=9, at_ns=second),
@@ -38,7 +38,7 @@ def test_long_logs_are_split_across_messages() -> None:
     """Old clients refuse messages above 4 MB."""
     log_event = VertexLog(step="s", stream=1, data=bytes(600 << 10), at_ns=1)
 
-    sizes = [response.ByteSize() for response in to_responses([log_event] * 5)]
+    sizes = [response.ByteSize() for response in to_status_responses([log_event] * 5)]
 
     assert max(sizes) < 2 << 20
     assert sum(sizes) > 5 * (600 << 10)

@@ -14,7 +14,7 @@ from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig, HealthConfig
 from engine.builder.dockerfile.changes import apply_changes
 from engine.builder.dockerfile.expand import expand
-from engine.builder.dockerfile.words import split
+from engine.builder.dockerfile.words import split_words
 
 BASE_CONFIG = ContainerConfig(
     Env=["PATH=/bin", "A=1", "B=x y"], Entrypoint=["/ep"], Cmd=["c"], WorkingDir="/w"
@@ -103,7 +103,7 @@ def test_malformed_changes_are_refused(change: str) -> None:
 @given(text=st.text("a $\\\"'{}:-+?\n", max_size=20))
 def test_any_text_is_split_and_expanded_or_rejected(text: str) -> None:
     """Splitting drops only the whitespace between words."""
-    words = split(text)
+    words = split_words(text)
 
     assert "".join(text.split()) == "".join("".join(words).split())
     for word in words:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.builder.dockerfile.heredocs import find_script_heredoc, shell_text
+from engine.builder.dockerfile.heredocs import build_shell_script, find_script_heredoc
 from engine.builder.dockerfile.instructions import Run
 from engine.builder.dockerfile.parse import parse_dockerfile
 
@@ -24,4 +24,4 @@ def test_lone_heredoc_is_the_script(text: str, is_script: bool, expected: str) -
 
     assert isinstance(run, Run)
     assert is_script is (find_script_heredoc(run) is not None)
-    assert expected == shell_text(run)
+    assert expected == build_shell_script(run)

@@ -14,7 +14,7 @@ from engine.builder.dockerfile.wildcards import (
     BadPattern,
     Regex,
     has_wildcards,
-    translate,
+    translate_to_regex,
     unescape,
 )
 
@@ -100,13 +100,13 @@ def test_lone_exclamation_mark_is_refused() -> None:
     ],
 )
 def test_wildcards_follow_go_filepath_match(pattern: str, name: str, is_match: bool) -> None:
-    assert is_match is Regex(translate(pattern)).matches(name)
+    assert is_match is Regex(translate_to_regex(pattern)).matches(name)
 
 
 @pytest.mark.parametrize("pattern", ["[", "[]a]", "[a", "[b-a]", "a\\"])
 def test_malformed_pattern_is_refused(pattern: str) -> None:
     with pytest.raises(BadPattern, match="syntax error in pattern"):
-        translate(pattern)
+        translate_to_regex(pattern)
 
 
 def test_escaped_wildcard_is_literal() -> None:

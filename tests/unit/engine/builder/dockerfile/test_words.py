@@ -9,15 +9,15 @@ from engine.builder.dockerfile.flags import FlagSpec, parse_flags
 from engine.builder.dockerfile.suggest import suggest
 from engine.builder.dockerfile.words import (
     parse_json_array,
-    split,
     split_at_whitespace,
     split_flags,
+    split_words,
 )
 
 
 def test_quotes_and_escapes_keep_words_together() -> None:
-    assert ['a" b"', "'c \\'", "d\\ e", 'f" '] == split('a" b"  \'c \\\'\td\\ e f" ')
-    assert ["a` b", "c\\"] == split("a` b c\\", "`")
+    assert ['a" b"', "'c \\'", "d\\ e", 'f" '] == split_words('a" b"  \'c \\\'\td\\ e f" ')
+    assert ["a` b", "c\\"] == split_words("a` b c\\", "`")
 
 
 def test_copy_arguments_split_at_whitespace_despite_quotes() -> None:

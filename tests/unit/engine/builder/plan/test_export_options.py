@@ -11,7 +11,7 @@ from engine.builder.plan.builtin_args import check_build_args
 from engine.builder.plan.export_options import (
     check_cache,
     check_exporter,
-    manifest_annotations,
+    get_manifest_annotations,
     parse_bool_attribute,
 )
 from tests.unit.engine.builder.plan.plans import (
@@ -83,7 +83,7 @@ def test_annotation_for_a_platform_overrides_the_general_one() -> None:
         "annotation-index.top": "v",
     }
 
-    assert manifest_annotations(attributes, MACHINE) == {"k": "own"}
+    assert get_manifest_annotations(attributes, MACHINE) == {"k": "own"}
 
 
 def test_unsupported_builtin_build_arg_causes_a_warning() -> None:

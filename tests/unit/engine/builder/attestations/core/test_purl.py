@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.builder.attestations.core.purl import image_purl
+from engine.builder.attestations.core.purl import format_image_purl
 from engine.core.images.manifest import OciPlatform
 
 ARM = OciPlatform(os="linux", architecture="arm64")
@@ -22,4 +22,4 @@ DIGEST = "sha256:" + "1" * 64
     ],
 )
 def test_purl_contains_name_tag_and_platform(reference: str, expected: str) -> None:
-    assert expected == image_purl(reference, ARM)
+    assert expected == format_image_purl(reference, ARM)

@@ -10,7 +10,7 @@ import pytest
 from engine.builder.cache.core.keys import (
     RunEnvironment,
     compute_cache_key,
-    layers_digest,
+    compute_layers_digest,
     list_inputs,
 )
 from engine.builder.plan.steps import (
@@ -104,4 +104,10 @@ def test_inputs_are_listed_in_order() -> None:
 
 
 def test_layers_digest_depends_on_layers_and_their_order() -> None:
-    assert 3 == len({layers_digest(PARENTS), layers_digest(PARENTS[::-1]), layers_digest(())})
+    assert 3 == len(
+        {
+            compute_layers_digest(PARENTS),
+            compute_layers_digest(PARENTS[::-1]),
+            compute_layers_digest(()),
+        }
+    )

@@ -12,10 +12,10 @@ from engine.builder.cache.core.usage import (
     CacheUsage,
     PruneRule,
     check_filters,
-    default_rule,
+    create_default_gc_rule,
     matches_filters,
     plan_prune,
-    reclaimed_bytes,
+    sum_reclaimed_bytes,
 )
 
 BASE = CacheUsage(id="base", size=10, used_ns=1)
@@ -64,7 +64,7 @@ def test_shared_entries_are_pruned_only_with_all_and_free_no_space() -> None:
 
     assert [] == pruned_ids(shared)
     assert ["shared"] == pruned_ids(shared, all=True)
-    assert 10 == reclaimed_bytes([shared, BASE])
+    assert 10 == sum_reclaimed_bytes([shared, BASE])
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_unknown_filter_is_rejected() -> None:
 
 
 def test_default_rule_keeps_part_of_the_disk_free() -> None:
-    assert ["other"] == pruned_ids(**_limits_of(default_rule(200)), free=20)
+    assert ["other"] == pruned_ids(**_limits_of(create_default_gc_rule(200)), free=20)
 
 
 def _limits_of(rule: PruneRule) -> dict[str, int]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.builder.fileops.core.chmod import BadMode, ChmodSpec
+from engine.builder.fileops.core.chmod import ChmodSpec, InvalidChmod
 
 
 @pytest.mark.parametrize(
@@ -46,5 +46,7 @@ def test_directory_keeps_its_set_group_id_when_permissions_are_set() -> None:
 
 @pytest.mark.parametrize("text", ["888", "17777", "", "u", "u+q", "z+x", "u+x,", "+gx", "7 5"])
 def test_invalid_mode_is_rejected_and_quoted(text: str) -> None:
-    with pytest.raises(BadMode, match=f"invalid chmod parameter: '{text}'".replace("+", r"\+")):
+    with pytest.raises(
+        InvalidChmod, match=f"invalid chmod parameter: '{text}'".replace("+", r"\+")
+    ):
         ChmodSpec(text)
