@@ -208,7 +208,8 @@ async def prepare_mounts(
 ) -> RunMounts:
     """Prepare a command's mounts; `cleanup` removes them.
 
-    `results` maps the ID of each finished step to its layers.
+    `command_id` identifies the command's temporary mount points. `results` maps the ID of each
+    finished step to its layers.
 
     With `no_cache`, each cache mount is emptied the first time that the build uses it. Secrets are
     requested from the client here, so a cached step never requests them.

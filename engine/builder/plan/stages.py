@@ -103,7 +103,7 @@ def _resolve_stage(
 def _shows_stage_labels(dockerfile: Dockerfile) -> bool:
     """Return whether step names are prefixed with their stage, as in `[build 2/4]`.
 
-    The prefix is omitted only if there is a single stage, and it uses no `--from`.
+    The prefix is omitted only if there is a single stage, without `--from` or cache mounts.
 
     BuildKit also counts mounted images and caches as stages.
     """

@@ -193,7 +193,9 @@ class StepSnapshotter(OverlaySnapshotter):
         detach(snapshot_dir / "merged")
         staging = new_staging_path(self._layers)
         staging.mkdir(mode=0o700)
-        (staging / "unlisted").touch()  # marker: all directory attributes in this layer are final
+        # `unlisted` names the directories whose attributes must still be copied from lower layers.
+        # It is empty, because overlayfs has already copied them up.
+        (staging / "unlisted").touch()
         (snapshot_dir / "upper").rename(staging / "diff")
         try:
             self._link_by_chain[layer_id] = self._commit(staging, layer_id)
