@@ -216,7 +216,7 @@ async def _measure_changes(report: Report, cluster: Cluster, ids: Sequence[str])
 
     def assign_task(number: int) -> Change[None]:
         def change(tx: Transaction) -> None:
-            task = tx.tasks.need(ids[number])
+            task = tx.tasks.require(ids[number])
             node_id = nodes[number % len(nodes)]
             tx.tasks.update(replace(task, node_id=node_id, status=status))
 

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
-from manager.core.ca.unlock_rate import NO_FAILURES, UnlockRate
+from manager.core.ca.unlock_rate import NO_FAILURES, UnlockBackoff
 from pki.keyring import (
     KEY_FILE,
     KeyFile,
@@ -41,7 +41,7 @@ class Keys:
     def __init__(self, state_dir: Path, now_s: Callable[[], float]) -> None:
         self._path = state_dir / KEY_FILE
         self._now_s = now_s
-        self._rate_limit: UnlockRate = NO_FAILURES
+        self._rate_limit: UnlockBackoff = NO_FAILURES
         self._ring: Keyring | None = None
         self._kek = b""
         self._is_autolocked = False

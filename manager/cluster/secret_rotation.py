@@ -23,14 +23,14 @@ from manager.cluster.secrets_and_configs import (
     find_older_version_ids,
 )
 from manager.cluster.services.update import next_spec_version, with_new_spec
-from manager.core.content_names import VERSION_OF, name_in_references, old_version_name
+from manager.core.content_names import VERSION_OF, format_old_version_name, get_original_name
 from manager.core.content_references import secret_and_config_ids, with_versions
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.orchestrator.dirty import has_distinct_sides
 from manager.core.revisions import revisions_of
-from manager.core.rollout.changes import active_rollout, change_service, stable_service
+from manager.core.rollout.changes import active_rollout, record_service_change, stable_service
 from manager.core.secret_labels import check_new_version, find_label_referrers
 from manager.core.store.transaction import Transaction
 
@@ -88,7 +88,7 @@ def _store_version(
     """Return the newest version, and whether it was created. `ref` may name any version."""
     rows = tx.rows(kind.table)
     requested = resolve(kind.table, rows, ref)
-    name = name_in_references(requested)
+    name = get_original_name(requested)
     current = rows.find(name=name)
     template = (current or requested).spec
     new_labels = dict(template.Labels if labels is None else labels)
@@ -99,7 +99,7 @@ def _store_version(
         return rows.update(replace(current, spec=spec)), False
     if current is not None:
         old_labels = {**current.spec.Labels, VERSION_OF: name}
-        renamed = replace(current.spec, Name=old_version_name(name, current.id), Labels=old_labels)
+        renamed = replace(current.spec, Name=format_old_version_name(name, current.id), Labels=old_labels)
         rows.update(replace(current, spec=renamed))
     return rows.create(kind.make(new_object_id(), spec)), True
 
@@ -133,7 +133,7 @@ def _rotate_service(
     status = service.update_status
     if rollout is None and status is not None and status.State in _UNFINISHED_STATES:
         updated = _keep_rollback_target(service, updated, new_ids)
-    change_service(tx, service, tx.services.update(updated), author)
+    record_service_change(tx, service, tx.services.update(updated), author)
 
 
 def _keep_rollback_target(

@@ -14,7 +14,7 @@ from manager.consensus.member_table import (
     encode_member_table,
     encode_members,
 )
-from manager.core.raft.bootstrap import first_entries
+from manager.core.raft.bootstrap import build_bootstrap_entries
 from manager.core.raft.members import Configuration, apply_change, from_conf_state
 from manager.core.raft.messages import (
     ConfChange,
@@ -40,7 +40,9 @@ async def bootstrap_cluster(
 ) -> None:
     """Write the first entries of a new cluster into an empty log."""
     _check_empty(stored)
-    state, entries = first_entries({stored.raft_id: encode_members({stored.raft_id: local_member})})
+    state, entries = build_bootstrap_entries(
+        {stored.raft_id: encode_members({stored.raft_id: local_member})}
+    )
     await storage.write(WriteBatch(entries, state))
 
 

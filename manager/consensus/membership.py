@@ -17,7 +17,7 @@ from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.messages import NONE, ConfChange, ConfChangeKind, ConfChangeSingle
 from manager.core.raft.raft import Raft
-from manager.core.raft.status import PeerStatus, ProgressKind
+from manager.core.raft.status import PeerStatus, ProgressState
 from manager.ports.members import RaftMember
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
 from process.clock import Clock
@@ -179,7 +179,7 @@ class MembershipManager:
 
     def _is_caught_up(self, raft_id: int, peer: PeerStatus, last_index: int) -> bool:
         return (
-            peer.kind is ProgressKind.REPLICATE
+            peer.state is ProgressState.REPLICATE
             and peer.match + self._settings.promote_lag >= last_index
             and self._is_reachable(raft_id)
         )

@@ -20,12 +20,12 @@ _MAX_NAME_LENGTH: Final = 64
 _ID_CHARACTERS: Final = 12
 
 
-def old_version_name(name: str, object_id: str) -> str:
+def format_old_version_name(name: str, object_id: str) -> str:
     """Return the name of an older version: the original name and a prefix of its id."""
     suffix = f".{object_id[:_ID_CHARACTERS]}"
     return name[: _MAX_NAME_LENGTH - len(suffix)] + suffix
 
 
-def name_in_references(version: Secret | Config) -> str:
+def get_original_name(version: Secret | Config) -> str:
     """Return the name by which services refer to a version."""
     return version.spec.Labels.get(VERSION_OF, version.spec.Name)

@@ -43,7 +43,7 @@ def without_versions(spec: TaskSpec) -> TaskSpec:
     return with_versions(spec, dict.fromkeys(secret_and_config_ids(spec), ""))
 
 
-def newest_versions(view: View | Transaction, spec: TaskSpec) -> dict[str, Secret | Config]:
+def find_newest_versions(view: View | Transaction, spec: TaskSpec) -> dict[str, Secret | Config]:
     """Map the id of each outdated secret or config in a spec to its newest version."""
     newest: dict[str, Secret | Config] = {}
     for content_id in secret_and_config_ids(spec):
@@ -61,5 +61,5 @@ def describe_older_versions(view: View | Transaction, spec: TaskSpec) -> list[st
     return [
         f"the service uses an older version of {'secret' if isinstance(new, Secret) else 'config'} "
         f"{new.spec.Name}"
-        for new in newest_versions(view, spec).values()
+        for new in find_newest_versions(view, spec).values()
     ]

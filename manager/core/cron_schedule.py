@@ -22,7 +22,7 @@ from manager.core.objects.service import JobRun
 LABEL: Final = "skep.schedule"
 _NS: Final = 10**9
 _ON_TIME_GRACE_NS: Final = 60 * _NS
-_QUOTE_LIMIT: Final = 64
+_MAX_QUOTED_LENGTH: Final = 64
 
 
 class Overlap(StrEnum):
@@ -52,7 +52,7 @@ class CronSchedule(Struct, frozen=True, kw_only=True):
         return next((time_ns for time_ns in times_ns if time_ns > after_ns), 0)
 
 
-def schedule_of(spec: ServiceSpec) -> CronSchedule | None:
+def parse_schedule(spec: ServiceSpec) -> CronSchedule | None:
     """Return a service's cron schedule, or None if it has none.
 
     Errors:  InvalidSpec, with the name of an invalid label.
@@ -76,7 +76,7 @@ def has_seconds(spec: ServiceSpec) -> bool:
 def uses_new_syntax(spec: ServiceSpec) -> bool:
     """Return whether a valid schedule uses syntax that release 0.2.0 cannot parse."""
     try:
-        schedule = schedule_of(spec)
+        schedule = parse_schedule(spec)
     except InvalidSpec:
         return False
     if schedule is None:
@@ -93,16 +93,16 @@ def _parse_cron(label: str, text: str) -> tuple[str, object]:
         first = next(CronSim(cron, datetime(2000, 1, 1, tzinfo=UTC)), None)
     except (CronSimError, ValueError, TypeError) as error:  # TypeError: cronsim, for `5L/2`
         raise InvalidSpec(
-            f"label {label}: {error}: {text[:_QUOTE_LIMIT]!r}; "
+            f"label {label}: {error}: {text[:_MAX_QUOTED_LENGTH]!r}; "
             "write minute, hour, day, month, weekday: 0 3 * * *"
         ) from error
     if first is None:
-        raise InvalidSpec(f"label {label}: no date matches {text[:_QUOTE_LIMIT]!r}")
+        raise InvalidSpec(f"label {label}: no date matches {text[:_MAX_QUOTED_LENGTH]!r}")
     return "cron", cron
 
 
 def _parse_zone(label: str, text: str) -> tuple[str, object]:
-    name = text[:_QUOTE_LIMIT]
+    name = text[:_MAX_QUOTED_LENGTH]
     try:
         ZoneInfo(name)
     except (KeyError, ValueError, OSError, TypeError) as error:
@@ -130,7 +130,7 @@ def _parse_missed(label: str, text: str) -> tuple[str, object]:
 def _parse_choice(label: str, text: str, choices: list[str]) -> str:
     if text.lower() not in choices:
         raise InvalidSpec(
-            f"label {label}: expected {', '.join(choices)}, not {text[:_QUOTE_LIMIT]!r}"
+            f"label {label}: expected {', '.join(choices)}, not {text[:_MAX_QUOTED_LENGTH]!r}"
         )
     return text.lower()
 
@@ -143,7 +143,7 @@ _PARSERS: Mapping[str, Callable[[str, str], tuple[str, object]]] = {
 }
 
 
-def due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
+def compute_due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
     """Return when the next run is due, which may be in the past; 0 for never."""
     since_ns = run.considered_ns or run.started_ns
     if not schedule.catches_up:
@@ -151,7 +151,9 @@ def due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
     return schedule.next_ns(since_ns)
 
 
-def next_run(schedule: CronSchedule, run: JobRun, *, is_running: bool, now_ns: int) -> JobRun:
+def apply_overlap_policy(
+    schedule: CronSchedule, run: JobRun, *, is_running: bool, now_ns: int
+) -> JobRun:
     """Return the job's run state after a scheduled time, according to the overlap policy."""
     if is_running and schedule.overlap is Overlap.SKIP:
         return replace(run, considered_ns=now_ns)

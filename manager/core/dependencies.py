@@ -19,7 +19,7 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 
 LABEL: Final = "skep.depends_on"
-_STACK: Final = "com.docker.stack.namespace"
+_STACK_LABEL: Final = "com.docker.stack.namespace"
 LENGTH_LIMIT: Final = 4096
 _MISSING_COLON: Final = re.compile(r"[^\s,:]\s++(started|healthy|complete)(?![-\w:])")
 _NAME: Final = re.compile(r"[a-zA-Z0-9][-_a-zA-Z0-9]*")
@@ -51,7 +51,7 @@ _CONDITIONS: Final = {
 }
 
 
-def dependencies_of(spec: ServiceSpec) -> list[Dependency]:
+def parse_dependencies(spec: ServiceSpec) -> list[Dependency]:
     """Return a service's dependencies, skipping invalid entries stored by older releases."""
     return [dependency for item in _split_label(spec) if (dependency := _parse_dependency(item))]
 
@@ -98,7 +98,7 @@ def check_cycles(tx: Transaction, service: Service) -> None:
     dependents: dict[str, Service] = {}
     queue = [service]
     for dependent in queue:
-        for dependency in dependencies_of(dependent.spec):
+        for dependency in parse_dependencies(dependent.spec):
             target = find_service(tx, dependent.spec, dependency.name)
             if target is None or target.id in dependents:
                 continue
@@ -116,14 +116,14 @@ def describe_unmet_dependencies(view: View, service: Service) -> str:
     """Describe the dependencies that a service's tasks wait for; "" if all are met."""
     return ", ".join(
         f"{dependency.name} to be {dependency.condition}"
-        for dependency in dependencies_of(service.spec)
+        for dependency in parse_dependencies(service.spec)
         if not is_met(view, find_service(view, service.spec, dependency.name), dependency.condition)
     )
 
 
 def find_service(view: View | Transaction, spec: ServiceSpec, name: str) -> Service | None:
     """Return the service with this name, looking in the stack of `spec` first."""
-    stack = spec.Labels.get(_STACK, "")
+    stack = spec.Labels.get(_STACK_LABEL, "")
     for full_name in (f"{stack}_{name}", name) if stack else (name,):
         matches = view.services.by(name=full_name)
         if matches:
@@ -140,16 +140,16 @@ def is_met(view: View | Transaction, service: Service | None, condition: Conditi
         case Condition.STARTED:
             return any(task.running_ns for task in tasks)
         case Condition.HEALTHY:
-            return sum(map(is_target, tasks)) >= max(_desired_count(service, tasks), 1)
+            return sum(map(is_target, tasks)) >= max(_count_desired_tasks(service, tasks), 1)
         case Condition.COMPLETE:
             run_tasks = [
                 t for t in tasks if service.job and t.job_iteration == service.job.iteration
             ]
             completed = sum(task.status.State is TaskState.COMPLETE for task in run_tasks)
-            return completed >= max(_desired_count(service, run_tasks), 1)
+            return completed >= max(_count_desired_tasks(service, run_tasks), 1)
 
 
-def _desired_count(service: Service, tasks: Iterable[Task]) -> int:
+def _count_desired_tasks(service: Service, tasks: Iterable[Task]) -> int:
     """Return the number of tasks that a service has when it is fully deployed."""
     mode = service.spec.Mode
     if mode.ReplicatedJob is not None:

@@ -35,7 +35,7 @@ def parse_duration(text: str) -> int | None:
         return 0
     while position < len(lowered) or not position:
         part = _DURATION_PART.match(lowered, position)
-        part_ns = None if part is None else _part_ns(part[1], part[2])
+        part_ns = None if part is None else _convert_to_ns(part[1], part[2])
         if part is None or part_ns is None:
             return None
         position, total_ns = part.end(), total_ns + part_ns
@@ -43,7 +43,7 @@ def parse_duration(text: str) -> int | None:
     return min(total_ns, _MAX_DURATION_NS)
 
 
-def _part_ns(number: str, unit: str) -> int | None:
+def _convert_to_ns(number: str, unit: str) -> int | None:
     """Convert a number and its unit. `duration_ns` rejects overflows, which are clamped here."""
     unit_ns = duration_ns("24h" if unit in _DAYS else f"1{_UNITS.get(unit, unit)}")
     return None if unit_ns is None else int(Fraction(number) * unit_ns)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 _SLEW_DIVISOR = 16
-_MAX_AHEAD_NS = 3600 * 10**9
+_MAX_OFFSET_NS = 3600 * 10**9
 
 
 class LeaderTime:
@@ -18,8 +18,8 @@ class LeaderTime:
 
     def __init__(self) -> None:
         self._newest_ns = 0
-        self._ahead_ns = 0
-        self._since_ns = 0
+        self._offset_ns = 0
+        self._last_clock_ns = 0
 
     def observe(self, timestamp_ns: int) -> None:
         """Record another leader's timestamp."""
@@ -27,10 +27,12 @@ class LeaderTime:
 
     def now_ns(self, clock_ns: int) -> int:
         """Return the cluster time that corresponds to a reading of the local clock."""
-        elapsed_ns = max(clock_ns - self._since_ns, 0)
-        ahead_ns = max(self._ahead_ns - elapsed_ns // _SLEW_DIVISOR, self._newest_ns - clock_ns, 0)
-        if ahead_ns > _MAX_AHEAD_NS:
-            ahead_ns = 0
-        self._ahead_ns, self._since_ns = ahead_ns, clock_ns
-        self._newest_ns = clock_ns + ahead_ns
+        elapsed_ns = max(clock_ns - self._last_clock_ns, 0)
+        offset_ns = max(
+            self._offset_ns - elapsed_ns // _SLEW_DIVISOR, self._newest_ns - clock_ns, 0
+        )
+        if offset_ns > _MAX_OFFSET_NS:
+            offset_ns = 0
+        self._offset_ns, self._last_clock_ns = offset_ns, clock_ns
+        self._newest_ns = clock_ns + offset_ns
         return self._newest_ns

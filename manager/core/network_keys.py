@@ -41,25 +41,27 @@ def is_encrypted(network: Network) -> bool:
     return ENCRYPTED in options or ENCRYPTED in network.driver_state.Options
 
 
-def keys_of(cluster: Cluster | None) -> tuple[NetworkKey, ...]:
+def get_keyring(cluster: Cluster | None) -> tuple[NetworkKey, ...]:
     """Return the keys, the newest first."""
     keys = cluster.network_keys if cluster is not None else []
     ipsec_keys = (key for key in keys if key.subsystem == _SUBSYSTEM)
     return tuple(sorted(ipsec_keys, key=lambda key: key.clock, reverse=True))
 
 
-def due_ns(cluster: Cluster, *, is_needed: bool, is_overused: bool = False) -> int:
+def compute_next_rotation_ns(
+    cluster: Cluster, *, is_needed: bool, is_overused: bool = False
+) -> int:
     """Return when the next rotation is due: 0 for now, NEVER_NS for none.
 
     is_overused: the current key has encrypted so many packets that it must be rotated early, as
     soon as all nodes have had time to receive the next key.
     """
-    keys = keys_of(cluster)
+    keys = get_keyring(cluster)
     if not is_needed:
         return 0 if keys else NEVER_NS
     if len(keys) < KEYRING_SIZE:
         return 0
-    interval_s = rotation_s(cluster.spec)
+    interval_s = get_rotation_interval_s(cluster.spec)
     return (
         keys[0].created_ns
         + (min(interval_s, _OVERUSED_ROTATION_S) if is_overused else interval_s) * _NS
@@ -76,7 +78,7 @@ def rotate_keys(
     """
     if not is_needed:
         return replace(cluster, network_keys=[])
-    keys = [*keys_of(cluster)]
+    keys = [*get_keyring(cluster)]
     clock = cluster.network_key_clock
     for secret in secrets[: max(KEYRING_SIZE - len(keys), 1)]:
         clock += 1
@@ -85,13 +87,13 @@ def rotate_keys(
     return replace(cluster, network_keys=keys[:KEYRING_SIZE], network_key_clock=clock)
 
 
-def rotation_s(spec: SwarmSpec) -> int:
+def get_rotation_interval_s(spec: SwarmSpec) -> int:
     """Return the seconds between rotations."""
     text = spec.Labels.get(ROTATION_LABEL, "")
     return _parse_seconds(text) or _DEFAULT_ROTATION_S
 
 
-def check_rotation(spec: SwarmSpec) -> None:
+def check_rotation_label(spec: SwarmSpec) -> None:
     """Reject a label without a valid duration. Errors: InvalidSpec."""
     text = spec.Labels.get(ROTATION_LABEL, "")
     if text and (_parse_seconds(text) or 0) < _MIN_ROTATION_S:

@@ -44,10 +44,10 @@ def to_object_event(event: StoreEvent) -> ObjectEvent | None:
     attributes = _changed_attributes(new, old) if action == "update" else {}
     if action == "update" and not attributes and new.spec == old.spec:
         return None
-    return ObjectEvent(event.kind, action, new.id, {"name": _name(new), **attributes})
+    return ObjectEvent(event.kind, action, new.id, {"name": _get_name(new), **attributes})
 
 
-def _name(item: Any) -> str:
+def _get_name(item: Any) -> str:
     if isinstance(item, Node):
         return item.spec.Name or item.description.Hostname
     name: str = item.spec.Name
@@ -57,9 +57,9 @@ def _name(item: Any) -> str:
 def _changed_attributes(new: Any, old: Any) -> dict[str, str]:
     match new, old:
         case Node(), Node():
-            return _diff_attributes(_node_values(new), _node_values(old))
+            return _diff_attributes(_get_node_attributes(new), _get_node_attributes(old))
         case Service(), Service():
-            return _diff_attributes(_service_values(new), _service_values(old))
+            return _diff_attributes(_get_service_attributes(new), _get_service_attributes(old))
         case _:
             return {}
 
@@ -75,7 +75,7 @@ def _diff_attributes(new: Mapping[str, str], old: Mapping[str, str]) -> dict[str
     return attributes
 
 
-def _node_values(node: Node) -> dict[str, str]:
+def _get_node_attributes(node: Node) -> dict[str, str]:
     return {
         "availability": node.spec.Availability or "active",
         "role": node.role,
@@ -83,7 +83,7 @@ def _node_values(node: Node) -> dict[str, str]:
     }
 
 
-def _service_values(service: Service) -> dict[str, str]:
+def _get_service_attributes(service: Service) -> dict[str, str]:
     container = service.spec.TaskTemplate.ContainerSpec
     return {
         "image": container.Image if container is not None else "",

@@ -40,11 +40,11 @@ def plan(nodes: Iterable[Node], members: Sequence[RaftMember], own_id: str) -> l
     object if the node was removed while it was joining.
     """
     nodes_by_id = {node.id: node for node in nodes}
-    by_node = {member.node_id: member for member in members}
+    members_by_node = {member.node_id: member for member in members}
     actions: list[Action] = [
         UpdateNode(node.id)
         for node in nodes_by_id.values()
-        if reconcile_role(node, by_node.get(node.id)) != node
+        if reconcile_role(node, members_by_node.get(node.id)) != node
     ]
     leaving = [member for member in members if _should_be_removed(member, nodes_by_id, own_id)]
     if leaving and all(member.node_id == own_id for member in leaving):

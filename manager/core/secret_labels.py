@@ -29,12 +29,12 @@ SECRET_LABELS: Final[Mapping[str, Validator]] = {
 }
 """The labels whose value is a secret's name, or a comma-separated list of names."""
 
-_STACK: Final = "com.docker.stack.namespace"
+_STACK_LABEL: Final = "com.docker.stack.namespace"
 
 
 def find_secret(view: View | Transaction, labels: Labels, name: str) -> Secret | None:
     """Return the secret with this name, looking first in the stack that `labels` name."""
-    stack = labels.get(_STACK, "")
+    stack = labels.get(_STACK_LABEL, "")
     for full_name in (f"{stack}_{name}", name) if stack else (name,):
         secret = view.secrets.find(name=full_name)
         if secret is not None and not secret.is_internal:
@@ -60,7 +60,7 @@ def read_credentials(
         raise InvalidArgument(f"cannot use secret {name}: {error}") from None
 
 
-def secret_names(labels: Labels, label: str) -> list[str]:
+def parse_secret_names(labels: Labels, label: str) -> list[str]:
     """Return the names of secrets in one label."""
     return [name for part in unquote(labels.get(label, "")).split(",") if (name := part.strip())]
 
@@ -109,7 +109,7 @@ def _related_values(labels: Labels, label: str) -> tuple[str | None, ...]:
 def _iter_references(labels: Labels) -> Iterator[tuple[str, str]]:
     for label in SECRET_LABELS:
         if label in labels:
-            yield from ((label, name) for name in secret_names(labels, label))
+            yield from ((label, name) for name in parse_secret_names(labels, label))
 
 
 def _iter_uses(view: View | Transaction, secret: Secret) -> Iterator[tuple[str, str, Labels]]:

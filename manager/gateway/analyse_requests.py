@@ -14,7 +14,7 @@ import structlog
 
 from api.errors import Unavailable
 from manager.core.rollout.changes import apply_verdict
-from manager.core.rollout.machine import Verdict, counts_failed_checks
+from manager.core.rollout.machine import Verdict, may_fail_on_checks
 from manager.gateway.core.reports import GatewayReports, NodeCounts
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
@@ -54,7 +54,7 @@ class RequestAnalysisLoop:
             return
         for node_id, instance, counts in node_counts:
             analyzer.add(node_id, instance, counts, int(self._clock.now_s() * 1e9))
-        if counts_failed_checks(rollout) and (failure := analyzer.describe_failure()):
+        if may_fail_on_checks(rollout) and (failure := analyzer.describe_failure()):
             log.warning("rollout.requests_failed", service_id=service_id, why=failure)
             verdict = Verdict(failure=failure)
             await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))

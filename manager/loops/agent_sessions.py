@@ -120,7 +120,7 @@ class AgentSessions:
 
         Errors:  NoSuchNode when the node was removed; NotDone, OutcomeUnknown.
         """
-        self._store.view().nodes.need(node_id)
+        self._store.view().nodes.require(node_id)
         session_id = new_object_id()
         self._end_session(node_id)
         self._table.register(node_id, session_id, self._clock.now_s())

@@ -17,30 +17,30 @@ from manager.core.dispatcher.network_members import is_member
 from manager.core.objects.rollout import Analysis, Check, Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.rollout.changes import apply_verdict, describe, split_sides
-from manager.core.rollout.checks import uses_stable, with_tasks
+from manager.core.rollout.checks import substitute_task_names, uses_stable
 from manager.core.rollout.connections import ConnectionReports
 from manager.core.rollout.machine import (
     Verdict,
-    counts_failed_checks,
     is_monitored,
+    may_fail_on_checks,
     needs_smoke_test,
 )
 from manager.core.rollout.outcomes import (
     WEBHOOK,
     CheckOutcome,
-    combine,
-    comparison_outcome,
-    inconclusive_outcome,
+    apply_failure_tolerance,
+    build_comparison_outcome,
+    build_inconclusive_outcome,
+    build_skipped_outcome,
+    build_smoke_result,
+    build_webhook_outcome,
+    combine_verdicts,
     result_name,
     result_names,
-    skipped_outcome,
-    smoke_result,
-    tolerate,
-    webhook_outcome,
 )
-from manager.core.rollout.reasons import to_line
+from manager.core.rollout.reasons import sanitize_line
 from manager.core.rollout.results import CheckResultCache
-from manager.core.rollout.smoke import has_started, judge_smoke_test, start_smoke_test
+from manager.core.rollout.smoke import evaluate_smoke_test, has_started, start_smoke_test
 from manager.core.secret_labels import read_credentials
 from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
@@ -90,7 +90,7 @@ class AnalysisLoop:
             and rollout.analysis.is_required
             # The canary of a global service already gets traffic while a step is starting, which
             # may take a long time.
-            and (counts_failed_checks(rollout) if rollout.is_global else is_monitored(rollout))
+            and (may_fail_on_checks(rollout) if rollout.is_global else is_monitored(rollout))
         ]
         self._due_s = {service_id: self._due_s.get(service_id, 0.0) for service_id in watched}
 
@@ -122,7 +122,7 @@ class AnalysisLoop:
                 self._due_s[service_id] = self._clock.now_s() + _SMOKE_POLL_S
                 return
             if reason := verdict.failure or verdict.inconclusive:
-                log.warning("rollout.analysed", service_id=service_id, why=to_line(reason))
+                log.warning("rollout.analysed", service_id=service_id, why=sanitize_line(reason))
             await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))
         except Unavailable:
             raise
@@ -132,8 +132,8 @@ class AnalysisLoop:
     async def _evaluate(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict | None:
         """Return the result of the smoke test and the checks; None while the test runs."""
         if needs_smoke_test(rollout):
-            verdict = judge_smoke_test(view, rollout, analysis.smoke)
-            self._check_results.record(rollout, smoke_result(analysis.smoke, verdict))
+            verdict = evaluate_smoke_test(view, rollout, analysis.smoke)
+            self._check_results.record(rollout, build_smoke_result(analysis.smoke, verdict))
             # A user may pause before the new tasks are ready to be tested.
             if (
                 verdict is None
@@ -155,16 +155,18 @@ class AnalysisLoop:
 
     async def _run_checks(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict:
         """Run all checks, record their results, and return the combined verdict."""
-        service = view.services.need(rollout.id)
+        service = view.services.require(rollout.id)
         pending = [self._run_check(view, rollout, analysis, check) for check in analysis.checks]
         if analysis.webhook:
             pending.append(self._call_webhook(view, service, rollout, analysis))
-        outcomes = [tolerate(outcome, rollout) for outcome in await asyncio.gather(*pending)]
+        outcomes = [
+            apply_failure_tolerance(outcome, rollout) for outcome in await asyncio.gather(*pending)
+        ]
         current = self._store.view().rollouts.get(rollout.id)
         if current is not None and current.analysis == analysis:
             for outcome in outcomes:
                 self._check_results.record(rollout, outcome.result)
-        return combine(
+        return combine_verdicts(
             [
                 *(outcome.verdict for outcome in outcomes),
                 self._get_connection_verdict(rollout, analysis),
@@ -183,8 +185,8 @@ class AnalysisLoop:
     ) -> CheckOutcome:
         name = result_name(check)
         if rollout.share == _ALL_TRAFFIC_PERCENT and uses_stable(check):
-            return skipped_outcome(name, "the old tasks have no traffic to compare with")
-        service = view.services.need(rollout.id)
+            return build_skipped_outcome(name, "the old tasks have no traffic to compare with")
+        service = view.services.require(rollout.id)
         canary_tasks, stable_tasks = (
             [task for task in side if is_member(task)] for side in split_sides(view, service)
         )
@@ -195,16 +197,18 @@ class AnalysisLoop:
                     view, service.spec.Labels, analysis.prometheus_secret
                 )
                 value = await self._metrics_provider.query(
-                    analysis.prometheus, with_tasks(query, canary_tasks, stable_tasks), credentials
+                    analysis.prometheus,
+                    substitute_task_names(query, canary_tasks, stable_tasks),
+                    credentials,
                 )
             except SkepError as error:
-                return inconclusive_outcome(name, f"check {check.name}: {error.message}")
+                return build_inconclusive_outcome(name, f"check {check.name}: {error.message}")
             if value is None and not rollout.share:
-                return skipped_outcome(name, "the new tasks have no traffic yet")
+                return build_skipped_outcome(name, "the new tasks have no traffic yet")
             if value is None:
-                return inconclusive_outcome(name, f"check {check.name} has no data: {query}")
+                return build_inconclusive_outcome(name, f"check {check.name} has no data: {query}")
             values.append(value)
-        return comparison_outcome(check, *values)
+        return build_comparison_outcome(check, *values)
 
     async def _call_webhook(
         self, view: View, service: Service, rollout: Rollout, analysis: Analysis
@@ -224,5 +228,5 @@ class AnalysisLoop:
                 analysis.webhook, payload, credentials
             )
         except SkepError as error:
-            return inconclusive_outcome(WEBHOOK, f"webhook: {error.message}")
-        return webhook_outcome(rejection)
+            return build_inconclusive_outcome(WEBHOOK, f"webhook: {error.message}")
+        return build_webhook_outcome(rejection)

@@ -13,7 +13,7 @@ from manager.core.rollout.changes import apply_verdict, split_sides
 from manager.core.rollout.connections import (
     ConnectionReports,
     ConnectionStats,
-    ConnectionTally,
+    ConnectionTotals,
     TaskSides,
 )
 from manager.core.rollout.machine import is_monitored
@@ -101,12 +101,12 @@ class ConnectionAnalysisLoop:
             return
         now_ns = self._now_ns()
         task_groups = _group_tasks(view, rollout, rollout.analysis, now_ns)
-        counts = self._reports.tallies.setdefault((service_id, rollout.canary), ConnectionTally())
+        counts = self._reports.totals.setdefault((service_id, rollout.canary), ConnectionTotals())
         counts.add(self._reports, task_groups, rollout.share, now_ns)
         stats = self._stats.get(service_id)
         if stats is None or stats.since_ns != rollout.since_ns:
             return
-        verdict = stats.judge(rollout.analysis, self._reports, task_groups, now_ns)
+        verdict = stats.evaluate(rollout.analysis, self._reports, task_groups, now_ns)
         self._check_results.record(rollout, stats.result(rollout.analysis.connections))
         self._reports.verdicts[service_id] = verdict
         if verdict.failure:
@@ -116,7 +116,7 @@ class ConnectionAnalysisLoop:
 
 def _group_tasks(view: View, rollout: Rollout, analysis: Analysis, now_ns: int) -> TaskSides:
     """Group a service's tasks into stable, warmed-up canary, and just started canary tasks."""
-    canary_tasks, stable_tasks = split_sides(view, view.services.need(rollout.id))
+    canary_tasks, stable_tasks = split_sides(view, view.services.require(rollout.id))
     warmed_up_ns = now_ns - analysis.interval_ns
     warmed_up = frozenset(task.id for task in canary_tasks if 0 < task.running_ns <= warmed_up_ns)
     return TaskSides(

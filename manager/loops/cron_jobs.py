@@ -10,7 +10,12 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.types.services import UpdateState, UpdateStatus
 from api.types.tasks import TaskState
-from manager.core.cron_schedule import CronSchedule, due_ns, next_run, schedule_of
+from manager.core.cron_schedule import (
+    CronSchedule,
+    apply_overlap_policy,
+    compute_due_ns,
+    parse_schedule,
+)
 from manager.core.objects.service import Service
 from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
@@ -91,7 +96,7 @@ class CronJobLoop:
         service = self._store.view().services.get(service_id)
         if service is None or service.job is None:
             return NEVER
-        next_ns = due_ns(schedule, service.job, now_ns)
+        next_ns = compute_due_ns(schedule, service.job, now_ns)
         if next_ns > now_ns:
             return (next_ns - now_ns) / _NS_PER_S
         if next_ns and await self._store.update(_build_start_run_change(service_id, schedule)):
@@ -108,7 +113,7 @@ def _parse_schedule(service: Service) -> tuple[CronSchedule | None, str]:
     if service.is_removed or service.job is None:
         return None, ""
     try:
-        return schedule_of(service.spec), ""
+        return parse_schedule(service.spec), ""
     except InvalidSpec as error:
         return None, _STOPPED_PREFIX + error.reason
 
@@ -150,7 +155,7 @@ def _build_start_run_change(
             task.job_iteration == run.iteration and task.status.State <= TaskState.RUNNING
             for task in tx.tasks.by(service=service_id)
         )
-        new_run = next_run(schedule, run, is_running=is_running, now_ns=tx.now_ns)
+        new_run = apply_overlap_policy(schedule, run, is_running=is_running, now_ns=tx.now_ns)
         if new_run == run:
             return False
         tx.services.update(replace(service, job=new_run))

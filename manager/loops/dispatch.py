@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from api.errors import SkepError
 from api.types.tasks import TaskStatus
 from api.wire_version import supported_version
-from manager.core.dispatcher.assign import AssignmentChange, NodeAssignments, concerns_node
+from manager.core.dispatcher.assign import AssignmentChange, NodeAssignments, must_notify_node
 from manager.core.dispatcher.statuses import apply_report, check_report
 from manager.core.objects.task import Task
 from manager.core.store.apply import StoreEvent
@@ -59,7 +59,7 @@ class DispatchLoop:
         """Enqueue a changed task for its node. A task is never reassigned to another node."""
         task: Task = event.object
         outbox = self._outboxes.get(task.node_id)
-        if outbox is not None and concerns_node(event.old, task, event.action):
+        if outbox is not None and must_notify_node(event.old, task, event.action):
             outbox.add(task.id)
             self._pending_nodes[task.node_id] = None
 
@@ -91,11 +91,11 @@ class DispatchLoop:
             while True:
                 view = self._store.view()
                 assignments = NodeAssignments(
-                    node_id, supported_version(view.nodes.need(node_id).description)
+                    node_id, supported_version(view.nodes.require(node_id).description)
                 )
-                yield assignments.all(view), True
+                yield assignments.compute_complete(view), True
                 while (task_ids := await outbox.next_batch()) is not None:
-                    if change := assignments.change(task_ids, self._store.view()):
+                    if change := assignments.compute_changes(task_ids, self._store.view()):
                         yield change, False
         finally:
             if self._outboxes.get(node_id) is outbox:

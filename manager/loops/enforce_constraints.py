@@ -10,7 +10,7 @@ import structlog
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.orchestrator.apply_actions import apply_action
-from manager.core.orchestrator.enforcer import enforce
+from manager.core.orchestrator.enforcer import enforce_constraints
 from manager.core.rollout.changes import active_rollout
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
@@ -81,7 +81,7 @@ def _build_enforce_change(node_id: str) -> Callable[[Transaction], int]:
             return 0
         actions = []
         with isolate("node", node_id):
-            actions = enforce(
+            actions = enforce_constraints(
                 node, tx.tasks.by(node=node_id), partial(_get_constraining_service, tx)
             )
         for action in actions:

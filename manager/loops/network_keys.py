@@ -6,7 +6,13 @@ from collections.abc import Callable, Sequence
 
 import structlog
 
-from manager.core.network_keys import KEYRING_SIZE, NEVER_NS, due_ns, is_encrypted, rotate_keys
+from manager.core.network_keys import (
+    KEYRING_SIZE,
+    NEVER_NS,
+    compute_next_rotation_ns,
+    is_encrypted,
+    rotate_keys,
+)
 from manager.core.objects.cluster import Cluster
 from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
@@ -93,7 +99,7 @@ def _rotate_if_due(tx: Transaction, secrets: Sequence[bytes], *, is_overused: bo
 def _seconds_until_due(
     cluster: Cluster, now_ns: int, *, is_needed: bool, is_overused: bool = False
 ) -> float:
-    at_ns = due_ns(cluster, is_needed=is_needed, is_overused=is_overused)
+    at_ns = compute_next_rotation_ns(cluster, is_needed=is_needed, is_overused=is_overused)
     return NEVER if at_ns == NEVER_NS else (at_ns - now_ns) / _NS_PER_S
 
 

@@ -16,12 +16,12 @@ from manager.core.dispatcher.node_status import is_awaited
 from manager.core.dispatcher.overlays import (
     DirtySet,
     OverlayAssignments,
-    dirty_sets_for_gateway,
-    dirty_sets_for_node,
-    dirty_sets_for_service,
-    dirty_sets_for_task,
+    find_dirty_for_gateway,
+    find_dirty_for_node,
+    find_dirty_for_service,
+    find_dirty_for_task,
 )
-from manager.core.network_keys import is_encrypted, keys_of
+from manager.core.network_keys import get_keyring, is_encrypted
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
@@ -85,17 +85,17 @@ class OverlayLoop:
         """Queue a change for the nodes that need it."""
         if not isinstance(event.object, Task):
             for affected in find_affected_services(self._store.view(), event):
-                self._enqueue(dirty_sets_for_service(affected, self._ingress_id))
+                self._enqueue(find_dirty_for_service(affected, self._ingress_id))
         match event.object:
             case Task() as task:
                 is_deleted = event.action is Action.REMOVE
                 self._enqueue(
-                    dirty_sets_for_task(event.old, task, is_deleted=is_deleted), task.node_id
+                    find_dirty_for_task(event.old, task, is_deleted=is_deleted), task.node_id
                 )
             case Service() as service:
-                self._enqueue(dirty_sets_for_service(service, self._ingress_id))
+                self._enqueue(find_dirty_for_service(service, self._ingress_id))
                 if event.old is not None:
-                    self._enqueue(dirty_sets_for_service(event.old, self._ingress_id))
+                    self._enqueue(find_dirty_for_service(event.old, self._ingress_id))
             case Network() as network:
                 if network.spec.Ingress:
                     self.resync(self._store.view())
@@ -104,9 +104,9 @@ class OverlayLoop:
             case Node() as node:
                 is_deleted = event.action is Action.REMOVE
                 old_node, new_node = (node, None) if is_deleted else (event.old, node)
-                self._enqueue(dirty_sets_for_gateway(old_node, new_node), node.id)
+                self._enqueue(find_dirty_for_gateway(old_node, new_node), node.id)
                 self._on_node_event(None if is_deleted else event.old, node)
-            case Cluster() as cluster if keys_of(cluster) != keys_of(event.old):
+            case Cluster() as cluster if get_keyring(cluster) != get_keyring(event.old):
                 networks = self._store.view().networks
                 self._enqueue(
                     {network.id: DirtySet() for network in networks if is_encrypted(network)}
@@ -206,7 +206,7 @@ class OverlayLoop:
         )
         if not has_moved and is_up(old) is is_up(node):
             return
-        dirty = dirty_sets_for_node(self._store.view(), node, has_moved=has_moved)
+        dirty = find_dirty_for_node(self._store.view(), node, has_moved=has_moved)
         if self._ingress_id and has_moved:
             dirty.setdefault(self._ingress_id, DirtySet()).members.add(node.id)
         self._enqueue(dirty, node.id)
@@ -237,8 +237,8 @@ class _Outbox:
     ) -> OverlayUpdate:
         """Compute the node's update for the dirty objects, and assign it a sequence number."""
         assert self.assignments is not None
-        changes = self.assignments.change(dirty, view)
-        keys = self.assignments.keys(view)
+        changes = self.assignments.compute_updates(dirty, view)
+        keys = self.assignments.take_changed_keys(view)
         if changes or keys is not None or is_complete:
             self._sent_sequence += 1
         self._changed.notify()

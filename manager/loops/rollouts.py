@@ -13,13 +13,13 @@ from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
-from manager.core.orchestrator.draft import slot_of
+from manager.core.orchestrator.draft import get_slot_key
 from manager.core.orchestrator.enforcer import CONSTRAINTS_NOT_MET
-from manager.core.orchestrator.replicated import replicas_of
+from manager.core.orchestrator.replicated import get_replicas
 from manager.core.rollout.changes import describe, split_sides, store_rollout
-from manager.core.rollout.failures import failed_tasks
+from manager.core.rollout.failures import find_failed_tasks
 from manager.core.rollout.machine import TaskCounts, advance, desired_canaries
-from manager.core.rollout.nodes import rollout_nodes
+from manager.core.rollout.nodes import list_rollout_nodes
 from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import NODES, ROLLOUTS, SERVICES, TASKS
@@ -106,18 +106,18 @@ def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
 
     The update policy's MaxFailureRatio sets how many may fail; by default, none.
     """
-    service = view.services.need(rollout.id)
+    service = view.services.require(rollout.id)
     canary_tasks, _ = split_sides(view, service)
-    failed = failed_tasks(canary_tasks, rollout.attempt_started_ns)
-    replicas, ready = replicas_of(service.spec), sum(map(is_target, canary_tasks))
+    failed = find_failed_tasks(canary_tasks, rollout.attempt_started_ns)
+    replicas, ready = get_replicas(service.spec), sum(map(is_target, canary_tasks))
     if rollout.is_global:
-        node_ids = {node.id for node in rollout_nodes(service, view.nodes)}
+        node_ids = {node.id for node in list_rollout_nodes(service, view.nodes)}
         replicas = len(node_ids)
         ready = len(node_ids & {task.node_id for task in canary_tasks if is_target(task)})
         # A task that was stopped by the constraint enforcer does not count as a failure.
         failed = [task for task in failed if task.status.Err != CONSTRAINTS_NOT_MET]
     ratio = update_policy(service.spec, is_rollback=False).max_failure_ratio
-    exceeds_failure_ratio = len({slot_of(task) for task in failed}) > ratio * desired_canaries(
+    exceeds_failure_ratio = len({get_slot_key(task) for task in failed}) > ratio * desired_canaries(
         rollout, replicas
     )
     return TaskCounts(

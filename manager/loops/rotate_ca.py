@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from manager.cluster.ca.change import complete_rotation
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.ca.rotation import RotationProgress, check_progress, request_renewal
-from manager.core.ca.signer import signer_of
+from manager.core.ca.signer import get_signer
 from manager.core.objects.cluster import Cluster, RootCA
 from manager.core.objects.node import Node
 from manager.core.store.apply import StoreEvent
@@ -89,7 +89,7 @@ class RootRotationLoop:
             await self._finish(root)
 
     def _build_renewal_change(self, node_id: str, root: RootCA) -> Callable[[Transaction], None]:
-        certificate = signer_of(root).certificate
+        certificate = get_signer(root).certificate
 
         def change(tx: Transaction) -> None:
             node = tx.nodes.get(node_id)
@@ -112,7 +112,7 @@ class RootRotationLoop:
             log.info("rotation.finished", digest=new_root.digest)
 
     def _check_progress(self, nodes: Iterable[Node], root: RootCA) -> RotationProgress:
-        certificate = signer_of(root).certificate
+        certificate = get_signer(root).certificate
         key = tls_info(certificate.encode()).CertIssuerPublicKey
         return check_progress(nodes, key, lambda node: self._is_signed_by(certificate, node))
 

@@ -29,7 +29,7 @@ def make_member(
     id_: int = 1, voters: tuple[int, ...] = (1, 2, 3), log: MemoryLog | None = None, **options: Any
 ) -> Raft:
     """Return a member that starts from a log, or from a snapshot of one entry in term 1."""
-    settings: dict[str, Any] = {"random_below": lambda _limit: 0, "has_pre_vote": False}
+    settings: dict[str, Any] = {"random_below": lambda _limit: 0, "pre_vote": False}
     return Raft(MemberConfig(id=id_, **(settings | options)), log or initial_log(voters))
 
 

@@ -230,7 +230,7 @@ class ServiceCluster:
 
     def service(self, service_id: str) -> Service:
         """Return a service."""
-        return self.store.view().services.need(service_id)
+        return self.store.view().services.require(service_id)
 
     def tasks(self, service_id: str) -> list[Task]:
         """Return a service's tasks."""

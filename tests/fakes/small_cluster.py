@@ -92,11 +92,11 @@ class SmallCluster:
 
     def node(self, node_id: str) -> Node:
         """Return a node as it is now."""
-        return self.store.view().nodes.need(node_id)
+        return self.store.view().nodes.require(node_id)
 
     async def change_node(self, node_id: str, update: Callable[[Node], Node]) -> None:
         """Replace a node by the result of `update`."""
-        await self.store.update(lambda tx: tx.nodes.update(update(tx.nodes.need(node_id))))
+        await self.store.update(lambda tx: tx.nodes.update(update(tx.nodes.require(node_id))))
 
 
 @asynccontextmanager

@@ -199,7 +199,7 @@ class JoiningNode:
         tls_info = self.certificates.tls_info()
 
         def change(tx: Transaction) -> None:
-            node = tx.nodes.need(self.certificates.node_id)
+            node = tx.nodes.require(self.certificates.node_id)
             tx.nodes.update(replace(node, description=replace(node.description, TLSInfo=tls_info)))
 
         await self._managers.env.store.update(change)

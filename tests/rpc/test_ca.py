@@ -239,7 +239,7 @@ async def update_node(cluster: CaCluster, node: JoiningNode, transform: object) 
     assert callable(transform)
 
     def rewrite(tx: Transaction) -> None:
-        updated: Node = transform(tx.nodes.need(node.certificates.node_id))
+        updated: Node = transform(tx.nodes.require(node.certificates.node_id))
         tx.nodes.update(updated)
 
     await cluster.env.store.update(rewrite)
@@ -291,7 +291,7 @@ async def test_only_managers_may_get_the_unlock_key(
 
 async def test_manager_gets_the_unlock_key(cluster: CaCluster) -> None:
     def lock(tx: Transaction) -> None:
-        tx.clusters.update(replace(tx.clusters.need(CLUSTER), unlock_key=b"k" * 32))
+        tx.clusters.update(replace(tx.clusters.require(CLUSTER), unlock_key=b"k" * 32))
 
     await cluster.env.store.update(lock)
     credentials = await cluster.credentials(Identity("m2", CertificateRole.MANAGER, CLUSTER))

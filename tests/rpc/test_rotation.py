@@ -41,7 +41,7 @@ async def nodes(cluster: CaCluster) -> AsyncIterator[list[JoiningNode]]:
 
 def has_reported_tls_info(cluster: CaCluster, node: JoiningNode) -> bool:
     """Return whether the store has the node's current TLS info."""
-    member = cluster.env.store.view().nodes.need(node.certificates.node_id)
+    member = cluster.env.store.view().nodes.require(node.certificates.node_id)
     return member.description.TLSInfo == node.certificates.tls_info()
 
 

@@ -21,7 +21,7 @@ from manager.core.raft.messages import (
     decode_conf_change,
 )
 from manager.core.raft.ready import Ready
-from manager.core.raft.status import PeerStatus, ProgressKind, RaftRole
+from manager.core.raft.status import PeerStatus, ProgressState, RaftRole
 
 # Skep has one form of configuration change; etcd's traces have two. A change that a script proposes
 # in the older form carries this context, so that it is printed in that form.
@@ -55,9 +55,9 @@ ROLES = {
     RaftRole.LEADER: "StateLeader",
 }
 _PROGRESS = {
-    ProgressKind.PROBE: "StateProbe",
-    ProgressKind.REPLICATE: "StateReplicate",
-    ProgressKind.SNAPSHOT: "StateSnapshot",
+    ProgressState.PROBE: "StateProbe",
+    ProgressState.REPLICATE: "StateReplicate",
+    ProgressState.SNAPSHOT: "StateSnapshot",
 }
 _LETTERS = {
     "v": ConfChangeKind.ADD_VOTER,
@@ -170,7 +170,7 @@ def describe_progress(peers: Mapping[int, PeerStatus]) -> str:
 
 
 def _describe_peer(peer: PeerStatus) -> str:
-    parts = [_PROGRESS[peer.kind], f"match={peer.match}", f"next={peer.next}"]
+    parts = [_PROGRESS[peer.state], f"match={peer.match}", f"next={peer.next}"]
     parts += ["learner"] * peer.is_learner + ["paused"] * peer.is_paused
     if peer.pending_snapshot:
         parts.append(f"pendingSnap={peer.pending_snapshot}")

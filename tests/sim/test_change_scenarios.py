@@ -34,9 +34,9 @@ def test_conf_change_matches_the_etcd_trace(path: Path) -> None:
     tracker = ProgressTracker(max_inflight_messages=10, max_inflight_bytes=0)
     for last_index, command in enumerate(read_commands(path)):
         try:
-            tracker.switch(_apply_command(tracker.members, command), last_index)
+            tracker.switch(_apply_command(tracker.config, command), last_index)
             peers = {id_: peer.status() for id_, peer in tracker.peers.items()}
-            actual = f"{describe_members(tracker.members)}\n{describe_progress(peers)}"
+            actual = f"{describe_members(tracker.config)}\n{describe_progress(peers)}"
         except ChangeRefused as error:
             actual = error.message
 

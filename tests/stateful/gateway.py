@@ -35,7 +35,7 @@ def send_requests(cluster: Cluster, failing_images: set[str], sent: Counter) -> 
                 Side.STABLE: (service.targets.keys() - split.canaries, 100 - split.share),
             }
             for side, (task_ids, share) in sides.items():
-                images = {image_of(cluster.view.tasks.need(task).spec) for task in task_ids}
+                images = {image_of(cluster.view.tasks.require(task).spec) for task in task_ids}
                 key = node_id, service.id, split.period, side
                 sent[*key, "requests"] += bool(images) * share * REQUESTS // 100
                 sent[*key, "errors"] += bool(images & failing_images) * share * REQUESTS // 100
@@ -59,9 +59,9 @@ def check_routes(cluster: Cluster) -> None:
     for agent in cluster.agents.values():
         owners = {}
         for endpoint in routes_of(agent):
-            service, split = view.services.need(endpoint.id), endpoint.http.split
+            service, split = view.services.require(endpoint.id), endpoint.http.split
             assert PORT in service.spec.Labels, f"{service.spec.Name} still has a route"
-            tasks = [view.tasks.need(task_id) for task_id in endpoint.targets]
+            tasks = [view.tasks.require(task_id) for task_id in endpoint.targets]
             assert {task.desired_state for task in tasks} <= {TaskState.RUNNING}
             for rule in endpoint.http.hosts:
                 assert rule.name == service.spec.Labels[HOST]

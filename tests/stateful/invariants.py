@@ -27,7 +27,7 @@ def stable_template(view: View, service: Service) -> TaskSpec | None:
     rollout = rollout_of(view, service)
     if rollout is None:
         return None
-    return view.revisions.need(f"{service.id}.{rollout.stable}").spec.TaskTemplate
+    return view.revisions.require(f"{service.id}.{rollout.stable}").spec.TaskTemplate
 
 
 def has_two_images(view: View, service: Service) -> bool:
@@ -70,7 +70,9 @@ def check_traffic(cluster: Cluster) -> None:
         for _, endpoints in agent.overlays.networks.values():
             for service in cluster.services:
                 weights = endpoints[service.id].targets if service.id in endpoints else {}
-                tasks = [view.tasks.need(task_id) for task_id, weight in weights.items() if weight]
+                tasks = [
+                    view.tasks.require(task_id) for task_id, weight in weights.items() if weight
+                ]
                 assert {task.desired_state for task in tasks} <= {S.RUNNING}
                 _check_shares(view, service, tasks)
 
@@ -135,7 +137,7 @@ def check_converged(cluster: Cluster, service: Service) -> None:
         expected = min(max(ceil(share * desired / 100), 1), desired - 1)
         assert sum(task.spec == new for task in tasks) == expected, f"{name} is not at {share} %"
     if service.id in view.rollouts:
-        assert view.rollouts.need(service.id).notifications == []
+        assert view.rollouts.require(service.id).notifications == []
 
 
 def _check_job_completed(view: View, service: Service) -> None:

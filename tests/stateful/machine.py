@@ -306,7 +306,7 @@ class ClusterMachine(RuleBasedStateMachine):
 
     @rule(node_id=nodes, availability=st.sampled_from(["drain", "active", "pause"]), pause_s=pauses)
     def set_availability(self, node_id: str, availability: str, pause_s: float) -> None:
-        node = self.cluster.view.nodes.need(node_id)
+        node = self.cluster.view.nodes.require(node_id)
         spec = replace(node.spec, Availability=availability)
         self.cluster.call(update_node(self.cluster.env, node_id, node.meta.version_index, spec))
         self.cluster.wait(pause_s)

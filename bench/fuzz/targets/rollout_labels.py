@@ -11,7 +11,7 @@ from manager.core.rollout.policy import (
     MAX_CHECKS_LENGTH,
     MAX_LABEL_LENGTH,
     PREFIX,
-    policy_of,
+    parse_rollout_policy,
     validate_labels,
 )
 from manager.core.validate.storable import SPEC_LIMIT_BYTES
@@ -48,7 +48,7 @@ def _read(labels: Mapping[str, str]) -> None:
     options = {"strategy": "canary", "prometheus": "http://metrics", **labels}
     spec = ServiceSpec(Name="a", Labels={PREFIX + key: text for key, text in options.items()})
     validate_labels(spec.Labels, {})
-    policy_of(spec)
+    parse_rollout_policy(spec)
 
 
 def _read_checks(data: bytes) -> None:

@@ -18,7 +18,7 @@ from manager.core.ca.rotation import (
     plan,
     start_rotation,
 )
-from manager.core.ca.signer import external_cas_of
+from manager.core.ca.signer import find_external_cas
 from manager.core.objects.cluster import RootCA
 from manager.ports.issuer import ExternalIssuer, Issuer, RootKeyPair
 
@@ -123,5 +123,5 @@ async def _cross_sign(
     """Return the new root certificate, cross-signed by the current root."""
     if root.key:
         return issuer.cross_sign(new_certificate, RootKeyPair(root.certificate, root.key))
-    cas = external_cas_of(root.certificate, config.ExternalCAs, root.certificate)
+    cas = find_external_cas(root.certificate, config.ExternalCAs, root.certificate)
     return await external_issuer.cross_sign(cas, new_certificate, root)

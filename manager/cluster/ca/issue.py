@@ -12,7 +12,7 @@ from api.types.nodes import NodeAvailability, NodeRole, NodeSpec
 from manager.cluster.ca.sign import roots_pem, sign
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
-from manager.core.ca.tokens import role_of_token
+from manager.core.ca.tokens import verify_join_token
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate
 from manager.core.store.query import View
@@ -56,7 +56,7 @@ async def admit_node(
     """
     view = env.store.view()
     cluster = get_cluster(view.clusters)
-    role = role_of_token(token, cluster.root)
+    role = verify_join_token(token, cluster.root)
     public_key_of_csr(csr)  # only to reject an invalid CSR
     if (existing := _find_node_by_csr(view, csr)) is not None:
         return await renew_certificate(env, csr, existing.id)
@@ -73,7 +73,7 @@ async def admit_node(
 
     def change(tx: Transaction) -> Cluster:
         current = get_cluster(tx.clusters)
-        role_of_token(token, current.root)  # the token may have been rotated meanwhile
+        verify_join_token(token, current.root)  # the token may have been rotated meanwhile
         tx.nodes.create(node)
         return current
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.types.swarm import CAConfig
-from manager.core.ca.signer import external_cas_of, signer_of, trusted_roots
+from manager.core.ca.signer import find_external_cas, get_signer, trusted_roots
 from manager.core.objects.cluster import RootCA
 from manager.core.swarm_spec import DEFAULT_CERTIFICATE_LIFE_NS
 from manager.ports.issuer import ExternalIssuer, Issuer
@@ -23,8 +23,8 @@ async def sign(
     Uses the external CAs configured for the signing root, if any, and otherwise the root's key.
     Errors:  BadSigningRequest; ExternalIssuerFailed.
     """
-    signer = signer_of(root)
-    cas = external_cas_of(signer.certificate, config.ExternalCAs, root.certificate)
+    signer = get_signer(root)
+    cas = find_external_cas(signer.certificate, config.ExternalCAs, root.certificate)
     if cas or not signer.key:
         chain = await external_issuer.issue(cas, signer.certificate, csr, identity)
         return chain + signer.cross_signed.encode()

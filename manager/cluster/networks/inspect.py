@@ -23,8 +23,8 @@ from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.networks.render import to_api
 from manager.cluster.refs import resolve
-from manager.core.allocator.vips import bare_vips_by_network
-from manager.core.dispatcher.member_names import names_of
+from manager.core.allocator.vips import group_vip_addresses
+from manager.core.dispatcher.member_names import get_primary_names
 from manager.core.objects.network import Network as StoredNetwork
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -118,7 +118,7 @@ def _build_service_info(
     `service` is None for the attachment tasks of standalone containers.
     """
     endpoint = service.endpoint if service is not None else Endpoint()
-    vips = bare_vips_by_network(endpoint.VirtualIPs).get(network_id, ())
+    vips = group_vip_addresses(endpoint.VirtualIPs).get(network_id, ())
     return ServiceInfo(
         VIP=vips[0] if vips else "",
         Ports=[
@@ -126,7 +126,7 @@ def _build_service_info(
         ],
         Tasks=[
             NetworkTaskInfo(
-                Name=next(iter(names_of(task, network_id)), task.id),
+                Name=next(iter(get_primary_names(task, network_id)), task.id),
                 EndpointID=task.id,
                 EndpointIP=_get_task_address(task, network_id),
                 Info={"Host IP": _get_host_address(view, task)},

@@ -8,7 +8,7 @@ from api.ids import new_object_id
 from api.types.services import ServiceCreateResponse, ServiceSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import check_ports, check_references, resolve_networks
-from manager.core.cron_schedule import schedule_of
+from manager.core.cron_schedule import parse_schedule
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
 from manager.core.revisions import record_revision
@@ -43,7 +43,7 @@ async def create_service(
         check_ports(tx, resolved, service_id)
         certificate_warnings = check_certificate(tx, resolved, None)
         is_job = resolved.Mode.ReplicatedJob is not None or resolved.Mode.GlobalJob is not None
-        is_cron_job = schedule_of(resolved) is not None
+        is_cron_job = parse_schedule(resolved) is not None
         job = JobRun(started_ns=tx.now_ns, is_waiting=is_cron_job) if is_job else None
         service = tx.services.create(
             Service(id=service_id, spec=resolved, registry_auth=registry_auth, job=job)

@@ -13,7 +13,7 @@ from api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, Publ
 from api.types.services import ServiceSpec
 from manager.cluster.refs import resolve
 from manager.core.cluster_network import find_network
-from manager.core.content_names import name_in_references
+from manager.core.content_names import get_original_name
 from manager.core.ingress_labels import health_ports
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
@@ -78,7 +78,7 @@ def check_references(tx: Transaction, spec: ServiceSpec) -> None:
 
 
 def _get_reference_name(stored: Secret | Config | None) -> str | None:
-    return None if stored is None else name_in_references(stored)
+    return None if stored is None else get_original_name(stored)
 
 
 def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:

@@ -15,10 +15,10 @@ from manager.cluster.services.update import (
     manual_rollback_status,
     with_new_spec,
 )
-from manager.core.content_references import newest_versions, with_versions
+from manager.core.content_references import find_newest_versions, with_versions
 from manager.core.objects.service import Service
 from manager.core.revisions import record_revision, revisions_of
-from manager.core.rollout.changes import active_rollout, labels_for, supersede_rollout
+from manager.core.rollout.changes import active_rollout, supersede_rollout, with_stack_image_label
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_admission import check_certificate
 from process.times import to_api_time
@@ -96,13 +96,13 @@ def with_revision(
         raise NoSuchRevision(service.spec.Name, number)
     template = revision.spec.TaskTemplate
     if keeps_rotations:
-        newest = newest_versions(tx, template)
+        newest = find_newest_versions(tx, template)
         template = with_versions(template, {old_id: new.id for old_id, new in newest.items()})
     spec = replace(
         service.spec,
         TaskTemplate=template,
         EndpointSpec=revision.spec.EndpointSpec,
-        Labels=labels_for(service, revision),
+        Labels=with_stack_image_label(service, revision),
     )
     check_references(tx, spec)
     check_ports(tx, spec, service.id)

@@ -18,16 +18,16 @@ from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.task import Task
 from manager.core.rollout.admission import admit_rollout
 from manager.core.rollout.changes import (
-    change_service,
     describe,
     is_latest_update,
+    record_service_change,
     split_sides,
     store_rollout,
 )
-from manager.core.rollout.history import strategy_of
+from manager.core.rollout.history import get_strategy_name
 from manager.core.rollout.machine import RolloutCommand, apply_command
 from manager.core.rollout.reasons import is_halted
-from manager.core.rollout.smoke import check_passed
+from manager.core.rollout.smoke import check_smoke_test_passed
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.monitor import get_rollout_metrics
@@ -85,7 +85,7 @@ async def control_rollout(
             raise StaleRollout("step", step, rollout.step + 1)
         updated = apply_command(rollout, command, tx.now_ns)
         if updated.step > rollout.step:
-            check_passed(tx, rollout)
+            check_smoke_test_passed(tx, rollout)
         store_rollout(tx, updated)
 
     await env.store.update(change)
@@ -102,10 +102,10 @@ async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus
         rollout = _resolve_rollout(tx, ref)
         if rollout.state is not RolloutState.ABORTED:
             raise NothingToRetry(rollout.state)
-        service = tx.services.need(rollout.id)
+        service = tx.services.require(rollout.id)
         updated = with_revision(tx, service, rollout.canary, keeps_rotations=True)
         stored = tx.services.update(updated)
-        change_service(tx, service, stored, author)
+        record_service_change(tx, service, stored, author)
         # The service may since have gained a port or a network that the old revision lacks.
         admit_rollout(tx, stored, rollout)
 
@@ -136,14 +136,14 @@ def _resolve_rollout(view: View | Transaction, ref: str) -> Rollout:
 
 
 def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
-    service = view.services.need(rollout.id)
+    service = view.services.require(rollout.id)
     canary_tasks, stable_tasks = split_sides(view, service)
     if rollout.state is RolloutState.ABORTED:  # the service has its old spec again
         canary_tasks, stable_tasks = stable_tasks, canary_tasks
     metrics = get_rollout_metrics(view, rollout, env.rollout_monitor())
     return RolloutStatus(
         Service=service.spec.Name,
-        Strategy=strategy_of(rollout),
+        Strategy=get_strategy_name(rollout),
         State=rollout.state,
         Message=describe(rollout),
         Step=rollout.step + 1,

@@ -31,7 +31,7 @@ from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
 from manager.core.revisions import record_revision
 from manager.core.rollout.admission import admit_rollout
-from manager.core.rollout.changes import abort, active_rollout, change_service
+from manager.core.rollout.changes import abort, active_rollout, record_service_change
 from manager.core.service_spec import normalize_spec
 from manager.core.store.tables import SERVICES
 from manager.core.store.transaction import Transaction
@@ -83,7 +83,7 @@ async def update_service(
         stored = tx.services.update(updated, version=_effective_version(env, service, version))
         check_cycles(tx, stored)
         previous_rollout = tx.rollouts.get(service.id)
-        change_service(tx, service, stored, author)
+        record_service_change(tx, service, stored, author)
         monitor = env.rollout_monitor()
         return [
             *certificate_warnings,
@@ -138,7 +138,7 @@ async def roll_back_service(
 
 def build_rollback_response(tx: Transaction, service_id: str) -> ServiceUpdateResponse:
     """Return the response to a rollback, with a warning for each secret rotation it undid."""
-    warnings = describe_older_versions(tx, tx.services.need(service_id).spec.TaskTemplate)
+    warnings = describe_older_versions(tx, tx.services.require(service_id).spec.TaskTemplate)
     return ServiceUpdateResponse(Warnings=warnings) if warnings else ServiceUpdateResponse()
 
 

@@ -13,7 +13,7 @@ from manager.cluster.refs import resolve
 from manager.cluster.services.refs import resolve_service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_dirty
-from manager.core.orchestrator.replicated import replicas_of
+from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout
 from manager.core.store.query import View
@@ -87,7 +87,7 @@ class TaskFilters:
                 continue
             if rollout is not None and _is_running(task):
                 counts[task.service_id] += 1
-                replicas = replicas_of(self._view.services.need(task.service_id).spec)
+                replicas = get_replicas(self._view.services.require(task.service_id).spec)
                 if counts[task.service_id] >= replicas:
                     continue
             yield task

@@ -78,15 +78,15 @@ class AddressAllocator:
 
     def reserve(self, owner: str, attachments: Attachments) -> None:
         """Record an owner's current addresses, and release those that it no longer has."""
-        before = self._owned.pop(owner, {})
-        if not before and not attachments:
+        previous = self._owned.pop(owner, {})
+        if not previous and not attachments:
             return
         if attachments:
             self._owned[owner] = {key: tuple(value) for key, value in attachments.items()}
         for network_id, addresses in attachments.items():
             for pool, number in self._locate(network_id, addresses):
                 pool.owners[number] = owner
-        for network_id, addresses in before.items():
+        for network_id, addresses in previous.items():
             retained = set(attachments.get(network_id, ()))
             for pool, number in self._locate(network_id, set(addresses) - retained):
                 if pool.owners.get(number) == owner:
@@ -155,9 +155,9 @@ def _ip_versions(pools: Iterable[_Pool]) -> list[int]:
     return sorted({pool.network.version for pool in pools})
 
 
-def _allocate_next(name: str, pools: Iterable[_Pool], version: int) -> str:
+def _allocate_next(network_name: str, pools: Iterable[_Pool], version: int) -> str:
     for pool in pools:
         address = pool.allocate() if pool.network.version == version else None
         if address is not None:
             return address
-    raise AddressesExhausted(name, version)
+    raise AddressesExhausted(network_name, version)

@@ -18,12 +18,12 @@ from manager.core.allocator.addresses import AddressAllocator
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.allocator.ports import PortAllocator
 from manager.core.allocator.services import allocate_endpoint, has_allocated_ports
-from manager.core.allocator.tasks import attachments_of_task
+from manager.core.allocator.tasks import get_task_attachments
 from manager.core.allocator.vips import (
     allocate_vips,
     has_vips,
     is_on_ingress,
-    networks_of,
+    list_service_networks,
     vips_by_network,
 )
 from manager.core.objects.network import Network
@@ -136,7 +136,7 @@ class Allocation:
         """
         ingress = (
             [self.ingress_id]
-            if self.ingress_id in networks_of(service.spec, self.ingress_id)
+            if self.ingress_id in list_service_networks(service.spec, self.ingress_id)
             else []
         )
         attachments = [
@@ -146,7 +146,7 @@ class Allocation:
             for network_id in ingress
             if network_id
         ]
-        configs = attachments_of_task(task, service)
+        configs = get_task_attachments(task, service)
         return [*attachments, *(self._allocate_attachment(task, config) for config in configs)]
 
     def plan_attachment(self, task: Task) -> list[TaskNetwork]:

@@ -12,11 +12,11 @@ from api.cluster_errors import FailedPrecondition
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from api.types.objects import Driver
 from manager.core.allocator.vnis import (
-    OPTION,
+    VNI_OPTION,
     allocate_vnis,
     build_driver_state,
+    get_vnis,
     parse_vnis,
-    vnis_of,
 )
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.network import Network
@@ -28,8 +28,8 @@ PORT_OPTION = "skep.overlay.port"
 INGRESS_SUBNET = "10.0.0.0/24"
 # RFC 4193: a unique local range. Its bits come from the cluster's id, so that the ranges of two
 # clusters differ.
-_IPV6_BASE = "fd{0}:{1}:{2}::/48"
-_IPV6_SIZE = 64
+_ULA_PREFIX_FORMAT = "fd{0}:{1}:{2}::/48"
+_IPV6_PREFIX_LENGTH = 64
 
 
 class SubnetOverlaps(FailedPrecondition):
@@ -50,9 +50,9 @@ def allocate_network(network: Network, others: Sequence[Network], cluster: Clust
     if (driver.Name or OVERLAY) != OVERLAY:
         return replace(network, driver_state=driver, ipam=network.spec.IPAMOptions)
     configs = _allocate_subnets(network, others, cluster)
-    requested_vnis = parse_vnis(driver.Options.get(OPTION, ""))
+    requested_vnis = parse_vnis(driver.Options.get(VNI_OPTION, ""))
     vnis = allocate_vnis(len(configs), requested_vnis, others, cluster.last_allocated.vni)
-    extra = (
+    port_options = (
         {PORT_OPTION: str(cluster.data_path_port)}
         if cluster.data_path_port != DEFAULT_VXLAN_PORT
         else {}
@@ -62,7 +62,7 @@ def allocate_network(network: Network, others: Sequence[Network], cluster: Clust
     return replace(
         network,
         spec=replace(network.spec, IPv6Enabled=_has_ipv6(network)),
-        driver_state=build_driver_state(OVERLAY, {**driver.Options, **extra}, vnis),
+        driver_state=build_driver_state(OVERLAY, {**driver.Options, **port_options}, vnis),
         ipam=IPAMOptions(Driver=ipam_driver, Configs=configs),
     )
 
@@ -73,20 +73,20 @@ def record_last_allocated(cluster: Cluster, network: Network) -> Cluster:
     Subnets and VNIs that the user specified are not recorded.
     """
     driver, ipam = network.spec.DriverConfiguration, network.spec.IPAMOptions
-    requested_vnis = parse_vnis(driver.Options.get(OPTION, "")) if driver is not None else []
+    requested_vnis = parse_vnis(driver.Options.get(VNI_OPTION, "")) if driver is not None else []
     requested_subnets = (
         {str(ip_network(config.Subnet, strict=False)) for config in ipam.Configs} if ipam else set()
     )
     last = cluster.last_allocated
-    for vni in vnis_of(network):
+    for vni in get_vnis(network):
         last = last if vni in requested_vnis else replace(last, vni=vni)
-    for subnet in subnets_of([network]):
+    for subnet in list_subnets([network]):
         if subnet not in requested_subnets:
             last = replace(last, **{f"subnet{ip_network(subnet).version}": subnet})
     return replace(cluster, last_allocated=last)
 
 
-def subnets_of(networks: Iterable[Network]) -> list[str]:
+def list_subnets(networks: Iterable[Network]) -> list[str]:
     """Return the subnets allocated to networks."""
     return [
         config.Subnet
@@ -122,7 +122,7 @@ def _requested_versions(spec: NetworkSpec) -> set[int]:
 def _allocate_subnets(
     network: Network, others: Sequence[Network], cluster: Cluster
 ) -> list[ClusterIPAMConfig]:
-    used = subnets_of(others)
+    used = list_subnets(others)
     configs = []
     options = network.spec.IPAMOptions
     for config in options.Configs if options is not None else []:
@@ -133,11 +133,17 @@ def _allocate_subnets(
         configs.append(_with_gateway(replace(config, Subnet=subnet)))
     versions = {ip_network(pool.Subnet).version for pool in configs}
     if 4 not in versions and has_ipv4(network.spec):
-        after = "" if network.spec.Ingress else cluster.last_allocated.subnet4
-        configs.insert(0, _choose_subnet(_ipv4_pools(network, cluster, used), used, after))
+        last_allocated = "" if network.spec.Ingress else cluster.last_allocated.subnet4
+        configs.insert(
+            0, _choose_subnet(_list_ipv4_pools(network, cluster, used), used, last_allocated)
+        )
     if _has_ipv6(network) and 6 not in versions:
-        after = cluster.last_allocated.subnet6
-        configs.append(_choose_subnet([(_ipv6_base(cluster), _IPV6_SIZE)], used, after))
+        last_allocated = cluster.last_allocated.subnet6
+        configs.append(
+            _choose_subnet(
+                [(_derive_ula_prefix(cluster), _IPV6_PREFIX_LENGTH)], used, last_allocated
+            )
+        )
     return configs
 
 
@@ -146,22 +152,24 @@ def _has_ipv6(network: Network) -> bool:
     return network.spec.IPv6Enabled or network.spec.Ingress
 
 
-def _ipv4_pools(network: Network, cluster: Cluster, used: Sequence[str]) -> list[tuple[str, int]]:
+def _list_ipv4_pools(
+    network: Network, cluster: Cluster, used: Sequence[str]
+) -> list[tuple[str, int]]:
     pools = [(pool, cluster.subnet_size) for pool in cluster.address_pools]
     if network.spec.Ingress and not overlaps(INGRESS_SUBNET, used):
-        first = [
+        preferred = [
             (INGRESS_SUBNET, ip_network(INGRESS_SUBNET).prefixlen)
             for pool in cluster.address_pools
             if overlaps(INGRESS_SUBNET, [pool])
         ]
-        return [*first[:1], *pools]
+        return [*preferred[:1], *pools]
     return pools
 
 
 def _choose_subnet(
-    pools: Sequence[tuple[str, int]], used: list[str], after: str
+    pools: Sequence[tuple[str, int]], used: list[str], last_allocated: str
 ) -> ClusterIPAMConfig:
-    subnet = find_free_subnet(pools, used, after)
+    subnet = find_free_subnet(pools, used, last_allocated)
     used.append(subnet)
     return _with_gateway(ClusterIPAMConfig(Subnet=subnet))
 
@@ -170,6 +178,6 @@ def _with_gateway(config: ClusterIPAMConfig) -> ClusterIPAMConfig:
     return replace(config, Gateway=config.Gateway or first_address(config.Subnet))
 
 
-def _ipv6_base(cluster: Cluster) -> str:
+def _derive_ula_prefix(cluster: Cluster) -> str:
     digits = "".join(f"{ord(character) & 15:x}" for character in cluster.id)[:10].rjust(10, "0")
-    return _IPV6_BASE.format(digits[:2], digits[2:6], digits[6:10])
+    return _ULA_PREFIX_FORMAT.format(digits[:2], digits[2:6], digits[6:10])

@@ -77,12 +77,14 @@ class PortAllocator:
             if not port.PublishedPort:
                 port = replace(port, PublishedPort=assigned.pop(_target_key(port), 0))  # noqa: PLW2901
             if not port.PublishedPort or not self._is_free(port, service_id):
-                port = self._choose(port, service_id, planned)  # noqa: PLW2901
+                port = self._choose_dynamic_port(port, service_id, planned)  # noqa: PLW2901
             planned.add(_port_key(port))
             result.append(port)
         return result
 
-    def _choose(self, port: PortConfig, service_id: str, planned: set[_PortKey]) -> PortConfig:
+    def _choose_dynamic_port(
+        self, port: PortConfig, service_id: str, planned: set[_PortKey]
+    ) -> PortConfig:
         if port.PublishedPort:
             raise PortConflict(port.PublishedPort, self._owners[_port_key(port)])
         span = DYNAMIC_PORT_END - DYNAMIC_PORT_START + 1

@@ -12,7 +12,7 @@ from manager.core.allocator.vips import is_on_ingress
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
 
-PENDING = "pending task scheduling"
+PENDING_MESSAGE = "pending task scheduling"
 
 _NO_NETWORKS: list[TaskNetwork] = []
 """Shared by all tasks without cluster networks; never change it."""
@@ -32,38 +32,38 @@ def allocate_task(
         return task
     return replace(
         task,
-        endpoint=_task_endpoint(task, service),
-        networks=_node_local_attachments(task)
+        endpoint=_build_task_endpoint(task, service),
+        networks=_build_node_local_attachments(task)
         if attachments is None
         else attachments or _NO_NETWORKS,
         status=TaskStatus(
-            Timestamp=task.status.Timestamp, State=TaskState.PENDING, Message=PENDING
+            Timestamp=task.status.Timestamp, State=TaskState.PENDING, Message=PENDING_MESSAGE
         ),
     )
 
 
-def _task_endpoint(task: Task, service: Service) -> Endpoint:
+def _build_task_endpoint(task: Task, service: Service) -> Endpoint:
     """Return a task's endpoint. A rollout's stable task keeps its own spec and host ports."""
     spec, endpoint = task.endpoint.Spec, service.endpoint
     if spec == endpoint.Spec:
         return endpoint
-    shared = [port for port in endpoint.Ports if port.PublishMode != PublishMode.HOST]
-    own = [port for port in spec.Ports if port.PublishMode == PublishMode.HOST]
-    return replace(endpoint, Spec=spec, Ports=[*shared, *own])
+    ingress_ports = [port for port in endpoint.Ports if port.PublishMode != PublishMode.HOST]
+    host_ports = [port for port in spec.Ports if port.PublishMode == PublishMode.HOST]
+    return replace(endpoint, Spec=spec, Ports=[*ingress_ports, *host_ports])
 
 
-def attachments_of_task(task: Task, service: Service) -> list[NetworkAttachmentConfig]:
+def get_task_attachments(task: Task, service: Service) -> list[NetworkAttachmentConfig]:
     """Return the networks in a task's own spec, which may be older than the service's."""
     return task.spec.Networks or service.spec.Networks
 
 
 def needs_addresses(task: Task, service: Service) -> bool:
     """Return whether a task is attached to any swarm-scoped network."""
-    targets = (config.Target for config in attachments_of_task(task, service))
+    targets = (config.Target for config in get_task_attachments(task, service))
     return is_on_ingress(service.spec) or any(target not in NODE_LOCAL for target in targets)
 
 
-def _node_local_attachments(task: Task) -> list[TaskNetwork]:
+def _build_node_local_attachments(task: Task) -> list[TaskNetwork]:
     configs = [config for config in task.spec.Networks if config.Target in NODE_LOCAL]
     if not configs:
         return _NO_NETWORKS

@@ -18,7 +18,7 @@ from manager.core.objects.service import Service
 from manager.gateway.core.labels import http_settings
 
 
-def attachments_of(spec: ServiceSpec) -> list[NetworkAttachmentConfig]:
+def get_network_attachments(spec: ServiceSpec) -> list[NetworkAttachmentConfig]:
     """Return a service's networks: from the task template, or the deprecated `Networks`."""
     return spec.TaskTemplate.Networks or spec.Networks
 
@@ -33,24 +33,26 @@ def is_on_ingress(spec: ServiceSpec) -> bool:
 
 def needs_ingress_for_gateway(spec: ServiceSpec) -> bool:
     """Return whether a service has HTTP routes but no network for the gateway to use."""
-    settings = None if attachments_of(spec) else http_settings(spec.Labels)
+    settings = None if get_network_attachments(spec) else http_settings(spec.Labels)
     return settings is not None and bool(settings.hosts)
 
 
-def networks_of(spec: ServiceSpec, ingress_id: str) -> list[str]:
+def list_service_networks(spec: ServiceSpec, ingress_id: str) -> list[str]:
     """Return the ids of a service's cluster networks, the ingress network first.
 
     `ingress_id` is "" if there is none.
     """
-    targets = [config.Target for config in attachments_of(spec) if config.Target not in NODE_LOCAL]
-    first = [ingress_id] if ingress_id and is_on_ingress(spec) else []
-    return list(dict.fromkeys([*first, *targets]))
+    targets = [
+        config.Target for config in get_network_attachments(spec) if config.Target not in NODE_LOCAL
+    ]
+    ingress = [ingress_id] if ingress_id and is_on_ingress(spec) else []
+    return list(dict.fromkeys([*ingress, *targets]))
 
 
 def has_vips(service: Service, ingress_id: str) -> bool:
     """Return whether the service has VIPs on exactly the networks that require a VIP."""
     network_ids = {vip.NetworkID for vip in service.endpoint.VirtualIPs}
-    return network_ids == set(_vip_networks(service, ingress_id))
+    return network_ids == set(_list_vip_networks(service, ingress_id))
 
 
 def allocate_vips(
@@ -62,7 +64,7 @@ def allocate_vips(
     """
     return [
         EndpointVirtualIP(NetworkID=network_id, Addr=address)
-        for network_id in _vip_networks(service, ingress_id)
+        for network_id in _list_vip_networks(service, ingress_id)
         for address in addresses.allocate(service.id, network_id)
     ]
 
@@ -75,7 +77,7 @@ def vips_by_network(vips: Iterable[EndpointVirtualIP]) -> Attachments:
     return addresses
 
 
-def bare_vips_by_network(vips: Iterable[EndpointVirtualIP]) -> Mapping[str, tuple[str, ...]]:
+def group_vip_addresses(vips: Iterable[EndpointVirtualIP]) -> Mapping[str, tuple[str, ...]]:
     """Group VIPs by network id, without their prefix length."""
     return {
         network_id: tuple(address.partition("/")[0] for address in addresses)
@@ -83,8 +85,8 @@ def bare_vips_by_network(vips: Iterable[EndpointVirtualIP]) -> Mapping[str, tupl
     }
 
 
-def _vip_networks(service: Service, ingress_id: str) -> list[str]:
+def _list_vip_networks(service: Service, ingress_id: str) -> list[str]:
     endpoint = service.spec.EndpointSpec or EndpointSpec()
     if endpoint.Mode == ResolutionMode.DNSRR:
         return []
-    return networks_of(service.spec, ingress_id)
+    return list_service_networks(service.spec, ingress_id)

@@ -12,16 +12,16 @@ from api.cluster_errors import FailedPrecondition
 from api.types.objects import Driver
 from manager.core.objects.network import Network
 
-FIRST, LAST = 4097, (1 << 24) - 1
-OPTION = "com.docker.network.driver.overlay.vxlanid_list"
-_DIGITS = 8
+FIRST_VNI, LAST_VNI = 4097, (1 << 24) - 1
+VNI_OPTION = "com.docker.network.driver.overlay.vxlanid_list"
+_MAX_DIGITS = 8
 
 
 class VnisExhausted(FailedPrecondition):
     """All VNIs are in use."""
 
     def __init__(self) -> None:
-        super().__init__(f"no VXLAN id from {FIRST} to {LAST} is free")
+        super().__init__(f"no VXLAN id from {FIRST_VNI} to {LAST_VNI} is free")
 
 
 class VniTaken(FailedPrecondition):
@@ -31,16 +31,18 @@ class VniTaken(FailedPrecondition):
         super().__init__(f"the VXLAN id {vni} is in use by another network")
 
 
-def vnis_of(network: Network) -> list[int]:
+def get_vnis(network: Network) -> list[int]:
     """Return a network's VNIs in the order of its subnets; [] if it has none."""
-    return parse_vnis(network.driver_state.Options.get(OPTION, ""))
+    return parse_vnis(network.driver_state.Options.get(VNI_OPTION, ""))
 
 
 def parse_vnis(text: str) -> list[int]:
     """Parse a comma-separated list of VNIs; return [] if it is invalid."""
     parts = [part.strip() for part in text.split(",") if part.strip()]
-    is_list = all(part.isascii() and part.isdecimal() and len(part) <= _DIGITS for part in parts)
-    return [int(part) for part in parts] if is_list else []
+    is_valid = all(
+        part.isascii() and part.isdecimal() and len(part) <= _MAX_DIGITS for part in parts
+    )
+    return [int(part) for part in parts] if is_valid else []
 
 
 def allocate_vnis(
@@ -50,13 +52,17 @@ def allocate_vnis(
 
     Errors:  VnisExhausted, VniTaken.
     """
-    taken = {vni for network in others for vni in vnis_of(network)}
+    taken = {vni for network in others for vni in get_vnis(network)}
     vnis = list(requested)[:count]
     if conflicts := taken.intersection(vnis):
         raise VniTaken(min(conflicts))
     taken.update(vnis)
-    start = after + 1 if FIRST <= after < LAST else FIRST
-    free = (vni for vni in chain(range(start, LAST + 1), range(FIRST, start)) if vni not in taken)
+    start = after + 1 if FIRST_VNI <= after < LAST_VNI else FIRST_VNI
+    free = (
+        vni
+        for vni in chain(range(start, LAST_VNI + 1), range(FIRST_VNI, start))
+        if vni not in taken
+    )
     vnis += islice(free, count - len(vnis))
     if len(vnis) < count:
         raise VnisExhausted
@@ -65,4 +71,4 @@ def allocate_vnis(
 
 def build_driver_state(driver: str, options: dict[str, str], vnis: Iterable[int]) -> Driver:
     """Return the driver state of a network with these VNIs."""
-    return Driver(Name=driver, Options={**options, OPTION: ",".join(map(str, vnis))})
+    return Driver(Name=driver, Options={**options, VNI_OPTION: ",".join(map(str, vnis))})

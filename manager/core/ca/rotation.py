@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.types.swarm import CAConfig, ExternalCA
-from manager.core.ca.signer import external_cas_of, is_same_pem, signer_of
+from manager.core.ca.signer import find_external_cas, get_signer, is_same_pem
 from manager.core.objects.cluster import RootCA, RootRotation
 from manager.core.objects.node import IssuanceState, Node
 
@@ -66,13 +66,15 @@ def plan(root: RootCA, config: CAConfig) -> RotationPlan:
     if not certificate and config.ForceRotate != root.last_forced:
         return StartRotation()
     if not certificate:
-        signer = signer_of(root)
+        signer = get_signer(root)
         root_description = "current" if root.rotation is None else "next"
         _check_can_sign(signer.certificate, signer.key, root_description, root, config.ExternalCAs)
         return KeepRoot()
-    step = _plan_for_root(certificate, key, root)
-    _check_can_sign(certificate, _signing_key(step, root), "desired", root, config.ExternalCAs)
-    return step
+    action = _plan_for_root(certificate, key, root)
+    _check_can_sign(
+        certificate, _get_signing_key(action, root), "desired", root, config.ExternalCAs
+    )
+    return action
 
 
 def _plan_for_root(certificate: str, key: str, root: RootCA) -> RotationPlan:
@@ -85,14 +87,14 @@ def _plan_for_root(certificate: str, key: str, root: RootCA) -> RotationPlan:
     return StartRotation(certificate, key)
 
 
-def _signing_key(step: RotationPlan, root: RootCA) -> str:
-    return signer_of(root).key if isinstance(step, KeepRoot) else step.key
+def _get_signing_key(action: RotationPlan, root: RootCA) -> str:
+    return get_signer(root).key if isinstance(action, KeepRoot) else action.key
 
 
 def _check_can_sign(
-    certificate: str, key: str, root_description: str, root: RootCA, external: list[ExternalCA]
+    certificate: str, key: str, root_description: str, root: RootCA, external_cas: list[ExternalCA]
 ) -> None:
-    if not key and not external_cas_of(certificate, external, root.certificate):
+    if not key and not find_external_cas(certificate, external_cas, root.certificate):
         raise InvalidSpec(
             "there must be at least one valid, reachable external CA corresponding to the "
             f"{root_description} CA certificate"

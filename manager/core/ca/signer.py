@@ -21,7 +21,7 @@ class Signer:
     cross_signed: str = ""
 
 
-def signer_of(root: RootCA) -> Signer:
+def get_signer(root: RootCA) -> Signer:
     """Return the signing root: during a rotation, the new one."""
     if root.rotation is not None:
         rotation = root.rotation
@@ -41,9 +41,13 @@ def is_same_pem(first: str, second: str) -> bool:
     return "".join(first.split()) == "".join(second.split())
 
 
-def external_cas_of(certificate: str, external: list[ExternalCA], current: str) -> list[ExternalCA]:
+def find_external_cas(
+    certificate: str, external_cas: list[ExternalCA], current_root: str
+) -> list[ExternalCA]:
     """Return the external CAs that sign for a root.
 
     An external CA without a certificate in its spec signs for the cluster's current root.
     """
-    return [ca for ca in external if is_same_pem(ca.CACert.strip() or current, certificate)]
+    return [
+        ca for ca in external_cas if is_same_pem(ca.CACert.strip() or current_root, certificate)
+    ]

@@ -9,7 +9,7 @@ from api.types.nodes import NodeRole
 from manager.core.objects.cluster import RootCA
 
 
-def role_of_token(token: str, root: RootCA) -> NodeRole:
+def verify_join_token(token: str, root: RootCA) -> NodeRole:
     """Return the role that a token grants; InvalidJoinToken for an invalid one.
 
     Compares both tokens completely and in constant time, so that timing reveals nothing.

@@ -19,7 +19,7 @@ class TooManyTries(Unavailable):
 
 
 @dataclass(frozen=True, slots=True)
-class UnlockRate:
+class UnlockBackoff:
     """Consecutive failures, and the earliest time of the next attempt, in monotonic seconds."""
 
     failures: int = 0
@@ -30,13 +30,15 @@ class UnlockRate:
         if now_s < self.next_try_s:
             raise TooManyTries(self.next_try_s - now_s)
 
-    def after_failure(self, now_s: float) -> UnlockRate:
+    def after_failure(self, now_s: float) -> UnlockBackoff:
         """Return the state after one more wrong key."""
         failures = self.failures + 1
         excess = failures - _FREE_ATTEMPTS
         if excess < 0:
-            return UnlockRate(failures)
-        return UnlockRate(failures, now_s + min(_FIRST_WAIT_S * 2 ** min(excess, 10), _MAX_WAIT_S))
+            return UnlockBackoff(failures)
+        return UnlockBackoff(
+            failures, now_s + min(_FIRST_WAIT_S * 2 ** min(excess, 10), _MAX_WAIT_S)
+        )
 
 
-NO_FAILURES = UnlockRate()
+NO_FAILURES = UnlockBackoff()

@@ -57,13 +57,13 @@ class NodeAssignments:
         self._sent: dict[str, _SentTask] = {}
         self._uses: Counter[Key] = Counter()
 
-    def all(self, view: View) -> AssignmentChange:
+    def compute_complete(self, view: View) -> AssignmentChange:
         """Return all assignments, for a node that has none yet."""
         assert not self._sent, "the complete set was already sent"
         tasks = view.tasks.by(node=self._node_id)
-        return self.change((task.id for task in tasks), view)
+        return self.compute_changes((task.id for task in tasks), view)
 
-    def change(self, task_ids: Iterable[str], view: View) -> AssignmentChange:
+    def compute_changes(self, task_ids: Iterable[str], view: View) -> AssignmentChange:
         """Return the changes for a node, given the tasks that may have changed."""
         items: list[Item] = []
         removed: list[Key] = []
@@ -77,7 +77,7 @@ class NodeAssignments:
             if task is not None and new is not None:
                 self._sent[task_id] = new
                 if old is None or _needs_resend(old, new):
-                    items.append(_to_assigned_task(task, _registry_auth(task, view)))
+                    items.append(_to_assigned_task(task, _get_registry_auth(task, view)))
             elif old is not None:
                 del self._sent[task_id]
                 removed.append((AssignedTask, task_id))
@@ -96,14 +96,14 @@ class NodeAssignments:
     def _count_dependencies(
         self, sent: _SentTask | None, delta: int, used_before: dict[Key, int]
     ) -> None:
-        for key in _dependencies_of(sent) if sent is not None else ():
+        for key in _list_dependencies(sent) if sent is not None else ():
             used_before.setdefault(key, self._uses[key])
             self._uses[key] += delta
             if not self._uses[key]:
                 del self._uses[key]
 
 
-def concerns_node(old: Task | None, new: Task, action: Action) -> bool:
+def must_notify_node(old: Task | None, new: Task, action: Action) -> bool:
     """Return whether a task change must be sent to its node; status reports need not be."""
     if not new.node_id or new.status.State < TaskState.ASSIGNED:
         return False
@@ -121,7 +121,7 @@ def concerns_node(old: Task | None, new: Task, action: Action) -> bool:
     before, after = _to_sent_task(old), _to_sent_task(new)
     if _needs_resend(before, after):
         return True
-    return after.has_ended and not before.has_ended and bool(_dependencies_of(before))
+    return after.has_ended and not before.has_ended and bool(_list_dependencies(before))
 
 
 def _to_sent_task(task: Task) -> _SentTask:
@@ -134,7 +134,7 @@ def _to_sent_task(task: Task) -> _SentTask:
     )
 
 
-def _dependencies_of(sent: _SentTask) -> list[Key]:
+def _list_dependencies(sent: _SentTask) -> list[Key]:
     """Return the networks, secrets and configs that a node needs for a task."""
     networks: list[Key] = [(ClusterNetwork, network.network_id) for network in sent.networks]
     container = sent.spec.ContainerSpec
@@ -156,7 +156,7 @@ def _needs_resend(old: _SentTask, new: _SentTask) -> bool:
     )
 
 
-def _registry_auth(task: Task, view: View) -> str:
+def _get_registry_auth(task: Task, view: View) -> str:
     """Return the credentials for a task's image, from the spec that created the task."""
     service = view.services.get(task.service_id)
     if service is None:

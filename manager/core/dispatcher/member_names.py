@@ -22,14 +22,14 @@ _MAX_HOSTNAME_LENGTH = 64
 _MAX_TOKENS, _MAX_STEPS, _MAX_TEXT_BYTES = 200, 400, 64 << 10
 
 
-def names_of(task: Task, network_id: str) -> tuple[str, ...]:
+def get_primary_names(task: Task, network_id: str) -> tuple[str, ...]:
     """Return a task's name, or the network aliases of a standalone container."""
     return (task.name,) if task.service_id else _aliases(task, network_id)
 
 
-def dns_names(task: Task, network_id: str, node: Node) -> tuple[str, ...]:
+def list_dns_names(task: Task, network_id: str, node: Node) -> tuple[str, ...]:
     """Return all DNS names of a member. The first name is used for PTR records."""
-    names = [*names_of(task, network_id), short_id(container_id_of(task))]
+    names = [*get_primary_names(task, network_id), short_id(get_container_id(task))]
     if has_hostname(task):
         hostname = _expand_hostname(task, node)
         # The service's names must resolve only to its load-balanced, healthy tasks.
@@ -39,7 +39,7 @@ def dns_names(task: Task, network_id: str, node: Node) -> tuple[str, ...]:
     return tuple(dict.fromkeys(name for name in names if name))
 
 
-def container_id_of(task: Task) -> str:
+def get_container_id(task: Task) -> str:
     """Return the id of a task's container, "" until its node reports one."""
     status = task.status.ContainerStatus
     return status.ContainerID if status is not None else ""

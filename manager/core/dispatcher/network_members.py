@@ -18,15 +18,19 @@ from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.gateway import gateway_id
 from api.types.overlay import Member, OverlayService
 from api.types.tasks import UNHEALTHY, TaskState
-from manager.core.allocator.vips import attachments_of, bare_vips_by_network
-from manager.core.dispatcher.member_names import dns_names, names_of
+from manager.core.allocator.vips import get_network_attachments, group_vip_addresses
+from manager.core.dispatcher.member_names import get_primary_names, list_dns_names
 from manager.core.ingress_labels import health_port, is_local_only
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
 from manager.core.orchestrator.view import is_up
-from manager.core.rollout.traffic import compute_target_weights, side_name_and_tasks, split_id
+from manager.core.rollout.traffic import (
+    compute_target_weights,
+    get_side_name_and_tasks,
+    split_side_id,
+)
 from manager.core.store.query import View
 from manager.gateway.core.routes import build_route
 
@@ -63,7 +67,11 @@ def build_network_member(view: View, network_id: str, member_id: str) -> Member 
         network = view.networks.get(network_id)
         # Every node receives the ingress network's members, and DNS never uses them: omit names.
         is_ingress = network is not None and network.spec.Ingress
-        names = names_of(task, network_id) if is_ingress else dns_names(task, network_id, node)
+        names = (
+            get_primary_names(task, network_id)
+            if is_ingress
+            else list_dns_names(task, network_id, node)
+        )
         return _build_member(task.id, names, task.networks, network_id, node)
     node = view.nodes.get(member_id.removesuffix(gateway_id("")))
     if node is None:
@@ -77,7 +85,7 @@ def build_overlay_service(view: View, network: Network, endpoint_id: str) -> Ove
 
     `endpoint_id` is a service id, or the id of the canary or stable side of the service's rollout.
     """
-    service_id, side = split_id(endpoint_id)
+    service_id, side = split_side_id(endpoint_id)
     service = view.services.get(service_id)
     if service is None or service.is_removed:
         return None
@@ -89,7 +97,7 @@ def build_overlay_service(view: View, network: Network, endpoint_id: str) -> Ove
         if is_target_of(view, task, service_id, network.id)
     ]
     targets = compute_target_weights(view, service, tasks)
-    addresses = bare_vips_by_network(service.endpoint.VirtualIPs).get(network.id, ())
+    addresses = group_vip_addresses(service.endpoint.VirtualIPs).get(network.id, ())
     route = build_route(view, service, network, targets)
     if not targets and not addresses and (route is None or not route.hosts):
         return None
@@ -110,7 +118,7 @@ def _build_side_service(
     view: View, network: Network, service: Service, endpoint_id: str
 ) -> OverlayService | None:
     """Return a DNS-only service that resolves to the canary or the stable tasks."""
-    name, tasks = side_name_and_tasks(view, service, split_id(endpoint_id)[1])
+    name, tasks = get_side_name_and_tasks(view, service, split_side_id(endpoint_id)[1])
     targets = {t.id: 1 for t in tasks if is_target_of(view, t, service.id, network.id)}
     if not targets or network.spec.Ingress:
         return None
@@ -144,7 +152,7 @@ def _build_member(
 def _aliases(service: Service, network_id: str) -> Iterable[str]:
     return (
         alias
-        for config in attachments_of(service.spec)
+        for config in get_network_attachments(service.spec)
         if config.Target == network_id
         for alias in config.Aliases
     )

@@ -19,9 +19,9 @@ from msgspec.structs import replace
 from api.types.gateway import PORT_LABEL, gateway_id
 from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService, TargetsChange
 from manager.core.allocator.node_local import NODE_LOCAL
-from manager.core.allocator.vips import networks_of
+from manager.core.allocator.vips import list_service_networks
 from manager.core.cluster_network import network_to_api
-from manager.core.dispatcher.member_names import container_id_of, has_hostname
+from manager.core.dispatcher.member_names import get_container_id, has_hostname
 from manager.core.dispatcher.network_members import (
     build_network_member,
     build_overlay_service,
@@ -29,7 +29,7 @@ from manager.core.dispatcher.network_members import (
     is_target,
     is_target_of,
 )
-from manager.core.network_keys import is_encrypted, keys_of
+from manager.core.network_keys import get_keyring, is_encrypted
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -95,11 +95,11 @@ class OverlayAssignments:
         """Return whether the node was sent a network."""
         return network_id in self._sent
 
-    def change(self, dirty: Mapping[str, DirtySet], view: View) -> list[NetworkUpdate]:
+    def compute_updates(self, dirty: Mapping[str, DirtySet], view: View) -> list[NetworkUpdate]:
         """Return the update for the node, given the objects that may have changed."""
         networks = {
             network_id: network
-            for network_id in networks_of_node(view, self._node_id)
+            for network_id in list_node_networks(view, self._node_id)
             if (network := view.networks.get(network_id)) is not None
         }
         removed = [network_id for network_id in self._sent if network_id not in networks]
@@ -110,13 +110,13 @@ class OverlayAssignments:
             changes.append(self._diff_network(network, dirty.get(network.id, DirtySet()), view))
         return [update for update in changes if update]
 
-    def keys(self, view: View) -> tuple[OverlayKey, ...] | None:
+    def take_changed_keys(self, view: View) -> tuple[OverlayKey, ...] | None:
         """Return the IPsec keys for the node; None if they were already sent.
 
-        Only nodes with an encrypted network get keys. Call it after `change`.
+        Only nodes with an encrypted network get keys. Call it after `compute_updates`.
         """
         is_needed = any(state.is_encrypted for state in self._sent.values())
-        keyring = keys_of(next(iter(view.clusters), None)) if is_needed else ()
+        keyring = get_keyring(next(iter(view.clusters), None)) if is_needed else ()
         keys = tuple(OverlayKey(key.clock, key.key) for key in keyring)
         if keys == self._keys:
             return None
@@ -154,7 +154,7 @@ class OverlayAssignments:
         """Return the diff of whole services, and the target deltas of the other services."""
         resend = set(dirty.services)
         for service_id in {*dirty.services, *dirty.targets}:
-            resend |= _rollout_side_ids(sent, view, service_id)
+            resend |= _list_rollout_ids_to_resend(sent, view, service_id)
         targets = []
         for service_id, ids in dirty.targets.items():
             if (
@@ -176,7 +176,7 @@ class OverlayAssignments:
         return _diff_services(sent, current), tuple(targets)
 
 
-def _rollout_side_ids(sent: _SentState, view: View, service_id: str) -> set[str]:
+def _list_rollout_ids_to_resend(sent: _SentState, view: View, service_id: str) -> set[str]:
     """Return the ids to resend when a canary weight may have changed: service, canary, stable.
 
     The set is empty unless a rollout is active, or the node still has the state of an earlier one.
@@ -204,7 +204,7 @@ def _diff_targets(
     return TargetsChange(service_id=service_id, targets=changed, removed=tuple(removed))
 
 
-def dirty_sets_for_task(
+def find_dirty_for_task(
     old: Task | None, task: Task, *, is_deleted: bool = False
 ) -> dict[str, DirtySet]:
     """Return the dirty sets for a task's change, by network; {} if no node is affected.
@@ -231,7 +231,7 @@ def dirty_sets_for_task(
     }
 
 
-def dirty_sets_for_node(view: View, node: Node, *, has_moved: bool) -> dict[str, DirtySet]:
+def find_dirty_for_node(view: View, node: Node, *, has_moved: bool) -> dict[str, DirtySet]:
     """Return the dirty sets for a node's change, by network.
 
     has_moved: the node's address or attachments have changed. Otherwise it came up or went down,
@@ -252,7 +252,7 @@ def dirty_sets_for_node(view: View, node: Node, *, has_moved: bool) -> dict[str,
     return dirty
 
 
-def dirty_sets_for_gateway(old: Node | None, node: Node | None) -> dict[str, DirtySet]:
+def find_dirty_for_gateway(old: Node | None, node: Node | None) -> dict[str, DirtySet]:
     """Return dirty sets for the networks that a node's HTTP gateway joined or left."""
     changed = _gateway_attachments(old) ^ _gateway_attachments(node)
     return {network_id: DirtySet({gateway_id(node_id)}) for network_id, node_id, _ in changed}
@@ -267,14 +267,14 @@ def _gateway_attachments(node: Node | None) -> set[tuple[str, str, tuple[str, ..
     }
 
 
-def dirty_sets_for_service(service: Service, ingress_id: str) -> dict[str, DirtySet]:
+def find_dirty_for_service(service: Service, ingress_id: str) -> dict[str, DirtySet]:
     """Return the dirty sets for a service's change, by network."""
     networks = {vip.NetworkID for vip in service.endpoint.VirtualIPs}
-    networks.update(networks_of(service.spec, ingress_id))
+    networks.update(list_service_networks(service.spec, ingress_id))
     return {network_id: DirtySet(services={service.id}) for network_id in networks}
 
 
-def networks_of_node(view: View, node_id: str) -> list[str]:
+def list_node_networks(view: View, node_id: str) -> list[str]:
     """Return the ids of the networks that a node is attached to, then those of its tasks."""
     node = view.nodes.get(node_id)
     attachments = [*node.networks, *node.gateway_networks] if node is not None else []
@@ -301,7 +301,10 @@ def mark_all_dirty(network: Network, view: View) -> DirtySet:
         service.id
         for service in view.services
         if any(vip.NetworkID == network.id for vip in service.endpoint.VirtualIPs)
-        or (PORT_LABEL in service.spec.Labels and network.id in networks_of(service.spec, ""))
+        or (
+            PORT_LABEL in service.spec.Labels
+            and network.id in list_service_networks(service.spec, "")
+        )
     }
     return DirtySet(members, services)
 
@@ -310,7 +313,7 @@ def _overlay_fields(task: Task | None) -> tuple[object, ...]:
     if task is None or not is_member(task):
         return ()
     attachments = [(network.addresses, network.aliases) for network in task.networks]
-    return task.node_id, is_target(task), attachments, container_id_of(task), has_hostname(task)
+    return task.node_id, is_target(task), attachments, get_container_id(task), has_hostname(task)
 
 
 def _diff_services(

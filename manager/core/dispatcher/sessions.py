@@ -10,7 +10,7 @@ MAX_MISSED_HEARTBEATS = 3
 # this manager or the network. Nodes are then marked down only by the heartbeat timeout, because
 # rescheduling all their tasks at once would only add load.
 MASS_FAILURE_COUNT = 3
-MASS_FAILURE_SHARE = 0.25
+MASS_FAILURE_FRACTION = 0.25
 # Number of heartbeat periods after which a heartbeat is overdue.
 OVERDUE_PERIODS = 2
 
@@ -116,9 +116,9 @@ class SessionTable:
 
     def change_period(self, period_s: float) -> None:
         """Change the heartbeat period. Each agent's next heartbeat is due by the old period."""
-        if (longer_s := self.period_s - period_s) > 0:
+        if (reduction_s := self.period_s - period_s) > 0:
             for node_id in self._last_heartbeat:
-                self._last_heartbeat[node_id] += longer_s
+                self._last_heartbeat[node_id] += reduction_s
         self.period_s = period_s
 
     def extend_deadlines(self, seconds: float) -> None:
@@ -132,9 +132,9 @@ class SessionTable:
         self._extend_on_mass_disconnect(now_s)
         self._extend_on_mass_timeout(now_s)
         expired = [
-            *_nodes_before(self._last_heartbeat, now_s - self._timeout_s),
-            *_nodes_before(self._awaited, now_s - self._timeout_s),
-            *_nodes_before(self._disconnected, now_s - self.lost_grace_s),
+            *_list_expired_nodes(self._last_heartbeat, now_s - self._timeout_s),
+            *_list_expired_nodes(self._awaited, now_s - self._timeout_s),
+            *_list_expired_nodes(self._disconnected, now_s - self.lost_grace_s),
         ]
         for node_id in expired:
             self.remove(node_id)
@@ -162,7 +162,7 @@ class SessionTable:
 
     def _extend_on_mass_timeout(self, now_s: float) -> None:
         """Reset the deadlines of connected nodes while too many of their heartbeats are overdue."""
-        overdue = _nodes_before(self._last_heartbeat, now_s - self.period_s * OVERDUE_PERIODS)
+        overdue = _list_expired_nodes(self._last_heartbeat, now_s - self.period_s * OVERDUE_PERIODS)
         connected = [
             node_id
             for node_id in overdue
@@ -174,14 +174,14 @@ class SessionTable:
                 self._last_heartbeat[node_id] = now_s
 
     def _is_mass_failure(self, node_ids: Sequence[str]) -> bool:
-        return len(node_ids) > max(MASS_FAILURE_COUNT, len(self._ids) * MASS_FAILURE_SHARE)
+        return len(node_ids) > max(MASS_FAILURE_COUNT, len(self._ids) * MASS_FAILURE_FRACTION)
 
     @property
     def _timeout_s(self) -> float:
         return self.period_s * MAX_MISSED_HEARTBEATS
 
 
-def _nodes_before(times: Mapping[str, float], limit_s: float) -> list[str]:
+def _list_expired_nodes(times: Mapping[str, float], limit_s: float) -> list[str]:
     """Return the nodes whose time is at or before the limit; `times` is sorted, oldest first."""
     node_ids = []
     for node_id, since_s in times.items():

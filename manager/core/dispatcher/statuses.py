@@ -10,7 +10,7 @@ from manager.core.objects.task import Task
 from manager.core.task_state import apply_status
 from process.times import from_api_time, to_api_time
 
-_OBSERVED = frozenset(
+_AGENT_STATES = frozenset(
     {
         TaskState.ACCEPTED,
         TaskState.PREPARING,
@@ -42,7 +42,7 @@ class ForeignTask(Forbidden):
 
 def check_report(task_id: str, status: TaskStatus) -> None:
     """Reject a state that agents never report. Errors: NotSeen."""
-    if status.State not in _OBSERVED:
+    if status.State not in _AGENT_STATES:
         raise NotSeen(task_id, status.State)
 
 

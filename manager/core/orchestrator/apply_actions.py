@@ -25,7 +25,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.task_state import apply_status
 from process.times import to_api_time
 
-REJECTED = "task rejected by constraint enforcer"
+REJECTED_MESSAGE = "task rejected by constraint enforcer"
 ROLLBACK_AUTHOR = "failed update"
 
 
@@ -77,7 +77,7 @@ def _change_service(tx: Transaction, action: DeleteService | SetUpdateStatus | R
             assert service.previous_spec is not None, (
                 "a rollback is planned only with a previous spec"
             )
-            after = replace(
+            rolled_back = replace(
                 service,
                 spec=service.previous_spec,
                 spec_version=service.previous_spec_version,
@@ -85,7 +85,7 @@ def _change_service(tx: Transaction, action: DeleteService | SetUpdateStatus | R
                 previous_spec=None,
                 update_status=status,
             )
-            record_revision(tx, service, tx.services.update(after), ROLLBACK_AUTHOR)
+            record_revision(tx, service, tx.services.update(rolled_back), ROLLBACK_AUTHOR)
         case _:
             assert_never(action)
 
@@ -94,7 +94,7 @@ def _reject(task: Task, reason: str, now_ns: int) -> Task:
     status = TaskStatus(
         Timestamp=to_api_time(now_ns),
         State=TaskState.REJECTED,
-        Message=REJECTED,
+        Message=REJECTED_MESSAGE,
         Err=reason,
         ContainerStatus=task.status.ContainerStatus,
     )

@@ -25,7 +25,7 @@ SlotKey = int | str
 """A slot's number, or the node for a global service."""
 
 
-def slot_of(task: Task) -> SlotKey:
+def get_slot_key(task: Task) -> SlotKey:
     """Return a task's slot."""
     return task.slot or task.node_id
 
@@ -136,15 +136,15 @@ class ServiceDraft:
         *,
         slot: int = 0,
         node_id: str = "",
-        source: Service | None = None,
+        version: Service | None = None,
         start_ns: int = 0,
         attempt: int = 0,
         restart_times_ns: Iterable[int] = (),
         consecutive_early_exits: int = 0,
     ) -> None:
-        """Plan a new task in a slot or on a node, with the spec of `source`.
+        """Plan a new task in a slot or on a node, with the spec of `version`.
 
-        During a rollout, `source` defaults to the stable service. While the service has unmet
+        During a rollout, `version` defaults to the stable service. While the service has unmet
         dependencies, the task stays in READY.
         """
         if self.view.unmet_dependencies:
@@ -156,9 +156,9 @@ class ServiceDraft:
             desired=desired,
             slot=slot,
             node_id=node_id,
-            source=source or self.view.stable,
+            version=version or self.view.stable,
         )
-        if self.view.rollout is not None and source is self.service:
+        if self.view.rollout is not None and version is self.service:
             task = _with_port_timeout(task, self.view.rollout)
         self._slots = None
         self._tasks[task.id] = replace(
@@ -207,7 +207,7 @@ def _with_port_timeout(task: Task, rollout: Rollout) -> Task:
 def _group_by_slot(tasks: Iterable[Task]) -> dict[SlotKey, list[Task]]:
     slots: dict[SlotKey, list[Task]] = {}
     for task in tasks:
-        slots.setdefault(slot_of(task), []).append(task)
+        slots.setdefault(get_slot_key(task), []).append(task)
     for slot in slots.values():
         if len(slot) > 1:
             slot.sort(key=lambda task: (task.meta.created_ns, task.meta.version_index, task.id))

@@ -25,11 +25,11 @@ def stop_duplicates(draft: ServiceDraft) -> None:
         if is_move_in_progress(draft, runnable) and (clean or draft.view.stable is not None):
             continue
         for group in (*draft.split_by_side(clean), *draft.split_by_side(dirty)):
-            for task in sorted(group, key=_rank)[1:]:
+            for task in sorted(group, key=_keep_order)[1:]:
                 draft.set_desired(task, TaskState.SHUTDOWN)
 
 
-def _rank(task: Task) -> tuple[bool, int]:
+def _keep_order(task: Task) -> tuple[bool, int]:
     """Return the sort key for the task to keep: a running one first, then the oldest."""
     return (task.status.State is not TaskState.RUNNING, task.meta.created_ns)
 

@@ -12,15 +12,15 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import RejectTask
 from manager.core.orchestrator.view import is_schedulable
 from manager.core.scheduler.constraint import is_met, parse_constraints
-from manager.core.scheduler.resources import AvailableResources, reservation_of
+from manager.core.scheduler.resources import AvailableResources, get_reservation
 
 CONSTRAINTS_NOT_MET = "assigned node no longer meets constraints"
 AGENT_TOO_OLD = "assigned node runs an older version of Skep, which cannot read this task"
 _NO_PLACEMENT = Placement()
 
 
-def enforce(
-    node: Node, tasks: Iterable[Task], service_of: Callable[[str], Service | None]
+def enforce_constraints(
+    node: Node, tasks: Iterable[Task], get_service: Callable[[str], Service | None]
 ) -> list[RejectTask]:
     """Return the tasks whose constraints or reservations their node no longer meets.
 
@@ -38,10 +38,10 @@ def enforce(
         if required_version(task.spec) > supported_version(node.description):
             rejected.append(RejectTask(task.id, AGENT_TOO_OLD))
             continue
-        service = service_of(task.service_id)
+        service = get_service(task.service_id)
         spec = task.spec if service is None else service.spec.TaskTemplate
         placement = spec.Placement or _NO_PLACEMENT
-        reservation = reservation_of(task.spec)
+        reservation = get_reservation(task.spec)
         if is_met(parse_constraints(placement.Constraints), node) and available.has(reservation):
             available.claim(reservation)
         else:

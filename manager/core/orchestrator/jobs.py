@@ -25,20 +25,20 @@ def stop_old_runs(draft: ServiceDraft) -> None:
             draft.set_desired(task, desired)
 
 
-def run_replicated(draft: ServiceDraft) -> None:
+def reconcile_replicated_job(draft: ServiceDraft) -> None:
     """Create up to `MaxConcurrent` active tasks, until `TotalCompletions` is reached."""
     mode = draft.service.spec.Mode.ReplicatedJob
     assert mode is not None
     max_concurrent = 1 if mode.MaxConcurrent is None else mode.MaxConcurrent
     total = max_concurrent if mode.TotalCompletions is None else mode.TotalCompletions
-    taken = {task.slot for task in _tasks_of_current_run(draft)}
-    active = sum(_is_active(draft, task) for task in _tasks_of_current_run(draft))
+    taken = {task.slot for task in _list_current_run_tasks(draft)}
+    active = sum(_is_active(draft, task) for task in _list_current_run_tasks(draft))
     free = (slot for slot in range(1, total + 1) if slot not in taken)
     for slot, _ in zip(free, range(max_concurrent - active), strict=False):
         draft.create(draft.target_state, slot=slot)
 
 
-def run_global(draft: ServiceDraft) -> None:
+def reconcile_global_job(draft: ServiceDraft) -> None:
     """Create a task on each eligible node that has no active or finished task in this run.
 
     A node that was down, drained or paused gets a new task, unless the restart policy forbids it.
@@ -53,7 +53,7 @@ def run_global(draft: ServiceDraft) -> None:
             draft.create(draft.initial_state(tasks), node_id=node.id)
 
 
-def _tasks_of_current_run(draft: ServiceDraft) -> list[Task]:
+def _list_current_run_tasks(draft: ServiceDraft) -> list[Task]:
     assert draft.service.job is not None
     return [task for task in draft.tasks if task.job_iteration == draft.service.job.iteration]
 

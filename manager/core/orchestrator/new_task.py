@@ -22,13 +22,13 @@ def new_task(
     desired: TaskState,
     slot: int = 0,
     node_id: str = "",
-    source: Service | None = None,
+    version: Service | None = None,
 ) -> Task:
-    """Return a new task with the service's current spec, or with that of `source`.
+    """Return a new task with the service's current spec, or with that of `version`.
 
     The allocator processes it next.
     """
-    service = source or view.service
+    service = version or view.service
     spec = service.spec
     port = get_direct_task_port(spec.Labels) if service.job is None else 0
     return Task(

@@ -8,13 +8,13 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import DeleteTask
 from manager.core.orchestrator.defaults import restart_policy
-from manager.core.orchestrator.draft import slot_of
+from manager.core.orchestrator.draft import get_slot_key
 from manager.core.orchestrator.view import ServiceView
 
 _MAX_RETAINED_ATTEMPTS = 100
 """Caps the task history, since each retained task keeps a container on its node."""
 
-_UPDATING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
+_UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 
 
 def reap(view: ServiceView) -> list[DeleteTask]:
@@ -31,11 +31,11 @@ def reap(view: ServiceView) -> list[DeleteTask]:
         if _is_reapable(task) and (is_removed or task.status.State is TaskState.ORPHANED):
             deletions.append(DeleteTask(task.id))
         else:
-            slots.setdefault(slot_of(task), []).append(task)
+            slots.setdefault(get_slot_key(task), []).append(task)
     limit = _retention_limit(view)
     if limit >= 0:
         for tasks in slots.values():
-            deletions += map(DeleteTask, _surplus_task_ids(view, tasks, limit))
+            deletions += map(DeleteTask, _select_tasks_to_prune(view, tasks, limit))
     return deletions
 
 
@@ -47,7 +47,7 @@ def _retention_limit(view: ServiceView) -> int:
     return max(view.history_limit, min(attempts + 1, _MAX_RETAINED_ATTEMPTS))
 
 
-def _surplus_task_ids(view: ServiceView, tasks: list[Task], history_limit: int) -> list[str]:
+def _select_tasks_to_prune(view: ServiceView, tasks: list[Task], history_limit: int) -> list[str]:
     """Return the tasks beyond a slot's history limit."""
     tasks.sort(key=lambda task: (task.meta.created_ns, task.id))
     *older, last = tasks
@@ -69,5 +69,5 @@ def _is_reapable(task: Task) -> bool:
 
 def _is_monitored_by_update(service: Service, task: Task) -> bool:
     status = service.update_status
-    is_updating = status is not None and status.State in _UPDATING
+    is_updating = status is not None and status.State in _UPDATING_STATES
     return is_updating and task.attempt == 0 and task.spec_version == service.spec_version

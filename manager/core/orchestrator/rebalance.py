@@ -17,8 +17,8 @@ from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.global_ import meets_constraints
 from manager.core.orchestrator.move import MOVE_TIMEOUT_NS, creation_order, is_move_in_progress
 from manager.core.orchestrator.view import is_schedulable
-from manager.core.scheduler.constraint import label_of
-from manager.core.scheduler.requirements import preferences_of
+from manager.core.scheduler.constraint import get_node_label
+from manager.core.scheduler.requirements import list_spread_labels
 
 LABEL = "skep.rebalance"
 AUTO = "auto"
@@ -39,15 +39,15 @@ def rebalance(draft: ServiceDraft) -> None:
     """
     if not draft.view.is_rebalanced:
         return
-    for tasks in _runnable_by_slot(draft):
+    for tasks in _group_runnable_by_slot(draft):
         if len(tasks) > 1:
             _finish_move(draft, tasks)
-    slots = _runnable_by_slot(draft)
+    slots = _group_runnable_by_slot(draft)
     if all(len(tasks) == 1 for tasks in slots) and _is_stable(draft, [task for (task,) in slots]):
         _start_move(draft, [task for (task,) in slots])
 
 
-def _runnable_by_slot(draft: ServiceDraft) -> list[list[Task]]:
+def _group_runnable_by_slot(draft: ServiceDraft) -> list[list[Task]]:
     """Return the running tasks of each slot, the oldest first."""
     slots = (
         sorted(filter(draft.is_runnable, slot), key=creation_order)
@@ -96,7 +96,7 @@ def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
     tasks_by_node: dict[str, list[Task]] = {}
     for task in tasks:
         tasks_by_node.setdefault(task.node_id, []).append(task)
-    avoided = _avoided_nodes(draft)
+    avoided = _find_nodes_to_avoid(draft)
     targets = sorted(
         counts.keys() - avoided, key=lambda node_id: (len(tasks_by_node.get(node_id, ())), node_id)
     )
@@ -111,7 +111,7 @@ def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
                 return
 
 
-def _avoided_nodes(draft: ServiceDraft) -> set[str]:
+def _find_nodes_to_avoid(draft: ServiceDraft) -> set[str]:
     since_ns = draft.now_ns - FAILED_NODE_COOLDOWN_NS
     return {
         task.node_id
@@ -126,11 +126,11 @@ def _avoided_nodes(draft: ServiceDraft) -> set[str]:
 
 def _have_same_preferences(draft: ServiceDraft, source: str, target: str) -> bool:
     """Return whether two nodes have the same values for all `--placement-pref` labels."""
-    preferences = preferences_of(draft.service.spec.TaskTemplate.Placement)
+    preferences = list_spread_labels(draft.service.spec.TaskTemplate.Placement)
     pair = [draft.nodes.get(node_id) for node_id in (source, target)]
     values = {_label_values(node, preferences) for node in pair if node is not None}
     return len(values) == 1 and None not in pair
 
 
 def _label_values(node: Node, descriptors: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(label_of(node, descriptor) for descriptor in descriptors)
+    return tuple(get_node_label(node, descriptor) for descriptor in descriptors)

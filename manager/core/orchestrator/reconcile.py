@@ -6,13 +6,17 @@ from manager.core.orchestrator.actions import DeleteService, ReconcilePlan
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.duplicates import stop_duplicates
 from manager.core.orchestrator.global_ import add_global_tasks, stop_ineligible
-from manager.core.orchestrator.jobs import run_global, run_replicated, stop_old_runs
+from manager.core.orchestrator.jobs import (
+    reconcile_global_job,
+    reconcile_replicated_job,
+    stop_old_runs,
+)
 from manager.core.orchestrator.rebalance import rebalance
 from manager.core.orchestrator.replicated import remove_slot, scale
-from manager.core.orchestrator.restart import restart_tasks, start_waiting
+from manager.core.orchestrator.restart import restart_tasks, start_waiting_tasks
 from manager.core.orchestrator.roll_out import roll_out
 from manager.core.orchestrator.roll_out_global import restore_global, roll_out_global
-from manager.core.orchestrator.secret_rotation import rotate_sides, rotate_waiting_tasks
+from manager.core.orchestrator.secret_rotation import rotate_rollout_tasks, rotate_waiting_tasks
 from manager.core.orchestrator.updater import update
 from manager.core.orchestrator.view import NewId, ServiceView
 
@@ -42,14 +46,14 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     else:
         _create_missing(draft)
         _replace_outdated(draft)
-    start_waiting(draft)
+    start_waiting_tasks(draft)
     return draft.plan()
 
 
 def _replace_outdated(draft: ServiceDraft) -> None:
     if draft.view.stable is not None:
         roll_out(draft)
-        rotate_sides(draft)
+        rotate_rollout_tasks(draft)
     elif draft.service.job is None:
         update(draft)
         if draft.service.spec.Mode.Global is None:
@@ -64,9 +68,9 @@ def _create_missing(draft: ServiceDraft) -> None:
     if job is not None and job.is_waiting:
         return  # its first run is not due yet
     if mode.ReplicatedJob is not None:
-        run_replicated(draft)
+        reconcile_replicated_job(draft)
     elif mode.GlobalJob is not None:
-        run_global(draft)
+        reconcile_global_job(draft)
     elif mode.Global is not None:
         add_global_tasks(draft)
     else:

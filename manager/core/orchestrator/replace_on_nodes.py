@@ -25,29 +25,35 @@ _PLACEMENT_POLL_NS: Final = SECOND_NS
 
 
 class _NodeTasks(Struct, frozen=True):
-    """A node's runnable tasks: `current` tasks match the spec of `source`, `outdated` do not.
+    """A node's runnable tasks: `current` tasks match the spec of `version`, `outdated` do not.
 
     finished: the newest task, if it matches the spec, has ended and will not be restarted.
     """
 
     node_id: str
-    source: Service
+    version: Service
     current: list[Task]
     outdated: list[Task]
     finished: Task | None
 
 
 def replace_on_nodes(
-    draft: ServiceDraft, sources: Mapping[str, Service], policy: UpdateSettings, since_ns: int
+    draft: ServiceDraft,
+    desired_versions: Mapping[str, Service],
+    policy: UpdateSettings,
+    since_ns: int,
 ) -> None:
     """Converge each node to its source's spec, starting with nodes that have no running task.
 
     since_ns: the start of the rollout attempt. Failures of earlier tasks are ignored.
     """
-    nodes = [_read_node(draft, node_id, source, since_ns) for node_id, source in sources.items()]
+    nodes = [
+        _read_node(draft, node_id, version, since_ns)
+        for node_id, version in desired_versions.items()
+    ]
     busy = sum(_is_busy(draft, node, policy, since_ns) for node in nodes)
     # A failing version must not spread to more nodes, but must not block the other version.
-    failing = [node.source for node in nodes if _is_failing(draft, node, policy, since_ns)]
+    failing = [node.version for node in nodes if _is_failing(draft, node, policy, since_ns)]
     waiting = []
     for node in nodes:
         if node.current:
@@ -56,19 +62,19 @@ def replace_on_nodes(
             waiting.append(node)
         elif node.finished is None:
             first_state = draft.initial_state(draft.slots().get(node.node_id, []))
-            draft.create(first_state, node_id=node.node_id, source=node.source)
+            draft.create(first_state, node_id=node.node_id, version=node.version)
             busy += 1
     for node in sorted(waiting, key=_is_serving):
-        blocked = sum(source is node.source for source in failing)
+        blocked = sum(version is node.version for version in failing)
         if not policy.parallelism or busy + blocked < policy.parallelism:
             _replace(draft, node, policy)
             busy += 1
 
 
-def _read_node(draft: ServiceDraft, node_id: str, source: Service, since_ns: int) -> _NodeTasks:
+def _read_node(draft: ServiceDraft, node_id: str, version: Service, since_ns: int) -> _NodeTasks:
     def is_current(task: Task) -> bool:
-        return draft.service_for(task) is source and not is_dirty(
-            source, task, draft.nodes[node_id]
+        return draft.service_for(task) is version and not is_dirty(
+            version, task, draft.nodes[node_id]
         )
 
     tasks = draft.slots().get(node_id, [])
@@ -77,10 +83,10 @@ def _read_node(draft: ServiceDraft, node_id: str, source: Service, since_ns: int
     outdated = [task for task in runnable if not is_current(task)]
     finished = None
     if tasks and not current and is_current(tasks[-1]) and is_finished(tasks[-1], draft.now_ns):
-        is_canary = draft.view.stable is not None and source is draft.service
+        is_canary = draft.view.stable is not None and version is draft.service
         if not is_canary or tasks[-1].ended_ns >= since_ns:  # `resume` tries a new task again
             finished = tasks[-1]
-    return _NodeTasks(node_id, source, current, outdated, finished)
+    return _NodeTasks(node_id, version, current, outdated, finished)
 
 
 def _is_serving(node: _NodeTasks) -> bool:
@@ -90,7 +96,7 @@ def _is_serving(node: _NodeTasks) -> bool:
 def _is_busy(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings, since_ns: int) -> bool:
     """Return whether a node's new task is still starting, or within `--update-delay`."""
     for task in node.current:
-        is_canary = draft.view.stable is not None and node.source is draft.service
+        is_canary = draft.view.stable is not None and node.version is draft.service
         if task.attempt or (task.meta.created_ns < since_ns and not is_canary):
             continue
         if task.status.State < TaskState.RUNNING:
@@ -149,13 +155,13 @@ def _stop_replaced_tasks(draft: ServiceDraft, node: _NodeTasks) -> None:
 
 
 def _replace(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings) -> None:
-    if policy.is_start_first and not _has_host_port(node.source):
-        draft.create(draft.target_state, node_id=node.node_id, source=node.source)
+    if policy.is_start_first and not _has_host_port(node.version):
+        draft.create(draft.target_state, node_id=node.node_id, version=node.version)
         draft.wake_at(draft.now_ns + _PLACEMENT_POLL_NS)
         return
     for task in node.outdated:
         draft.set_desired(task, TaskState.SHUTDOWN)
-    draft.create(TaskState.READY, node_id=node.node_id, source=node.source)
+    draft.create(TaskState.READY, node_id=node.node_id, version=node.version)
 
 
 def _has_host_port(service: Service) -> bool:

@@ -18,18 +18,18 @@ def scale(draft: ServiceDraft) -> None:
     A slot whose task has ended and will not be restarted counts as filled. Removal only sets the
     desired state: the agent stops the container, then the reaper deletes the task.
     """
-    replicas = replicas_of(draft.service.spec)
+    replicas = get_replicas(draft.service.spec)
     slots = draft.slots()
     filled = {key: tasks for key, tasks in slots.items() if is_filled(draft, tasks)}
     missing = replicas - len(filled)
     new_slots = _fill_slots(draft, slots, filled, missing) if missing > 0 else set()
-    surplus = _removal_order(draft, filled)[:-missing] if missing < 0 else []
+    surplus = _sort_for_removal(draft, filled)[:-missing] if missing < 0 else []
     unused = [key for key in slots if key not in filled and key not in new_slots]
     for key in (*surplus, *unused):
         remove_slot(draft, slots[key])
 
 
-def replicas_of(spec: ServiceSpec) -> int:
+def get_replicas(spec: ServiceSpec) -> int:
     """Return a replicated service's number of slots."""
     replicated = spec.Mode.Replicated
     return 1 if replicated is None or replicated.Replicas is None else replicated.Replicas
@@ -62,7 +62,7 @@ def _fill_slots(
     return {*free}
 
 
-def _removal_order(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) -> list[SlotKey]:
+def _sort_for_removal(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) -> list[SlotKey]:
     """Return the slots in the order of removal.
 
     Slots without a running task come first; then one slot per node in turn, the fullest nodes
@@ -71,7 +71,7 @@ def _removal_order(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) -> li
     running: dict[str, list[SlotKey]] = {}
     idle: list[SlotKey] = []
     for key in sorted(filled, key=slot_order):
-        node_id = _running_node_id(draft, filled[key])
+        node_id = _find_running_node_id(draft, filled[key])
         if node_id:
             running.setdefault(node_id, []).append(key)
         else:
@@ -85,7 +85,7 @@ def _removal_order(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) -> li
     return [*reversed(idle), *(key for _, _, _, key in ranked)]
 
 
-def _running_node_id(draft: ServiceDraft, tasks: list[Task]) -> str:
+def _find_running_node_id(draft: ServiceDraft, tasks: list[Task]) -> str:
     for task in tasks:
         is_running = draft.is_runnable(task) and task.status.State is TaskState.RUNNING
         if is_running and is_up(draft.nodes.get(task.node_id)):

@@ -118,7 +118,7 @@ def _replace(draft: ServiceDraft, task: Task) -> bool:
     return True
 
 
-def start_waiting(draft: ServiceDraft) -> None:
+def start_waiting_tasks(draft: ServiceDraft) -> None:
     """Start tasks waiting in READY once their delay is over and the old task has stopped."""
     for tasks in draft.slots().values():
         for task in tasks:
@@ -196,8 +196,8 @@ def _has_node_for_replacement(draft: ServiceDraft, task: Task) -> bool:
 
 
 def _restart(draft: ServiceDraft, task: Task) -> None:
-    policy, source = restart_policy(task.spec), draft.service_for(task)
-    has_same_spec = task.spec_version == source.spec_version
+    policy, version = restart_policy(task.spec), draft.service_for(task)
+    has_same_spec = task.spec_version == version.spec_version
     restart_times_ns = (
         [*task.restart_times_ns, draft.now_ns][-MAX_RESTART_HISTORY:] if has_same_spec else []
     )
@@ -208,7 +208,7 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
         TaskState.READY,
         slot=task.slot,
         node_id="" if task.slot else task.node_id,
-        source=source,
+        version=version,
         start_ns=draft.now_ns + max(policy.delay_ns, crash_backoff_ns(consecutive_early_exits)),
         attempt=task.attempt + 1 if has_same_spec else 0,
         restart_times_ns=restart_times_ns if policy.window_ns else [],
@@ -235,12 +235,12 @@ def _exited_early(task: Task) -> bool:
 
 def _reschedule(draft: ServiceDraft, task: Task) -> None:
     """Replace a task on another node immediately; this does not count as an attempt."""
-    source = draft.service_for(task)
-    has_same_spec = task.spec_version == source.spec_version
+    version = draft.service_for(task)
+    has_same_spec = task.spec_version == version.spec_version
     draft.create(
         TaskState.READY,
         slot=task.slot,
-        source=source,
+        version=version,
         attempt=task.attempt if has_same_spec else 0,
         restart_times_ns=task.restart_times_ns if has_same_spec else [],
         consecutive_early_exits=task.consecutive_early_exits if has_same_spec else 0,

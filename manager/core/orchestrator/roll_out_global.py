@@ -18,21 +18,21 @@ from manager.core.orchestrator.replace_on_nodes import replace_on_nodes
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_schedulable
 from manager.core.rollout.machine import desired_canaries, is_kept_for_inspection
-from manager.core.rollout.nodes import rollout_nodes, sample_task
+from manager.core.rollout.nodes import build_sample_task, list_rollout_nodes
 from manager.core.rollout.reasons import is_paused_manually
 
 
 def roll_out_global(draft: ServiceDraft, rollout: Rollout, stable: Service) -> None:
     """Run a canary task on the nodes chosen for this step, and a stable task on the others."""
     chosen = _choose_nodes(draft, rollout, stable)
-    sources = {}
-    for node in _active_nodes(draft):
+    desired_versions = {}
+    for node in _list_active_nodes(draft):
         if node.id in chosen:
-            sources[node.id] = draft.service
+            desired_versions[node.id] = draft.service
         elif meets_constraints(stable, node):
-            sources[node.id] = stable
+            desired_versions[node.id] = stable
     policy = update_policy(draft.service.spec, is_rollback=False)
-    replace_on_nodes(draft, sources, policy, rollout.attempt_started_ns)
+    replace_on_nodes(draft, desired_versions, policy, rollout.attempt_started_ns)
 
 
 def restore_global(draft: ServiceDraft, aborted_ns: int) -> None:
@@ -40,22 +40,22 @@ def restore_global(draft: ServiceDraft, aborted_ns: int) -> None:
 
     The updater is not used, because it would overwrite the UpdateStatus that reports the abort.
     """
-    nodes = [node for node in _active_nodes(draft) if meets_constraints(draft.service, node)]
+    nodes = [node for node in _list_active_nodes(draft) if meets_constraints(draft.service, node)]
     policy = update_policy(draft.service.spec, is_rollback=True)
     replace_on_nodes(draft, {node.id: draft.service for node in nodes}, policy, aborted_ns)
 
 
-def _active_nodes(draft: ServiceDraft) -> list[Node]:
+def _list_active_nodes(draft: ServiceDraft) -> list[Node]:
     nodes = filter(is_schedulable, draft.nodes.values())
     return sorted(nodes, key=lambda node: (node.description.Hostname, node.id))
 
 
 def _choose_nodes(draft: ServiceDraft, rollout: Rollout, stable: Service) -> set[str]:
     """Return the ids of the nodes that should run the canary version."""
-    nodes = rollout_nodes(draft.service, draft.nodes.values())
+    nodes = list_rollout_nodes(draft.service, draft.nodes.values())
     updated = {node.id for node in nodes if _has_canary(draft, rollout, node)}
     # If only the placement changed, a stable task counts as a canary on nodes that meet both specs.
-    sample = sample_task(stable)
+    sample = build_sample_task(stable)
     unchanged = {
         node.id
         for node in nodes

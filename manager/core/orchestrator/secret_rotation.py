@@ -10,7 +10,7 @@ from manager.core.orchestrator.draft import ServiceDraft, slot_order
 from manager.core.orchestrator.restart import is_finished
 
 
-def rotate_sides(draft: ServiceDraft) -> None:
+def rotate_rollout_tasks(draft: ServiceDraft) -> None:
     """Replace tasks with outdated secrets during a rollout, keeping each canary or stable.
 
     The replacement starts first, so that even an invalid secret interrupts no traffic. The canary
@@ -40,7 +40,7 @@ def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
             waiting.append(outdated[0])
     parallelism = update_policy(draft.service.spec, is_rollback=False).parallelism
     for task in waiting[: max(parallelism - busy, 0)] if parallelism else waiting:
-        draft.create(draft.target_state, slot=task.slot, source=draft.service_for(task))
+        draft.create(draft.target_state, slot=task.slot, version=draft.service_for(task))
 
 
 def _is_outdated(draft: ServiceDraft, task: Task) -> bool:

@@ -26,9 +26,9 @@ from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_temporarily_down
 from process.times import from_api_time, to_api_time
 
-_PAUSED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
-_RUNNING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
-_ROLLED_BACK = "update rolled back"
+_PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
+_UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
+_ROLLED_BACK_MESSAGE = "update rolled back"
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
@@ -39,11 +39,15 @@ def update(draft: ServiceDraft) -> None:
     _stop_replaced_tasks(draft, slots)
     dirty = [key for key, slot in slots.items() if slot.needs_replacement]
     # An aborted rollout is shown as `rollback_paused`, but is complete.
-    if status is None or status.CompletedAt or status.State not in (*_RUNNING, *_PAUSED):
+    if (
+        status is None
+        or status.CompletedAt
+        or status.State not in (*_UPDATING_STATES, *_PAUSED_STATES)
+    ):
         if not dirty:
             return
         status = _start_update(draft)
-    if status.State in _PAUSED:
+    if status.State in _PAUSED_STATES:
         return
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     policy = update_policy(draft.service.spec, is_rollback=is_rollback)
@@ -127,7 +131,7 @@ def _measure_progress(
     monitor_until_ns = 0
     failed = []
     for key, tasks in draft.slots().items():
-        task = _task_created_by_update(draft, tasks, started_ns)
+        task = _find_task_created_by_update(draft, tasks, started_ns)
         if task is None or (isinstance(key, str) and is_temporarily_down(draft.nodes.get(key))):
             continue
         updated += 1
@@ -145,7 +149,9 @@ def _measure_progress(
     return _Progress(busy, delayed, failed, updated, monitor_until_ns)
 
 
-def _task_created_by_update(draft: ServiceDraft, tasks: list[Task], started_ns: int) -> Task | None:
+def _find_task_created_by_update(
+    draft: ServiceDraft, tasks: list[Task], started_ns: int
+) -> Task | None:
     """Return the task that the update created in a slot, not a later restart of it.
 
     If that task was rescheduled to another node, return its replacement.
@@ -179,12 +185,12 @@ def _failed_early(task: Task, policy: UpdateSettings) -> bool:
 def _handle_failures(
     draft: ServiceDraft,
     progress: _Progress,
-    waiting: int,
+    dirty_count: int,
     policy: UpdateSettings,
     status: UpdateStatus,
 ) -> bool:
     """Pause the update or roll it back if too many of its tasks failed; return whether it did."""
-    total = progress.updated + waiting
+    total = progress.updated + dirty_count
     ratio = len(progress.failed) / total if total else 0.0
     if ratio <= policy.max_failure_ratio or policy.action is FailureAction.CONTINUE:
         return False
@@ -198,7 +204,7 @@ def _handle_failures(
             status,
             State=UpdateState.ROLLBACK_STARTED,
             StartedAt=to_api_time(draft.now_ns),
-            Message=f"{_ROLLED_BACK} {cause}",
+            Message=f"{_ROLLED_BACK_MESSAGE} {cause}",
         )
         draft.add_action(RollBack(service.id, rollback_status))
         return True
@@ -250,11 +256,11 @@ def _complete_update(draft: ServiceDraft, progress: _Progress, status: UpdateSta
         return
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     # The Docker CLI prints only this message, so it must include the cause of the rollback.
-    reason = f": {status.Message}" if status.Message.startswith(_ROLLED_BACK) else ""
-    ended = replace(
+    reason = f": {status.Message}" if status.Message.startswith(_ROLLED_BACK_MESSAGE) else ""
+    completed_status = replace(
         status,
         State=UpdateState.ROLLBACK_COMPLETED if is_rollback else UpdateState.COMPLETED,
         CompletedAt=to_api_time(draft.now_ns),
         Message=f"rollback completed{reason}" if is_rollback else "update completed",
     )
-    draft.add_action(SetUpdateStatus(draft.service.id, ended))
+    draft.add_action(SetUpdateStatus(draft.service.id, completed_status))

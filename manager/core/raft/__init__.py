@@ -31,7 +31,7 @@ Invariants:
 - No step scans the whole log: searches bisect, reads are bounded.
 
 Rules for the driver (`manager/consensus`):
-- A cluster's first manager stores the result of `bootstrap.first_entries`; a joining one starts
+- A cluster's first manager stores the result of `build_bootstrap_entries`. A joining manager starts
   empty. Raft ids are never reused.
 - After each call, while `has_ready()`: do the work of `ready()` in the order of its docstring, then
   call `advance()`. With `is_async_storage`, an append worker and an apply worker pass their

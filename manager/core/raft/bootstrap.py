@@ -15,7 +15,7 @@ from manager.core.raft.messages import (
 )
 
 
-def first_entries(voters: Mapping[int, bytes]) -> tuple[HardState, tuple[Entry, ...]]:
+def build_bootstrap_entries(voters: Mapping[int, bytes]) -> tuple[HardState, tuple[Entry, ...]]:
     """Return the hard state and entries that each initial voter persists before it starts.
 
     Each entry is a committed conf change that adds one voter; `voters` maps ids to contexts.

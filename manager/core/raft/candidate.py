@@ -10,9 +10,9 @@ from manager.core.raft.replication import broadcast_append
 from manager.core.raft.state import RaftState
 from manager.core.raft.status import RaftRole
 
-TRANSFER = b"transfer"
+CAMPAIGN_TRANSFER = b"transfer"
 
-_REPLIES = {
+_REPLY_KINDS = {
     MessageKind.VOTE: MessageKind.VOTE_REPLY,
     MessageKind.PRE_VOTE: MessageKind.PRE_VOTE_REPLY,
 }
@@ -26,11 +26,11 @@ def campaign(state: RaftState, *, is_transfer: bool = False) -> None:
         or _has_unapplied_conf_change(state)
     ):
         return
-    if state.config.has_pre_vote and not is_transfer:
+    if state.config.pre_vote and not is_transfer:
         _become_pre_candidate(state)
         _request_votes(state, MessageKind.PRE_VOTE, state.term + 1, b"")
     else:
-        _become_candidate(state, TRANSFER if is_transfer else b"")
+        _become_candidate(state, CAMPAIGN_TRANSFER if is_transfer else b"")
 
 
 def handle_vote_request(state: RaftState, message: Message) -> None:
@@ -44,7 +44,7 @@ def handle_vote_request(state: RaftState, message: Message) -> None:
     is_granted = may_vote and state.log.is_up_to_date(message.log_term, message.index)
     state.send_after_append(
         Message(
-            kind=_REPLIES[message.kind],
+            kind=_REPLY_KINDS[message.kind],
             to=message.sender,
             sender=state.id,
             # A granted pre-vote carries the requested term, which this member has not reached.
@@ -89,11 +89,11 @@ def _become_pre_candidate(state: RaftState) -> None:
 
 def _request_votes(state: RaftState, kind: MessageKind, term: int, context: bytes) -> None:
     last = state.log.last_id()
-    for id_ in sorted(state.tracker.members.all_voters()):
+    for id_ in sorted(state.tracker.config.all_voters()):
         if id_ == state.id:
             # The candidate's own vote counts once it is stored.
             state.send_after_append(
-                Message(kind=_REPLIES[kind], to=id_, sender=state.id, term=term)
+                Message(kind=_REPLY_KINDS[kind], to=id_, sender=state.id, term=term)
             )
             continue
         state.send(

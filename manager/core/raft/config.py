@@ -51,8 +51,8 @@ class MemberConfig:
     max_uncommitted_bytes: int = 64 << 20
     max_apply_bytes: int = 64 << 20
     max_entry_bytes: int = 8 << 20
-    has_check_quorum: bool = True
-    has_pre_vote: bool = True
+    check_quorum: bool = True
+    pre_vote: bool = True
     read_mode: ReadMode = ReadMode.SAFE
     is_async_storage: bool = False
     forwards_proposals: bool = True
@@ -69,5 +69,5 @@ class MemberConfig:
             raise InvalidArgument("at least one append must be allowed in flight")
         if 0 < self.max_inflight_bytes < self.max_message_bytes:
             raise InvalidArgument("bytes in flight must allow at least one message")
-        if self.read_mode is ReadMode.LEASE and not self.has_check_quorum:
+        if self.read_mode is ReadMode.LEASE and not self.check_quorum:
             raise InvalidArgument("lease-based reads require the quorum check")

@@ -79,9 +79,9 @@ def on_leader_unreachable(state: RaftState) -> None:
     avoid a split vote. Pre-vote keeps a follower with a bad connection from deposing the leader.
     """
     config = state.config
-    if not config.has_pre_vote or config.read_mode is ReadMode.LEASE:
+    if not config.pre_vote or config.read_mode is ReadMode.LEASE:
         return
-    candidates = state.tracker.members.all_voters() - {state.leader}
+    candidates = state.tracker.config.all_voters() - {state.leader}
     rank = sum(voter < state.id for voter in candidates)
     # Add one tick, so that the other followers' leases expire before the first pre-vote arrives.
     delay_ticks = 1 + rank * _STAGGER_HEARTBEATS * config.heartbeat_ticks

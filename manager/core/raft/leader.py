@@ -13,7 +13,7 @@ from manager.core.raft.replication import (
     send_append,
 )
 from manager.core.raft.state import RaftState
-from manager.core.raft.status import ProgressKind, RaftRole
+from manager.core.raft.status import ProgressState, RaftRole
 
 
 def become_leader(state: RaftState) -> None:
@@ -36,7 +36,7 @@ def tick(state: RaftState) -> None:
     state.election_elapsed += 1
     if state.election_elapsed >= state.config.election_ticks:
         state.election_elapsed = 0
-        if state.config.has_check_quorum:
+        if state.config.check_quorum:
             _check_quorum(state)
         state.lead_transferee = NONE
     if state.role is RaftRole.LEADER and state.heartbeat_elapsed >= state.config.heartbeat_ticks:
@@ -56,12 +56,12 @@ def step(state: RaftState, message: Message) -> None:
         case MessageKind.READ_INDEX:
             reads.handle_read_index(state, message)
         case MessageKind.TRANSFER_LEADER:
-            transfer(state, message.vote)
+            transfer_leadership(state, message.vote)
         case _:
             return
 
 
-def transfer(state: RaftState, to: int) -> None:
+def transfer_leadership(state: RaftState, to: int) -> None:
     """Transfer leadership to a voter once it has caught up; drop proposals until then."""
     peer = state.tracker.peers.get(to)
     if peer is None or peer.is_learner or to == state.lead_transferee:
@@ -80,14 +80,14 @@ def transfer(state: RaftState, to: int) -> None:
 def on_unreachable(state: RaftState, id_: int) -> None:
     """Handle a failed send: in-flight appends are probably lost too, so start probing."""
     peer = state.tracker.peers.get(id_)
-    if peer and peer.kind is ProgressKind.REPLICATE:
+    if peer and peer.state is ProgressState.REPLICATE:
         peer.become_probe()
 
 
 def on_snapshot_sent(state: RaftState, id_: int, *, is_ok: bool) -> None:
     """Handle the end of a snapshot transfer, successful or not, by probing the follower."""
     peer = state.tracker.peers.get(id_)
-    if peer is None or peer.kind is not ProgressKind.SNAPSHOT:
+    if peer is None or peer.state is not ProgressState.SNAPSHOT:
         return
     if not is_ok:
         peer.pending_snapshot = 0
@@ -96,10 +96,10 @@ def on_snapshot_sent(state: RaftState, id_: int, *, is_ok: bool) -> None:
     peer.is_append_flow_paused = True
 
 
-def on_members_changed(state: RaftState) -> None:
+def on_conf_change_applied(state: RaftState) -> None:
     """Handle an applied conf change: step down if removed, otherwise commit and replicate."""
-    members = state.tracker.members
-    if state.id not in members.all_members() or state.id in members.learners:
+    configuration = state.tracker.config
+    if state.id not in configuration.all_members() or state.id in configuration.learners:
         if state.config.steps_down_on_removal:
             follower.become_follower(state, state.term, NONE)
         return
@@ -109,8 +109,8 @@ def on_members_changed(state: RaftState) -> None:
     else:
         for id_ in state.tracker.ids:
             if id_ != state.id:
-                send_append(state, id_, is_empty_allowed=False)
-    if state.lead_transferee not in members.all_voters():
+                send_append(state, id_, send_if_empty=False)
+    if state.lead_transferee not in configuration.all_voters():
         state.lead_transferee = NONE
 
 
@@ -130,7 +130,7 @@ def _on_append_reply(state: RaftState, message: Message) -> None:
     if message.reject:
         _on_rejection(state, peer, message)
         return
-    was_probed = peer.kind is ProgressKind.PROBE and peer.match == message.index
+    was_probed = peer.state is ProgressState.PROBE and peer.match == message.index
     if not peer.maybe_update(message.index) and not was_probed:
         return
     _resume_replication(state, peer, message.index)
@@ -151,22 +151,22 @@ def _on_rejection(state: RaftState, peer: Progress, message: Message) -> None:
         # Skip the leader's entries with a higher term than the follower's hint: they cannot match.
         hint = state.log.find_conflict_by_term(hint, message.log_term).index
     if peer.maybe_decrement_to(message.index, hint):
-        if peer.kind is ProgressKind.REPLICATE:
+        if peer.state is ProgressState.REPLICATE:
             peer.become_probe()
         send_append(state, message.sender)
 
 
 def _resume_replication(state: RaftState, peer: Progress, index: int) -> None:
     """Move to REPLICATE, or free in-flight appends, after a successful append."""
-    match peer.kind:
-        case ProgressKind.PROBE:
+    match peer.state:
+        case ProgressState.PROBE:
             peer.become_replicate()
-        case ProgressKind.SNAPSHOT:
+        case ProgressState.SNAPSHOT:
             # The follower has caught up if the leader's log continues from its match index.
             if peer.match + 1 >= state.log.first_index():
                 peer.become_probe()
                 peer.become_replicate()
-        case ProgressKind.REPLICATE:
+        case ProgressState.REPLICATE:
             peer.inflights.free_to(index)
 
 
@@ -176,10 +176,10 @@ def _on_heartbeat_reply(state: RaftState, message: Message) -> None:
         return
     peer.is_recently_active = True
     peer.is_append_flow_paused = False
-    if peer.match < state.log.last_index() or peer.kind is ProgressKind.PROBE:
+    if peer.match < state.log.last_index() or peer.state is ProgressState.PROBE:
         send_append(state, message.sender)
     if message.context:
-        reads.confirm(state, message.sender, message.context)
+        reads.handle_heartbeat_ack(state, message.sender, message.context)
 
 
 def _send_timeout_now(state: RaftState, to: int) -> None:

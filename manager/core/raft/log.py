@@ -172,30 +172,30 @@ class RaftLog:
             )
             self.committed = index
 
-    def next_committed(self, *, is_unstable_allowed: bool) -> list[Entry]:
+    def next_committed(self, *, allow_unstable: bool) -> list[Entry]:
         """Return committed entries to apply, within the limit for unapplied entries.
 
-        is_unstable_allowed: include entries that are not stored yet.
+        allow_unstable: include entries that are not stored yet.
         """
-        if not self.has_next_committed(is_unstable_allowed=is_unstable_allowed):
+        if not self.has_next_committed(allow_unstable=allow_unstable):
             return []
-        hi = self._max_appliable(is_unstable_allowed=is_unstable_allowed) + 1
+        hi = self._max_appliable(allow_unstable=allow_unstable) + 1
         return self.slice(self.applying + 1, hi, self._max_apply_bytes - self._applying_bytes)
 
-    def has_next_committed(self, *, is_unstable_allowed: bool) -> bool:
+    def has_next_committed(self, *, allow_unstable: bool) -> bool:
         """Return whether `next_committed` returns any."""
         if self._is_applying_paused or self.unstable.snapshot is not None:
             # Entries after a snapshot wait until the snapshot is restored.
             return False
-        return self.applying < self._max_appliable(is_unstable_allowed=is_unstable_allowed)
+        return self.applying < self._max_appliable(allow_unstable=allow_unstable)
 
-    def accept_committed(self, entries: tuple[Entry, ...], *, is_unstable_allowed: bool) -> None:
+    def accept_committed(self, entries: tuple[Entry, ...], *, allow_unstable: bool) -> None:
         """Mark entries as being applied, and pause applying at the size limit."""
         self.applying = entries[-1].index
         self._applying_bytes += entries_size(entries)
         self._is_applying_paused = (
             self._applying_bytes >= self._max_apply_bytes
-            or self.applying < self._max_appliable(is_unstable_allowed=is_unstable_allowed)
+            or self.applying < self._max_appliable(allow_unstable=allow_unstable)
         )
 
     def applied_to(self, index: int, size_bytes: int) -> None:
@@ -206,8 +206,8 @@ class RaftLog:
         self._applying_bytes = max(0, self._applying_bytes - size_bytes)
         self._is_applying_paused = self._applying_bytes >= self._max_apply_bytes
 
-    def _max_appliable(self, *, is_unstable_allowed: bool) -> int:
-        if is_unstable_allowed:
+    def _max_appliable(self, *, allow_unstable: bool) -> int:
+        if allow_unstable:
             return self.committed
         return min(self.committed, self.unstable.offset - 1)
 

@@ -71,96 +71,96 @@ def from_conf_state(conf: ConfState) -> Configuration:
     )
 
 
-def apply_change(members: Configuration, conf_change: ConfChange) -> Configuration:
+def apply_change(config: Configuration, conf_change: ConfChange) -> Configuration:
     """Return the configuration after a change. Errors: ChangeRefused."""
     if conf_change.is_leave():
-        return leave_joint(members)
+        return leave_joint(config)
     if conf_change.is_joint():
-        return enter_joint(members, conf_change.changes, auto_leave=conf_change.is_auto_leave())
-    return apply_simple_change(members, conf_change.changes)
+        return enter_joint(config, conf_change.changes, auto_leave=conf_change.is_auto_leave())
+    return apply_simple_change(config, conf_change.changes)
 
 
 def apply_simple_change(
-    members: Configuration, changes: tuple[ConfChangeSingle, ...]
+    config: Configuration, changes: tuple[ConfChangeSingle, ...]
 ) -> Configuration:
     """Apply changes that add or remove at most one voter. Errors: ChangeRefused."""
-    if members.is_joint():
+    if config.is_joint():
         raise ChangeRefused("can't apply simple config change in joint config")
-    changed = _validate(_apply(members, changes))
-    if len(members.voters ^ changed.voters) > 1:
+    changed = _validate(_apply(config, changes))
+    if len(config.voters ^ changed.voters) > 1:
         raise ChangeRefused("more than one voter changed without entering joint config")
     return changed
 
 
 def enter_joint(
-    members: Configuration, changes: tuple[ConfChangeSingle, ...], *, auto_leave: bool
+    config: Configuration, changes: tuple[ConfChangeSingle, ...], *, auto_leave: bool
 ) -> Configuration:
     """Return the joint configuration whose incoming voters have these changes applied.
 
     Errors:  ChangeRefused.
     """
-    if members.is_joint():
+    if config.is_joint():
         raise ChangeRefused("config is already joint")
-    if not members.voters:
+    if not config.voters:
         raise ChangeRefused("can't make a zero-voter config joint")
-    joint = msgspec.structs.replace(members, outgoing=members.voters)
+    joint = msgspec.structs.replace(config, outgoing=config.voters)
     return _validate(msgspec.structs.replace(_apply(joint, changes), auto_leave=auto_leave))
 
 
-def leave_joint(members: Configuration) -> Configuration:
+def leave_joint(config: Configuration) -> Configuration:
     """Leave a joint configuration by dropping the outgoing voters. Errors: ChangeRefused."""
-    if not members.is_joint():
+    if not config.is_joint():
         raise ChangeRefused("can't leave a non-joint config")
     return _validate(
-        Configuration(voters=members.voters, learners=members.learners | members.learners_next)
+        Configuration(voters=config.voters, learners=config.learners | config.learners_next)
     )
 
 
-def _apply(members: Configuration, changes: tuple[ConfChangeSingle, ...]) -> Configuration:
+def _apply(config: Configuration, changes: tuple[ConfChangeSingle, ...]) -> Configuration:
     for change in changes:
         if change.id == NONE:
             continue
         match change.kind:
             case ConfChangeKind.ADD_VOTER:
-                members = msgspec.structs.replace(
-                    _without(members, change.id), voters=members.voters | {change.id}
+                config = msgspec.structs.replace(
+                    _without_member(config, change.id), voters=config.voters | {change.id}
                 )
             case ConfChangeKind.ADD_LEARNER:
-                members = _with_learner(members, change.id)
+                config = _with_learner(config, change.id)
             case ConfChangeKind.REMOVE:
-                members = _without(members, change.id)
+                config = _without_member(config, change.id)
             case ConfChangeKind.UPDATE:
                 pass
-    if not members.voters:
+    if not config.voters:
         raise ChangeRefused("removed all voters")
-    return members
+    return config
 
 
-def _with_learner(members: Configuration, id_: int) -> Configuration:
-    if id_ in members.learners:
-        return members
-    rest = _without(members, id_)
-    if id_ in members.outgoing:
+def _with_learner(config: Configuration, id_: int) -> Configuration:
+    if id_ in config.learners:
+        return config
+    rest = _without_member(config, id_)
+    if id_ in config.outgoing:
         # The member still votes in the outgoing set, and becomes a learner when that set ends.
         return msgspec.structs.replace(rest, learners_next=rest.learners_next | {id_})
     return msgspec.structs.replace(rest, learners=rest.learners | {id_})
 
 
-def _without(members: Configuration, id_: int) -> Configuration:
+def _without_member(config: Configuration, id_: int) -> Configuration:
     """Return the configuration without a member, which may still vote in the outgoing set."""
     return msgspec.structs.replace(
-        members,
-        voters=members.voters - {id_},
-        learners=members.learners - {id_},
-        learners_next=members.learners_next - {id_},
+        config,
+        voters=config.voters - {id_},
+        learners=config.learners - {id_},
+        learners_next=config.learners_next - {id_},
     )
 
 
-def _validate(members: Configuration) -> Configuration:
-    if members.learners & members.all_voters():
+def _validate(config: Configuration) -> Configuration:
+    if config.learners & config.all_voters():
         raise ChangeRefused("learners and voters must be disjoint")
-    if not members.learners_next <= members.outgoing:
+    if not config.learners_next <= config.outgoing:
         raise ChangeRefused("learners_next must be a subset of the outgoing voters")
-    if not members.is_joint() and members.auto_leave:
+    if not config.is_joint() and config.auto_leave:
         raise ChangeRefused("auto_leave must be false when not joint")
-    return members
+    return config

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from manager.core.raft.status import PeerStatus, ProgressKind
+from manager.core.raft.status import PeerStatus, ProgressState
 
 
 class Inflights:
@@ -66,16 +66,16 @@ class Progress:
         "is_append_flow_paused",
         "is_learner",
         "is_recently_active",
-        "kind",
         "match",
         "next",
         "pending_snapshot",
+        "state",
     )
 
     def __init__(
         self, *, next_index: int, inflights: Inflights, is_learner: bool, is_recently_active: bool
     ) -> None:
-        self.kind = ProgressKind.PROBE
+        self.state = ProgressState.PROBE
         self.match = 0
         self.next = next_index
         self.inflights = inflights
@@ -87,31 +87,31 @@ class Progress:
 
     def is_paused(self) -> bool:
         """Return whether no append may be sent now."""
-        return self.is_append_flow_paused or self.kind is ProgressKind.SNAPSHOT
+        return self.is_append_flow_paused or self.state is ProgressState.SNAPSHOT
 
     def become_probe(self) -> None:
         """Enter PROBE, starting after the match index or after the pending snapshot."""
-        after_snapshot = self.pending_snapshot + 1 if self.kind is ProgressKind.SNAPSHOT else 0
-        self._reset_state(ProgressKind.PROBE)
+        after_snapshot = self.pending_snapshot + 1 if self.state is ProgressState.SNAPSHOT else 0
+        self._reset_state(ProgressState.PROBE)
         self.next = max(self.match + 1, after_snapshot)
         self._sent_commit = min(self._sent_commit, self.next - 1)
 
     def become_replicate(self) -> None:
         """Enter REPLICATE, starting after the match index."""
-        self._reset_state(ProgressKind.REPLICATE)
+        self._reset_state(ProgressState.REPLICATE)
         self.next = self.match + 1
 
     def become_snapshot(self, index: int) -> None:
         """Enter SNAPSHOT for the snapshot that ends at `index`."""
-        self._reset_state(ProgressKind.SNAPSHOT)
+        self._reset_state(ProgressState.SNAPSHOT)
         self.pending_snapshot = index
         self.next = index + 1
         self._sent_commit = index
 
     def record_sent_entries(self, count: int, size_bytes: int) -> None:
         """Record an append of `count` entries; a probe or a full window pauses the flow."""
-        assert self.kind is not ProgressKind.SNAPSHOT, "cannot send an append in state SNAPSHOT"
-        if self.kind is ProgressKind.REPLICATE:
+        assert self.state is not ProgressState.SNAPSHOT, "cannot send an append in state SNAPSHOT"
+        if self.state is ProgressState.REPLICATE:
             if count:
                 self.next += count
                 self.inflights.add(self.next - 1, size_bytes)
@@ -138,7 +138,7 @@ class Progress:
 
     def maybe_decrement_to(self, rejected: int, hint: int) -> bool:
         """Decrease `next` after a rejected append at `rejected`; return False for a stale reply."""
-        if self.kind is ProgressKind.REPLICATE:
+        if self.state is ProgressState.REPLICATE:
             if rejected <= self.match:
                 return False
             self.next = self.match + 1
@@ -154,7 +154,7 @@ class Progress:
     def status(self) -> PeerStatus:
         """Return the progress as plain data."""
         return PeerStatus(
-            kind=self.kind,
+            state=self.state,
             match=self.match,
             next=self.next,
             is_learner=self.is_learner,
@@ -165,8 +165,8 @@ class Progress:
             is_inflight_full=self.inflights.is_full(),
         )
 
-    def _reset_state(self, kind: ProgressKind) -> None:
-        self.kind = kind
+    def _reset_state(self, state: ProgressState) -> None:
+        self.state = state
         self.is_append_flow_paused = False
         self.pending_snapshot = 0
         self.inflights.clear()

@@ -52,7 +52,7 @@ def check_change(state: RaftState, change: ConfChange) -> None:
             "another change of membership is in progress "
             f"(index {state.pending_conf_index}, applied {state.log.applied})"
         )
-    current = state.tracker.members
+    current = state.tracker.config
     if current.is_joint() and not change.is_leave():
         raise ChangeRefused("the joint configuration must end first")
     members.apply_change(current, change)
@@ -100,7 +100,7 @@ def applied_to(state: RaftState, index: int, size_bytes: int) -> None:
     state.log.applied_to(max(index, state.log.applied), size_bytes)
     if (
         state.role is RaftRole.LEADER
-        and state.tracker.members.auto_leave
+        and state.tracker.config.auto_leave
         and state.log.applied >= state.pending_conf_index
     ):
         try:

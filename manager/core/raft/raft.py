@@ -119,7 +119,7 @@ class Raft:
         """Transfer leadership to a voter, within one election timeout. Ignored without a leader."""
         state = self._state
         if state.role is RaftRole.LEADER:
-            leader.transfer(state, to)
+            leader.transfer_leadership(state, to)
         elif state.leader != NONE:
             state.send(
                 Message(
@@ -171,10 +171,10 @@ class Raft:
         Errors:  ChangeRefused if the change is invalid; every member then rejects it.
         """
         state = self._state
-        state.switch_to_config(members.apply_change(state.tracker.members, change))
+        state.switch_to_config(members.apply_change(state.tracker.config, change))
         if state.role is RaftRole.LEADER:
-            leader.on_members_changed(state)
-        return state.tracker.members.conf_state()
+            leader.on_conf_change_applied(state)
+        return state.tracker.config.conf_state()
 
     def status(self) -> MemberStatus:
         """Return this member's status."""
@@ -184,7 +184,7 @@ class Raft:
             id=state.id,
             soft_state=state.soft_state(),
             hard_state=state.hard_state(),
-            conf=state.tracker.members.conf_state(),
+            conf=state.tracker.config.conf_state(),
             applied=state.log.applied,
             first_index=state.log.first_index(),
             last_index=state.log.last_index(),

@@ -29,7 +29,7 @@ def release_pending(state: RaftState) -> None:
             handle_read_index(state, request)
 
 
-def confirm(state: RaftState, sender: int, context: bytes) -> None:
+def handle_heartbeat_ack(state: RaftState, sender: int, context: bytes) -> None:
     """Record a heartbeat ack, and respond to the reads that a quorum has confirmed."""
     read = state.reads.acknowledge(context, sender)
     if read and state.tracker.tally_votes(read.acks) is VoteResult.WON:
@@ -38,7 +38,7 @@ def confirm(state: RaftState, sender: int, context: bytes) -> None:
 
 
 def _is_only_voter(state: RaftState) -> bool:
-    return state.tracker.is_singleton() and state.id in state.tracker.members.voters
+    return state.tracker.is_singleton() and state.id in state.tracker.config.voters
 
 
 def _has_lease(state: RaftState) -> bool:

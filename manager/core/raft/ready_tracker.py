@@ -34,7 +34,7 @@ class ReadyTracker:
             or state.messages_after_append
             or state.read_states
             or log.unstable.has_next_entries()
-            or log.has_next_committed(is_unstable_allowed=self._may_apply_unstable())
+            or log.has_next_committed(allow_unstable=self._may_apply_unstable())
             or log.unstable.next_snapshot()
             or state.hard_state() != self._hard_state
             or state.soft_state() != self._soft_state
@@ -46,9 +46,9 @@ class ReadyTracker:
         state = self._state
         ready = self._collect()
         if state.config.is_async_storage:
-            messages = self._messages_for_async_storage(ready)
+            messages = self._build_async_messages(ready)
         else:
-            messages = self._messages_for_sync_storage(ready)
+            messages = self._build_sync_messages(ready)
         self._accept(ready)
         return Ready(
             soft_state=ready.soft_state,
@@ -63,8 +63,8 @@ class ReadyTracker:
 
     def advance(self) -> list[Message]:
         """Return the member's messages to itself, now that the work is done."""
-        after, self._after_advance = self._after_advance, []
-        return after
+        messages, self._after_advance = self._after_advance, []
+        return messages
 
     def _may_apply_unstable(self) -> bool:
         """Return whether entries may be applied before they are stored.
@@ -79,17 +79,17 @@ class ReadyTracker:
         soft_state = state.soft_state()
         hard_state = state.hard_state()
         entries = tuple(log.unstable.next_entries())
-        before = self._hard_state
+        prev_hard_state = self._hard_state
         return Ready(
             soft_state=soft_state if soft_state != self._soft_state else None,
-            hard_state=hard_state if hard_state != before else None,
+            hard_state=hard_state if hard_state != prev_hard_state else None,
             read_states=tuple(state.read_states),
             entries=entries,
             snapshot=log.unstable.next_snapshot(),
-            committed=tuple(log.next_committed(is_unstable_allowed=self._may_apply_unstable())),
+            committed=tuple(log.next_committed(allow_unstable=self._may_apply_unstable())),
             # The member can recover a lost commit index, but not a lost term, vote or entry.
             must_sync=bool(entries)
-            or (hard_state.term, hard_state.vote) != (before.term, before.vote),
+            or (hard_state.term, hard_state.vote) != (prev_hard_state.term, prev_hard_state.vote),
         )
 
     def _accept(self, ready: Ready) -> None:
@@ -101,29 +101,27 @@ class ReadyTracker:
         state.messages_after_append = []
         state.log.unstable.accept_in_progress()
         if ready.committed:
-            state.log.accept_committed(
-                ready.committed, is_unstable_allowed=self._may_apply_unstable()
-            )
+            state.log.accept_committed(ready.committed, allow_unstable=self._may_apply_unstable())
 
-    def _messages_for_sync_storage(self, ready: Ready) -> list[Message]:
+    def _build_sync_messages(self, ready: Ready) -> list[Message]:
         """Return the messages to peers, and hold back self-addressed messages for `advance`."""
         state = self._state
-        others = [message for message in state.messages_after_append if message.to != state.id]
+        to_peers = [message for message in state.messages_after_append if message.to != state.id]
         self._after_advance = [
             message for message in state.messages_after_append if message.to == state.id
         ]
         if self._needs_storage_append_reply(ready):
-            self._after_advance.append(self._storage_append_reply(ready))
+            self._after_advance.append(self._build_storage_append_reply(ready))
         if ready.committed:
-            self._after_advance.append(self._storage_apply_reply(ready))
-        return state.outbox + others
+            self._after_advance.append(self._build_storage_apply_reply(ready))
+        return state.outbox + to_peers
 
-    def _messages_for_async_storage(self, ready: Ready) -> list[Message]:
+    def _build_async_messages(self, ready: Ready) -> list[Message]:
         """Return the messages to peers, then the messages to the two storage workers."""
         state = self._state
         messages = list(state.outbox)
         if ready.entries or ready.hard_state or ready.snapshot or state.messages_after_append:
-            messages.append(self._storage_append(ready))
+            messages.append(self._build_storage_append(ready))
         if ready.committed:
             messages.append(
                 Message(
@@ -131,19 +129,19 @@ class ReadyTracker:
                     to=LOCAL_APPLY,
                     sender=state.id,
                     entries=ready.committed,
-                    responses=(self._storage_apply_reply(ready),),
+                    responses=(self._build_storage_apply_reply(ready),),
                 )
             )
         return messages
 
-    def _storage_append(self, ready: Ready) -> Message:
+    def _build_storage_append(self, ready: Ready) -> Message:
         state = self._state
         hard_state = ready.hard_state or HardState()
         # The leader's own acknowledgement precedes the storage reply. In the other order, the
         # entries would have left memory, and the leader would have to read their term from storage.
         responses = list(state.messages_after_append)
         if self._needs_storage_append_reply(ready):
-            responses.append(self._storage_append_reply(ready))
+            responses.append(self._build_storage_append_reply(ready))
         return Message(
             kind=MessageKind.STORAGE_APPEND,
             to=LOCAL_APPEND,
@@ -159,7 +157,7 @@ class ReadyTracker:
     def _needs_storage_append_reply(self, ready: Ready) -> bool:
         return bool(self._state.log.unstable.entries) or ready.snapshot is not None
 
-    def _storage_append_reply(self, ready: Ready) -> Message:
+    def _build_storage_append_reply(self, ready: Ready) -> Message:
         """Return the reply that confirms that all unstable entries so far are persisted.
 
         The reply carries the current term and the id of the last entry. If entries were overwritten
@@ -179,7 +177,7 @@ class ReadyTracker:
             snapshot=ready.snapshot,
         )
 
-    def _storage_apply_reply(self, ready: Ready) -> Message:
+    def _build_storage_apply_reply(self, ready: Ready) -> Message:
         return Message(
             kind=MessageKind.STORAGE_APPLY_REPLY,
             to=self._state.id,

@@ -7,7 +7,7 @@ from manager.core.raft.members import all_members
 from manager.core.raft.messages import Entry, Message, MessageKind, entries_size
 from manager.core.raft.progress import Progress
 from manager.core.raft.state import RaftState
-from manager.core.raft.status import ProgressKind
+from manager.core.raft.status import ProgressState
 
 
 def broadcast_append(state: RaftState) -> None:
@@ -17,10 +17,10 @@ def broadcast_append(state: RaftState) -> None:
             send_append(state, id_)
 
 
-def send_append(state: RaftState, to: int, *, is_empty_allowed: bool = True) -> bool:
+def send_append(state: RaftState, to: int, *, send_if_empty: bool = True) -> bool:
     """Send a member an append or a snapshot; return whether anything was sent.
 
-    is_empty_allowed: also send an append without entries, for the commit index or as a probe.
+    send_if_empty: also send an append without entries, for the commit index or as a probe.
     """
     peer = state.tracker.peers[to]
     if peer.is_paused():
@@ -28,11 +28,11 @@ def send_append(state: RaftState, to: int, *, is_empty_allowed: bool = True) -> 
     prev = peer.next - 1
     try:
         prev_term = state.log.term(prev)
-        entries = _entries_for(state, peer)
+        entries = _read_entries_to_send(state, peer)
     except LookupError:
         # The entries that the member needs are compacted.
         return _send_snapshot(state, to, peer)
-    if not entries and not is_empty_allowed:
+    if not entries and not send_if_empty:
         return False
     state.send(
         Message(
@@ -53,7 +53,7 @@ def send_append(state: RaftState, to: int, *, is_empty_allowed: bool = True) -> 
 
 def send_all_appends(state: RaftState, to: int) -> None:
     """Send appends to a follower until it is up to date or its in-flight window is full."""
-    while send_append(state, to, is_empty_allowed=False):
+    while send_append(state, to, send_if_empty=False):
         pass
 
 
@@ -76,8 +76,8 @@ def maybe_commit(state: RaftState) -> bool:
     return True
 
 
-def _entries_for(state: RaftState, peer: Progress) -> list[Entry]:
-    if peer.kind is ProgressKind.REPLICATE and peer.inflights.is_full():
+def _read_entries_to_send(state: RaftState, peer: Progress) -> list[Entry]:
+    if peer.state is ProgressState.REPLICATE and peer.inflights.is_full():
         # An empty append is still sent: if the whole window was lost, its reply frees the window.
         return []
     return state.log.entries(peer.next, state.config.max_message_bytes)

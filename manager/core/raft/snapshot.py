@@ -19,13 +19,13 @@ def restore(state: RaftState, snapshot: Snapshot) -> bool:
     assert state.role is RaftRole.FOLLOWER
     if meta.index <= state.log.committed or state.log.applied < state.log.applying:
         return False
-    members = from_conf_state(meta.conf)
-    if state.id not in members.all_members():
+    configuration = from_conf_state(meta.conf)
+    if state.id not in configuration.all_members():
         return False
     if state.log.matches(meta.term, meta.index):
         # The log already has these entries; only the commit index may be new.
         state.log.commit_to(meta.index)
         return False
     state.log.restore(snapshot)
-    state.switch_to_config(members)
+    state.switch_to_config(configuration)
     return True

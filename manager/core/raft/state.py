@@ -127,9 +127,9 @@ class RaftState:
         """Return whether an entry of this term is committed, and so all older ones as well."""
         return self.log.matches(self.term, self.log.committed)
 
-    def switch_to_config(self, members: Configuration) -> None:
+    def switch_to_config(self, configuration: Configuration) -> None:
         """Switch to a new configuration."""
-        self.tracker.switch(members, self.log.last_index())
+        self.tracker.switch(configuration, self.log.last_index())
 
 
 def payload_size(entries: tuple[Entry, ...] | list[Entry]) -> int:

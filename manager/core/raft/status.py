@@ -18,7 +18,7 @@ class RaftRole(enum.Enum):
     LEADER = "leader"
 
 
-class ProgressKind(enum.Enum):
+class ProgressState(enum.Enum):
     """How a leader sends to a follower: by probing, by pipelining, or by snapshot."""
 
     PROBE = "probe"
@@ -42,7 +42,7 @@ class PeerStatus(msgspec.Struct, frozen=True):
     pending_snapshot:  the index of the snapshot being sent, 0 if none.
     """
 
-    kind: ProgressKind
+    state: ProgressState
     match: int
     next: int
     is_learner: bool

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from manager.core.raft import follower
-from manager.core.raft.candidate import TRANSFER
+from manager.core.raft.candidate import CAMPAIGN_TRANSFER
 from manager.core.raft.messages import NONE, EntryId, Message, MessageKind, Snapshot
 from manager.core.raft.proposing import applied_to
 from manager.core.raft.state import RaftState
@@ -38,8 +38,8 @@ def check_term(state: RaftState, message: Message) -> bool:
 def _is_in_lease(state: RaftState, message: Message) -> bool:
     """Return whether the leader was heard from recently enough to ignore other candidates."""
     return (
-        message.context != TRANSFER
-        and state.config.has_check_quorum
+        message.context != CAMPAIGN_TRANSFER
+        and state.config.check_quorum
         and state.leader != NONE
         and state.election_elapsed < state.config.election_ticks
     )
@@ -48,7 +48,7 @@ def _is_in_lease(state: RaftState, message: Message) -> bool:
 def _handle_stale_message(state: RaftState, message: Message) -> None:
     match message.kind:
         case MessageKind.APPEND | MessageKind.HEARTBEAT:
-            if state.config.has_check_quorum or state.config.has_pre_vote:
+            if state.config.check_quorum or state.config.pre_vote:
                 # Reply to a stale leader. Otherwise it may never learn of the newer term: vote
                 # requests are ignored within a lease, and pre-votes raise no term.
                 state.send_after_append(

@@ -14,8 +14,8 @@ class ProgressTracker:
     __slots__ = (
         "_max_inflight_bytes",
         "_max_inflight_messages",
+        "config",
         "ids",
-        "members",
         "peers",
         "votes",
     )
@@ -23,15 +23,15 @@ class ProgressTracker:
     def __init__(self, *, max_inflight_messages: int, max_inflight_bytes: int) -> None:
         self._max_inflight_messages = max_inflight_messages
         self._max_inflight_bytes = max_inflight_bytes
-        self.members = Configuration()
+        self.config = Configuration()
         self.peers: dict[int, Progress] = {}
         self.ids: tuple[int, ...] = ()
         self.votes: dict[int, bool] = {}
 
-    def switch(self, members: Configuration, last_index: int) -> None:
+    def switch(self, config: Configuration, last_index: int) -> None:
         """Switch to a configuration. Existing members keep their progress; others are probed."""
-        self.members = members
-        self.ids = tuple(sorted(members.all_members()))
+        self.config = config
+        self.ids = tuple(sorted(config.all_members()))
         before = self.peers
         self.peers = {
             # New members count as active: a quorum check could otherwise depose the leader before
@@ -41,7 +41,7 @@ class ProgressTracker:
             for id_ in self.ids
         }
         for id_, progress in self.peers.items():
-            progress.is_learner = id_ in members.learners
+            progress.is_learner = id_ in config.learners
 
     def reset(self, last_index: int) -> None:
         """Forget all progress and votes."""
@@ -50,16 +50,16 @@ class ProgressTracker:
             self.peers[id_] = self._new_progress(
                 next_index=last_index + 1, is_recently_active=False
             )
-            self.peers[id_].is_learner = id_ in self.members.learners
+            self.peers[id_].is_learner = id_ in self.config.learners
 
     def is_singleton(self) -> bool:
         """Return whether the configuration has exactly one voter, and is not joint."""
-        return len(self.members.voters) == 1 and not self.members.is_joint()
+        return len(self.config.voters) == 1 and not self.config.is_joint()
 
     def committed(self) -> int:
         """Return the highest index that a quorum is known to have."""
-        members = self.members
-        return quorum.joint_committed_index(members.voters, members.outgoing, self._matched)
+        config = self.config
+        return quorum.joint_committed_index(config.voters, config.outgoing, self._matched)
 
     def is_quorum_active(self) -> bool:
         """Return whether a quorum has responded since the last check."""
@@ -74,7 +74,7 @@ class ProgressTracker:
 
     def tally_votes(self, votes: dict[int, bool]) -> VoteResult:
         """Return the result of a vote among the voters."""
-        return quorum.joint_vote_result(self.members.voters, self.members.outgoing, votes)
+        return quorum.joint_vote_result(self.config.voters, self.config.outgoing, votes)
 
     def _matched(self, id_: int) -> int:
         return self.peers[id_].match

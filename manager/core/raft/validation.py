@@ -17,11 +17,11 @@ from manager.core.raft.messages import (
 from manager.core.raft.state import RaftState
 from manager.core.raft.storage import Storage
 
-_LOCAL_REPLIES = {
+_LOCAL_REPLY_SENDERS = {
     MessageKind.STORAGE_APPEND_REPLY: LOCAL_APPEND,
     MessageKind.STORAGE_APPLY_REPLY: LOCAL_APPLY,
 }
-_LOCAL = frozenset({MessageKind.STORAGE_APPEND, MessageKind.STORAGE_APPLY})
+_LOCAL_REQUESTS = frozenset({MessageKind.STORAGE_APPEND, MessageKind.STORAGE_APPLY})
 _REPLIES = frozenset(
     {
         MessageKind.APPEND_REPLY,
@@ -40,11 +40,11 @@ def check_message(state: RaftState, message: Message) -> None:
     kind = message.kind
     if message.to != state.id:
         raise MessageRefused(f"a message to {message.to} reached {state.id}")
-    if kind in _LOCAL_REPLIES:
-        if message.sender != _LOCAL_REPLIES[kind]:
+    if kind in _LOCAL_REPLY_SENDERS:
+        if message.sender != _LOCAL_REPLY_SENDERS[kind]:
             raise MessageRefused("a storage reply must come from the local storage worker")
         return
-    if not NONE < message.sender < LOCAL_APPLY or kind in _LOCAL:
+    if not NONE < message.sender < LOCAL_APPLY or kind in _LOCAL_REQUESTS:
         raise MessageRefused("a local message cannot come from a peer")
     if kind in _REPLIES and message.sender not in state.tracker.peers:
         raise MessageRefused(f"a reply came from {message.sender}, which is not a member")

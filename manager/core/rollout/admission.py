@@ -8,10 +8,10 @@ from api.cluster_errors import InvalidSpec
 from api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL
-from manager.core.allocator.vips import attachments_of
+from manager.core.allocator.vips import get_network_attachments
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
-from manager.core.orchestrator.replicated import replicas_of
+from manager.core.orchestrator.replicated import get_replicas
 from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.transaction import Transaction
@@ -35,7 +35,7 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
             "the service has no second node to keep the old version on: the new version gets all "
             "traffic from the first step on"
         )
-    if not replicas_of(service.spec):
+    if not get_replicas(service.spec):
         warnings.append(
             "the service has no replicas: its rollout waits until you scale it up, "
             f"or run `skep rollout complete {service.spec.Name}`"
@@ -82,7 +82,7 @@ def _describe_access_paths(tx: Transaction, spec: ServiceSpec) -> Iterator[str]:
         if port.PublishMode != PublishMode.HOST:
             published = f"{port.PublishedPort}:" if port.PublishedPort else ""
             yield f"the published port {published}{port.TargetPort}/{port.Protocol or 'tcp'}"
-    for attachment in attachments_of(spec):
+    for attachment in get_network_attachments(spec):
         if attachment.Target not in NODE_LOCAL:
             network = tx.networks.get(attachment.Target)
             name = attachment.Target if network is None else network.spec.Name

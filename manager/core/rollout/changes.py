@@ -20,9 +20,9 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_canary_task, is_dirty
 from manager.core.revisions import record_revision, revisions_of
 from manager.core.rollout.history import with_result
-from manager.core.rollout.machine import Verdict, judge
-from manager.core.rollout.nodes import is_canary_minority, rollout_nodes
-from manager.core.rollout.policy import RolloutPolicy, Strategy, policy_of
+from manager.core.rollout.machine import Verdict, apply_analysis
+from manager.core.rollout.nodes import is_canary_minority, list_rollout_nodes
+from manager.core.rollout.policy import RolloutPolicy, Strategy, parse_rollout_policy
 from manager.core.rollout.reasons import is_halted
 from manager.core.store.additions import KINDS
 from manager.core.store.errors import NeedsNewerManagers
@@ -34,7 +34,7 @@ from process.times import to_api_time
 
 S = RolloutState
 _FULL_SHARE = 100
-_STACK_IMAGE = "com.docker.stack.image"
+_STACK_IMAGE_LABEL = "com.docker.stack.image"
 
 
 def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
@@ -56,24 +56,24 @@ def as_revision(service: Service, revision: Revision) -> Service:
             service.spec,
             TaskTemplate=revision.spec.TaskTemplate,
             EndpointSpec=revision.spec.EndpointSpec,
-            Labels=labels_for(service, revision),
+            Labels=with_stack_image_label(service, revision),
         ),
         spec_version=revision.spec_version,
         registry_auth=revision.registry_auth,
     )
 
 
-def labels_for(service: Service, revision: Revision) -> dict[str, str]:
+def with_stack_image_label(service: Service, revision: Revision) -> dict[str, str]:
     """Return a service's labels, with `com.docker.stack.image` taken from a revision.
 
     `docker stack deploy` keeps a service's image if this label equals the image in the file.
     """
     labels = service.spec.Labels
-    image = revision.spec.Labels.get(_STACK_IMAGE)
-    if image == labels.get(_STACK_IMAGE):
+    image = revision.spec.Labels.get(_STACK_IMAGE_LABEL)
+    if image == labels.get(_STACK_IMAGE_LABEL):
         return labels
-    others = {name: text for name, text in labels.items() if name != _STACK_IMAGE}
-    return others if image is None else {**others, _STACK_IMAGE: image}
+    others = {name: text for name, text in labels.items() if name != _STACK_IMAGE_LABEL}
+    return others if image is None else {**others, _STACK_IMAGE_LABEL: image}
 
 
 def _get_revision(view: View | Transaction, service: Service, number: int) -> Revision:
@@ -82,9 +82,9 @@ def _get_revision(view: View | Transaction, service: Service, number: int) -> Re
     )
 
 
-def change_service(tx: Transaction, before: Service, after: Service, author: str) -> None:
+def record_service_change(tx: Transaction, before: Service, after: Service, author: str) -> None:
     """Record a user's change of a service: update its history, and start or end a rollout."""
-    policy = policy_of(after.spec)
+    policy = parse_rollout_policy(after.spec)
     if policy.strategy is not Strategy.ROLLING and tx.schema < KINDS[ROLLOUTS.kind]:
         raise NeedsNewerManagers(SERVICES.kind)
     rollout = active_rollout(tx, after.id)
@@ -105,38 +105,38 @@ def _update_analysis(tx: Transaction, rollout: Rollout, policy: RolloutPolicy) -
 
     The smoke test is kept, because the list of steps depends on it.
     """
-    before, after = rollout.analysis, policy.analysis
-    smoke = "" if before is None else before.smoke
-    if after is not None:
-        after = replace(after, smoke=smoke)
-    elif before is not None and smoke:
-        after = Analysis(smoke=smoke, interval_ns=before.interval_ns)
-    if policy.strategy is Strategy.ROLLING or after == before:
+    old_analysis, new_analysis = rollout.analysis, policy.analysis
+    smoke = "" if old_analysis is None else old_analysis.smoke
+    if new_analysis is not None:
+        new_analysis = replace(new_analysis, smoke=smoke)
+    elif old_analysis is not None and smoke:
+        new_analysis = Analysis(smoke=smoke, interval_ns=old_analysis.interval_ns)
+    if policy.strategy is Strategy.ROLLING or new_analysis == old_analysis:
         return rollout
     has_same_checks = (
-        before is not None
-        and after is not None
-        and replace(after, max_failed_checks=before.max_failed_checks) == before
+        old_analysis is not None
+        and new_analysis is not None
+        and replace(new_analysis, max_failed_checks=old_analysis.max_failed_checks) == old_analysis
     )
     failed_checks = rollout.failed_checks if has_same_checks else {}
-    return tx.rollouts.update(replace(rollout, analysis=after, failed_checks=failed_checks))
+    return tx.rollouts.update(replace(rollout, analysis=new_analysis, failed_checks=failed_checks))
 
 
-def supersede_rollout(tx: Transaction, after: Service, rollout: Rollout) -> int:
+def supersede_rollout(tx: Transaction, service: Service, rollout: Rollout) -> int:
     """End a rollout because its service was changed.
 
     Returns the stable revision for the next rollout: the canary revision if it had all traffic,
     otherwise the old stable revision. Returns 0 if the service was reverted to its stable spec.
     """
-    if _has_same_task_spec(after.spec, _get_revision(tx, after, rollout.stable).spec):
-        _end_rollout(tx, after, rollout, S.ABORTED, "the service was changed back")
-        _report_rollback_completed(tx, after.id)
+    if _has_same_task_spec(service.spec, _get_revision(tx, service, rollout.stable).spec):
+        _end_rollout(tx, service, rollout, S.ABORTED, "the service was changed back")
+        _report_rollback_completed(tx, service.id)
         return 0
-    is_done = rollout.share == _FULL_SHARE
-    state = S.COMPLETED if is_done else S.ABORTED
-    _stop_discarded_tasks(tx, after, rollout, state)
-    _save(tx, after, _mark_ended(tx, rollout, state, "another update replaced it"))
-    return rollout.canary if is_done else rollout.stable
+    has_all_traffic = rollout.share == _FULL_SHARE
+    state = S.COMPLETED if has_all_traffic else S.ABORTED
+    _stop_discarded_tasks(tx, service, rollout, state)
+    _save(tx, service, _mark_ended(tx, rollout, state, "another update replaced it"))
+    return rollout.canary if has_all_traffic else rollout.stable
 
 
 def _has_same_task_spec(first: ServiceSpec, second: ServiceSpec) -> bool:
@@ -144,7 +144,7 @@ def _has_same_task_spec(first: ServiceSpec, second: ServiceSpec) -> bool:
 
 
 def _start_rollout(tx: Transaction, service: Service, stable: int, canary: int) -> None:
-    policy = policy_of(service.spec)
+    policy = parse_rollout_policy(service.spec)
     is_global = service.spec.Mode.Global is not None
     rollout = Rollout(
         id=service.id,
@@ -152,7 +152,7 @@ def _start_rollout(tx: Transaction, service: Service, stable: int, canary: int) 
         canary=canary,
         is_blue_green=policy.strategy is Strategy.BLUE_GREEN,
         is_global=is_global,
-        is_single_node=is_global and len(rollout_nodes(service, tx.nodes)) <= 1,
+        is_single_node=is_global and len(list_rollout_nodes(service, tx.nodes)) <= 1,
         steps=[*policy.steps],
         canaries=policy.canaries,
         bake_ns=policy.bake_ns,
@@ -189,9 +189,9 @@ def apply_verdict(tx: Transaction, rollout: Rollout, verdict: Verdict) -> None:
     """Apply the result of an analysis, unless the rollout's state or checks have changed since."""
     current = tx.rollouts.get(rollout.id)
     if current and (current.since_ns, current.analysis) == (rollout.since_ns, rollout.analysis):
-        after = judge(current, verdict, tx.now_ns)
-        if after is not current:
-            store_rollout(tx, after)
+        updated = apply_analysis(current, verdict, tx.now_ns)
+        if updated is not current:
+            store_rollout(tx, updated)
 
 
 def abort(tx: Transaction, service: Service, rollout: Rollout, reason: str) -> None:
@@ -202,7 +202,7 @@ def abort(tx: Transaction, service: Service, rollout: Rollout, reason: str) -> N
 
 def _report_rollback_completed(tx: Transaction, service_id: str) -> None:
     """Set `rollback_completed`, the state that `docker service rollback` waits for."""
-    service = tx.services.need(service_id)
+    service = tx.services.require(service_id)
     assert service.update_status is not None
     status = replace(service.update_status, State=UpdateState.ROLLBACK_COMPLETED)
     tx.services.update(replace(service, update_status=status))
@@ -272,7 +272,7 @@ def _publish_update_status(tx: Transaction, service: Service, rollout: Rollout) 
     now = to_api_time(tx.now_ns)
     started = before.StartedAt if before is not None and rollout.step else now
     status = UpdateStatus(
-        State=_update_state(rollout),
+        State=_to_update_state(rollout),
         StartedAt=started,
         CompletedAt=now if rollout.is_over else None,
         Message=describe(rollout),
@@ -280,7 +280,7 @@ def _publish_update_status(tx: Transaction, service: Service, rollout: Rollout) 
     tx.services.update(replace(service, update_status=status))
 
 
-def _update_state(rollout: Rollout) -> UpdateState:
+def _to_update_state(rollout: Rollout) -> UpdateState:
     """Return the UpdateState that makes a waiting Docker CLI exit with the right code.
 
     The CLI fails only on `paused` and `rollback_paused`, and succeeds on `rollback_completed`.

@@ -46,7 +46,7 @@ _MODIFIERS = re.compile(
     re.IGNORECASE,
 )
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
-_ESCAPED: Final = frozenset("abfnrtv\\xuU01234567")
+_VALID_ESCAPES: Final = frozenset("abfnrtv\\xuU01234567")
 _REGEX_LITERAL = re.compile(
     r"\\Q.*?(?:\\E|\Z)|\\.|\[\^?\]?(?:\[:\w+:\]|\\.|[^\]]|(?!))*+\]?", re.DOTALL
 )
@@ -63,7 +63,7 @@ def parse_check(label: str, name: str, text: str) -> Check:
 
     Errors:  InvalidSpec, with the label's name.
     """
-    code = _STRING_OR_COMMENT.sub(lambda match: _blank(match[0]), text)
+    code = _STRING_OR_COMMENT.sub(lambda match: _mask_token(match[0]), text)
     depth, comparison = 0, None
     for token in _BRACKET_OR_COMPARISON.finditer(code):
         if token[0] in _COMPARISONS:
@@ -79,7 +79,7 @@ def parse_check(label: str, name: str, text: str) -> Check:
     return Check(name, left.strip(), comparison[0], right.strip())
 
 
-def _blank(token: str) -> str:
+def _mask_token(token: str) -> str:
     """Return a filler of the same length for a string or a comment."""
     return (" " if token.startswith("#") else '"') * len(token)
 
@@ -117,7 +117,7 @@ def _replace_string(label: str, match: re.Match[str], number: int) -> str:
         raise InvalidSpec(f"label {label}: unterminated quoted string")
     if quote != "`":
         for character in _ESCAPE.findall(content):
-            if character not in _ESCAPED and character != quote:
+            if character not in _VALID_ESCAPES and character != quote:
                 raise InvalidSpec(
                     f"label {label}: unknown escape sequence {character!r}: double the backslash"
                 )
@@ -145,15 +145,15 @@ def uses_stable(check: Check) -> bool:
     return _STABLE in check.left or _STABLE in check.right
 
 
-def with_tasks(query: str, canaries: Collection[Task], stables: Collection[Task]) -> str:
+def substitute_task_names(query: str, canaries: Collection[Task], stables: Collection[Task]) -> str:
     """Substitute `$canary` and `$stable` with regular expressions that match the task names."""
     for placeholder, tasks in ((_CANARY, canaries), (_STABLE, stables)):
         if placeholder in query:
-            query = query.replace(placeholder, _name_pattern(tasks))
+            query = query.replace(placeholder, _build_name_pattern(tasks))
     return query
 
 
-def _name_pattern(tasks: Collection[Task]) -> str:
+def _build_name_pattern(tasks: Collection[Task]) -> str:
     if len(tasks) <= _MAX_FULL_NAMES:
         return "|".join(sorted(task.name.replace(".", "[.]") for task in tasks)) or _NO_TASK
     # Servers limit the length of a query: VictoriaMetrics to 16 KB.

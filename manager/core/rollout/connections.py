@@ -37,7 +37,7 @@ _Counts = Mapping[CountKey, ConnectionCount]
 class ConnectionReports:
     """The latest counts that nodes reported to this leader, and the services that they cover.
 
-    `verdicts` holds the latest verdict on each service's rollout, and `tallies` the
+    `verdicts` holds the latest verdict on each service's rollout, and `totals` the
     connections of each rollout, by service and canary revision.
     """
 
@@ -46,7 +46,7 @@ class ConnectionReports:
         self.nodes: dict[str, ConnectionCounts] = {}
         self.nodes_without_counts: set[str] = set()
         self.verdicts: dict[str, Verdict] = {}
-        self.tallies: dict[tuple[str, int], ConnectionTally] = {}
+        self.totals: dict[tuple[str, int], ConnectionTotals] = {}
 
     def record(self, node_id: str, counts: ConnectionCounts | None) -> None:
         """Replace a node's counts, by task and port.
@@ -60,7 +60,7 @@ class ConnectionReports:
             self.nodes_without_counts.discard(node_id)
             self.nodes[node_id] = counts
 
-    def counts_for(self, tasks: Collection[str]) -> dict[CountKey, ConnectionCount]:
+    def get_counts(self, tasks: Collection[str]) -> dict[CountKey, ConnectionCount]:
         """Return the counts for these tasks."""
         return {
             CountKey(node_id, task_id, port): count
@@ -81,7 +81,7 @@ class TaskSides(Struct, frozen=True, kw_only=True):
     stable: frozenset[str]
 
 
-class ConnectionTally:
+class ConnectionTotals:
     """Connections to canary and stable tasks: in total, and in the current step (`step_*`)."""
 
     def __init__(self) -> None:
@@ -96,8 +96,8 @@ class ConnectionTally:
         if share != self.share:
             self.share, self._share_ns = share, now_ns
             self.step_canary = self.step_stable = 0
-        counts = reports.counts_for(sides.canary | sides.warming_up | sides.stable)
-        increase = _increase(counts, self._last_counts)
+        counts = reports.get_counts(sides.canary | sides.warming_up | sides.stable)
+        increase = _compute_increase(counts, self._last_counts)
         self._last_counts |= counts
         canary = _sum(count for key, count in increase.items() if key.task_id not in sides.stable)
         stable = _sum(count for key, count in increase.items() if key.task_id in sides.stable)
@@ -124,7 +124,7 @@ class ConnectionStats:
         self._has_passed = False
         self._recent = ConnectionCount()
 
-    def judge(
+    def evaluate(
         self, analysis: Analysis, reports: ConnectionReports, sides: TaskSides, now_ns: int
     ) -> Verdict:
         """Return the verdict on the connections to the canary tasks.
@@ -134,7 +134,7 @@ class ConnectionStats:
         """
         limit = analysis.connections
         assert limit is not None
-        current = reports.counts_for(sides.canary | sides.warming_up)
+        current = reports.get_counts(sides.canary | sides.warming_up)
         excluded = {
             key: count
             for key, count in current.items()
@@ -143,13 +143,13 @@ class ConnectionStats:
         self._nodes = {*reports.nodes}
         self._previous_baseline |= excluded
         self._baseline |= excluded
-        closed = _closed_ports(reports.counts_for(sides.stable))
+        closed = _find_closed_ports(reports.get_counts(sides.stable))
         counted = {key: count for key, count in current.items() if key.port not in closed}
-        recent = _increase(counted, self._previous_baseline)
+        recent = _compute_increase(counted, self._previous_baseline)
         self._recent = total = _sum(recent.values())
-        if total.begun >= limit.min_connections and _exceeds(limit, total):
+        if total.begun >= limit.min_connections and _exceeds_limit(limit, total):
             return Verdict(failure=_describe_failure(limit, total, recent))
-        window = _sum(_increase(counted, self._baseline).values())
+        window = _sum(_compute_increase(counted, self._baseline).values())
         if (
             window.begun >= limit.min_connections
             and now_ns >= self._window_start_ns + analysis.interval_ns
@@ -169,7 +169,7 @@ class ConnectionStats:
     def result(self, limit: ConnectionLimit) -> CheckResult:
         """Return the state and the counts of the last evaluation."""
         count = self._recent
-        state = CheckState.FAILING if _exceeds(limit, count) else CheckState.PASSING
+        state = CheckState.FAILING if _exceeds_limit(limit, count) else CheckState.PASSING
         return CheckResult(
             name=CONNECTIONS,
             state=state if count.begun >= limit.min_connections else CheckState.PENDING,
@@ -185,7 +185,7 @@ class ConnectionStats:
         )
 
 
-def _increase(current: _Counts, before: _Counts) -> dict[CountKey, ConnectionCount]:
+def _compute_increase(current: _Counts, before: _Counts) -> dict[CountKey, ConnectionCount]:
     return {key: count.since(before.get(key, ConnectionCount())) for key, count in current.items()}
 
 
@@ -193,12 +193,12 @@ def _sum(counts: Iterable[ConnectionCount]) -> ConnectionCount:
     return sum(counts, ConnectionCount())
 
 
-def _closed_ports(stable: _Counts) -> set[int]:
+def _find_closed_ports(stable: _Counts) -> set[int]:
     ports = {port: _sum(stable[key] for key in stable if key.port == port) for _, _, port in stable}
     return {port for port, count in ports.items() if 0 < count.begun <= count.failed}
 
 
-def _exceeds(limit: ConnectionLimit, count: ConnectionCount) -> bool:
+def _exceeds_limit(limit: ConnectionLimit, count: ConnectionCount) -> bool:
     return count.failed * _PERCENT > limit.max_percent * count.begun
 
 

@@ -6,23 +6,23 @@ from collections.abc import Collection
 
 from api.types.tasks import NODE_RESTARTED, TaskState
 from manager.core.objects.task import Task
-from manager.core.orchestrator.draft import SlotKey, slot_of
+from manager.core.orchestrator.draft import SlotKey, get_slot_key
 
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
 
-def failed_tasks(tasks: Collection[Task], since_ns: int) -> list[Task]:
+def find_failed_tasks(tasks: Collection[Task], since_ns: int) -> list[Task]:
     """Return the tasks that have failed since `since_ns`, unless their node was the cause."""
     failed = [
         task
         for task in tasks
         if task.status.State in _FAILED and task.ended_ns >= since_ns and not died_with_node(task)
     ]
-    slots: dict[SlotKey, list[Task]] = {slot_of(task): [] for task in failed}
+    slots: dict[SlotKey, list[Task]] = {get_slot_key(task): [] for task in failed}
     for task in tasks:
-        if slot_of(task) in slots:
-            slots[slot_of(task)].append(task)
-    return [task for task in failed if not _was_replaced(task, slots[slot_of(task)])]
+        if get_slot_key(task) in slots:
+            slots[get_slot_key(task)].append(task)
+    return [task for task in failed if not _was_replaced(task, slots[get_slot_key(task)])]
 
 
 def died_with_node(task: Task) -> bool:

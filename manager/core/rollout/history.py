@@ -24,7 +24,7 @@ def with_result(tx: Transaction, ended: Rollout) -> Rollout:
     revisions = {revision.number: revision for revision in revisions_of(tx, ended.id)}
     canary = revisions.get(ended.canary)
     result = RolloutResult(
-        Strategy=strategy_of(ended),
+        Strategy=get_strategy_name(ended),
         State=ended.state.value,
         Reason=ended.reason,
         Step=ended.step + 1,
@@ -56,14 +56,14 @@ def store_metrics(
         tx.rollouts.update(replace(current, history=history))
 
 
-def result_of(rollout: Rollout) -> RolloutResult | None:
+def find_result(rollout: Rollout) -> RolloutResult | None:
     """Return the stored result of this rollout, if it has ended."""
     return next(
         (result for result in rollout.history if result.NewRevision == rollout.canary), None
     )
 
 
-def strategy_of(rollout: Rollout) -> str:
+def get_strategy_name(rollout: Rollout) -> str:
     """Return the strategy as the label spells it."""
     return "blue-green" if rollout.is_blue_green else "canary"
 

@@ -90,8 +90,8 @@ def desired_canaries(rollout: Rollout, replicas: int) -> int:
         else rollout.canaries
     )
     # In a global service, canaries replace stable tasks. Keep one for the remaining traffic.
-    keeps_old = rollout.is_global and replicas > (1 if rollout.is_single_node else 0)
-    return min(count, replicas - 1 if keeps_old else replicas)
+    keeps_stable_task = rollout.is_global and replicas > (1 if rollout.is_single_node else 0)
+    return min(count, replicas - 1 if keeps_stable_task else replicas)
 
 
 def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
@@ -103,10 +103,12 @@ def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout,
     if rollout.state is S.PAUSED:
         return _resume_for_requests(rollout, counts.requests, now_ns)
     if rollout.state is S.BAKING:
-        return _bake(rollout, counts, now_ns)
+        return _advance_baking(rollout, counts, now_ns)
     if not desired_canaries(rollout, counts.replicas) or reasons.awaits_capacity(rollout):
         return _await_replicas(rollout, counts, now_ns)
-    return (_start if rollout.state is S.STARTING else _hold)(rollout, counts, now_ns)
+    return (_advance_starting if rollout.state is S.STARTING else _advance_holding)(
+        rollout, counts, now_ns
+    )
 
 
 def _resume_for_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Rollout, int]:
@@ -115,7 +117,7 @@ def _resume_for_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tup
         return rollout, 0
     if verdict.inconclusive or verdict.is_pending:
         return rollout, now_ns + _REQUESTS_POLL_NS
-    return _enter(rollout, S.STARTING, now_ns), now_ns
+    return _enter_state(rollout, S.STARTING, now_ns), now_ns
 
 
 def _auto_resumes(rollout: Rollout) -> bool:
@@ -125,11 +127,11 @@ def _auto_resumes(rollout: Rollout) -> bool:
 def _await_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     """Wait while no canary task can run; otherwise an untested version would pass its steps."""
     if desired_canaries(rollout, counts.replicas):
-        return _enter(rollout, S.STARTING, now_ns), now_ns  # the deadline counts from now
+        return _enter_state(rollout, S.STARTING, now_ns), now_ns  # the deadline counts from now
     if reasons.awaits_capacity(rollout):
         return rollout, 0
     reason = reasons.NO_NODES if rollout.is_global else reasons.NO_REPLICAS
-    return _enter(rollout, S.STARTING, now_ns, reason=reason), 0
+    return _enter_state(rollout, S.STARTING, now_ns, reason=reason), 0
 
 
 def is_monitored(rollout: Rollout) -> bool:
@@ -139,7 +141,7 @@ def is_monitored(rollout: Rollout) -> bool:
     return rollout.state in (S.HOLDING, S.BAKING)
 
 
-def counts_failed_checks(rollout: Rollout) -> bool:
+def may_fail_on_checks(rollout: Rollout) -> bool:
     """Return whether a failed check counts: if monitored, or starting with traffic."""
     return is_monitored(rollout) or (rollout.state is S.STARTING and rollout.share > 0)
 
@@ -156,56 +158,58 @@ def needs_smoke_test(rollout: Rollout) -> bool:
     return has_test and rollout.step == 0 and not is_passed
 
 
-def _start(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
+def _advance_starting(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     if counts.ready >= desired_canaries(rollout, counts.replicas):
         step = rollout.steps[rollout.step]
         reason = reasons.SMOKE_TEST if needs_smoke_test(rollout) and not step.hold_ns else ""
-        holding = _enter(rollout, S.HOLDING, now_ns, share=step.share, reason=reason)
+        holding = _enter_state(rollout, S.HOLDING, now_ns, share=step.share, reason=reason)
         return advance(holding, counts, now_ns)
     due_ns = rollout.since_ns + rollout.deadline_ns
     if now_ns < due_ns:
-        return _raise_share_with_nodes(rollout, counts), due_ns
+        return _raise_global_share(rollout, counts), due_ns
     desired = desired_canaries(rollout, counts.replicas)
     reason = f"only {counts.ready} of {desired} new tasks became ready in time"
     return _fail(rollout, reason, now_ns), 0
 
 
-def _raise_share_with_nodes(rollout: Rollout, counts: TaskCounts) -> Rollout:
+def _raise_global_share(rollout: Rollout, counts: TaskCounts) -> Rollout:
     """Raise a global service's share with each canary node, to not overload the rest."""
     share = min(_FULL_SHARE * counts.ready // counts.replicas, rollout.steps[rollout.step].share)
     return replace(rollout, share=share) if rollout.is_global and share > rollout.share else rollout
 
 
-def judge(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
+def apply_analysis(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     """Return the rollout after the result of an analysis.
 
     A failure takes effect immediately. Success and missing data are evaluated only at the end of a
     step, because canary tasks have no metrics at first. At a gate or a manual pause, missing data
     is added to the reason that the user sees.
     """
-    if verdict.failure and counts_failed_checks(rollout):
+    if verdict.failure and may_fail_on_checks(rollout):
         return _fail(rollout, verdict.failure, now_ns)
-    if verdict.tolerated and counts_failed_checks(rollout):
+    if verdict.tolerated and may_fail_on_checks(rollout):
         counts = {name: rollout.failed_checks.get(name, 0) + 1 for name in verdict.tolerated}
         rollout = replace(rollout, failed_checks=rollout.failed_checks | counts)
     if not is_monitored(rollout):
         return rollout
     if rollout.state is S.PAUSED:
-        return _judge_paused(rollout, verdict, now_ns)
+        return _apply_analysis_while_paused(rollout, verdict, now_ns)
     if now_ns < _end_ns(rollout) or verdict.is_pending:
         return rollout
     if verdict.inconclusive and (verdict.is_smoke_test_inconclusive or not _is_at_gate(rollout)):
-        return _enter(rollout, S.PAUSED, now_ns, reason=verdict.inconclusive)
+        return _enter_state(rollout, S.PAUSED, now_ns, reason=verdict.inconclusive)
     return replace(rollout, checked_ns=now_ns)
 
 
-def _judge_paused(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
+def _apply_analysis_while_paused(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     if reasons.is_planned_pause(rollout):
         reason = reasons.with_note(rollout, verdict.inconclusive)
         return rollout if reason == rollout.reason else replace(rollout, reason=reason)
     resumes = _auto_resumes(rollout) and not reasons.lacks_requests(rollout)
     # Restart the step, as `resume` does: the period without data was not evaluated.
-    return _enter(rollout, S.STARTING, now_ns) if resumes and verdict == Verdict() else rollout
+    return (
+        _enter_state(rollout, S.STARTING, now_ns) if resumes and verdict == Verdict() else rollout
+    )
 
 
 def _is_at_gate(rollout: Rollout) -> bool:
@@ -226,7 +230,7 @@ def _awaits_analysis(rollout: Rollout) -> bool:
     return is_required and rollout.checked_ns < _end_ns(rollout)
 
 
-def _bake(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
+def _advance_baking(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     due_ns = _end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
@@ -234,24 +238,26 @@ def _bake(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, i
         return waiting
     if _awaits_analysis(rollout):
         return rollout, 0  # until the analysis has a result
-    return _enter(rollout, S.COMPLETED, now_ns), 0
+    return _enter_state(rollout, S.COMPLETED, now_ns), 0
 
 
-def _hold(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
+def _advance_holding(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     if counts.ready == 0 < desired_canaries(rollout, counts.replicas):
-        return _enter(rollout, S.STARTING, now_ns), now_ns  # the step starts again
+        return _enter_state(rollout, S.STARTING, now_ns), now_ns  # the step starts again
     step = rollout.steps[rollout.step]
     if step.share >= _FULL_SHARE:
-        return _enter(rollout, S.BAKING, now_ns), now_ns + rollout.bake_ns
+        return _enter_state(rollout, S.BAKING, now_ns), now_ns + rollout.bake_ns
     if needs_smoke_test(rollout):
         return _await_smoke_test(rollout, now_ns)
     if step.hold_ns is None:
-        return _enter(rollout, S.PAUSED, now_ns, reason=_gate_reason(rollout)), 0
+        return _enter_state(rollout, S.PAUSED, now_ns, reason=_gate_reason(rollout)), 0
     due_ns = _end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
-    after = rollout if _awaits_analysis(rollout) else _start_step(rollout, rollout.step + 1, now_ns)
-    return _await_requests(rollout, counts.requests, now_ns) or (after, 0)
+    next_rollout = (
+        rollout if _awaits_analysis(rollout) else _start_step(rollout, rollout.step + 1, now_ns)
+    )
+    return _await_requests(rollout, counts.requests, now_ns) or (next_rollout, 0)
 
 
 def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
@@ -271,7 +277,7 @@ def _await_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Ro
         return rollout, now_ns + _REQUESTS_POLL_NS
     if verdict.inconclusive and now_ns >= _end_ns(rollout) + rollout.deadline_ns:
         reason = f"{reasons.TOO_FEW_REQUESTS} {verdict.inconclusive}"
-        return _enter(rollout, S.PAUSED, now_ns, reason=reason), 0
+        return _enter_state(rollout, S.PAUSED, now_ns, reason=reason), 0
     if verdict.inconclusive:
         reason = f"{reasons.REQUESTS} {verdict.inconclusive}"
         waiting = rollout if reason == rollout.reason else replace(rollout, reason=reason)
@@ -299,12 +305,14 @@ def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rol
     state, last = rollout.state, len(rollout.steps) - 1
     match command:
         case RolloutCommand.ABORT if not rollout.is_over:
-            return _enter(rollout, S.ABORTED, now_ns, share=0, reason="aborted by hand")
+            return _enter_state(rollout, S.ABORTED, now_ns, share=0, reason="aborted by hand")
         case RolloutCommand.PAUSE if state in (S.STARTING, S.HOLDING):
-            return _enter(rollout, S.PAUSED, now_ns, reason=reasons.MANUAL_PAUSE)
+            return _enter_state(rollout, S.PAUSED, now_ns, reason=reasons.MANUAL_PAUSE)
         case RolloutCommand.RESUME if state is S.PAUSED:
             return replace(
-                _enter(rollout, S.STARTING, now_ns), attempt_started_ns=now_ns, failed_checks={}
+                _enter_state(rollout, S.STARTING, now_ns),
+                attempt_started_ns=now_ns,
+                failed_checks={},
             )
         case RolloutCommand.PROMOTE | RolloutCommand.PROMOTE_FULL if state in (S.HOLDING, S.PAUSED):
             step = last if command is RolloutCommand.PROMOTE_FULL else min(rollout.step + 1, last)
@@ -312,24 +320,24 @@ def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rol
         case RolloutCommand.COMPLETE if state is S.BAKING or (
             state is S.PAUSED and rollout.share == _FULL_SHARE
         ):
-            return _enter(rollout, S.COMPLETED, now_ns)
+            return _enter_state(rollout, S.COMPLETED, now_ns)
         case RolloutCommand.COMPLETE if reasons.awaits_capacity(rollout):
-            return _enter(rollout, S.COMPLETED, now_ns)
+            return _enter_state(rollout, S.COMPLETED, now_ns)
         case _:
             raise InvalidTransition(command, state)
 
 
 def _start_step(rollout: Rollout, step: int, now_ns: int) -> Rollout:
-    return replace(_enter(rollout, S.STARTING, now_ns), step=step, failed_checks={})
+    return replace(_enter_state(rollout, S.STARTING, now_ns), step=step, failed_checks={})
 
 
 def _fail(rollout: Rollout, reason: str, now_ns: int) -> Rollout:
     """Shift all traffic back to the stable tasks, and abort, or pause with `on-fail=pause`."""
     state = S.PAUSED if rollout.pauses_on_failure else S.ABORTED
-    return _enter(rollout, state, now_ns, share=0, reason=reason)
+    return _enter_state(rollout, state, now_ns, share=0, reason=reason)
 
 
-def _enter(
+def _enter_state(
     rollout: Rollout,
     state: RolloutState,
     now_ns: int,
@@ -342,5 +350,5 @@ def _enter(
         state=state,
         since_ns=now_ns,
         share=rollout.share if share is None else share,
-        reason=reasons.to_line(reason),
+        reason=reasons.sanitize_line(reason),
     )

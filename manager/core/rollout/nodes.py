@@ -15,15 +15,15 @@ from manager.core.orchestrator.new_task import new_task
 from manager.core.orchestrator.view import ServiceView, is_up
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
-from manager.core.scheduler.requirements import requirements_of
+from manager.core.scheduler.requirements import build_requirements
 
 
-def rollout_nodes(service: Service, nodes: Iterable[Node]) -> list[Node]:
+def list_rollout_nodes(service: Service, nodes: Iterable[Node]) -> list[Node]:
     """Return the active nodes that are eligible for a service's tasks, sorted by host name.
 
     A node counts until it is down, so that a leader change does not alter the number of canaries.
     """
-    pipeline = FilterPipeline(requirements_of(sample_task(service)))
+    pipeline = FilterPipeline(build_requirements(build_sample_task(service)))
     suitable = [
         node
         for node in nodes
@@ -34,7 +34,7 @@ def rollout_nodes(service: Service, nodes: Iterable[Node]) -> list[Node]:
     return sorted(suitable, key=lambda node: (node.description.Hostname, node.id))
 
 
-def sample_task(service: Service) -> Task:
+def build_sample_task(service: Service) -> Task:
     """Return a task as the service would create it, to test nodes against."""
     return new_task(ServiceView(service=service), "", 0, desired=TaskState.RUNNING)
 

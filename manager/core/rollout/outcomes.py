@@ -38,7 +38,7 @@ def result_names(rollout: Rollout) -> set[str]:
     return {*map(result_name, analysis.checks), *([WEBHOOK] if analysis.webhook else [])}
 
 
-def comparison_outcome(check: Check, left: float, right: float) -> CheckOutcome:
+def build_comparison_outcome(check: Check, left: float, right: float) -> CheckOutcome:
     """Return the outcome of a check whose two queries have values."""
     is_true = evaluate_check(check, left, right)
     message = f"{left:g} {'' if is_true else 'is not '}{check.comparison} {right:g}"
@@ -52,7 +52,7 @@ def comparison_outcome(check: Check, left: float, right: float) -> CheckOutcome:
     return CheckOutcome(Verdict(failure=failure), result)
 
 
-def webhook_outcome(refusal: str) -> CheckOutcome:
+def build_webhook_outcome(refusal: str) -> CheckOutcome:
     """Return the outcome of a webhook's response; `refusal` is "" if it approves."""
     if not refusal:
         return CheckOutcome(
@@ -62,7 +62,7 @@ def webhook_outcome(refusal: str) -> CheckOutcome:
     return CheckOutcome(Verdict(failure=f"the webhook refused: {refusal}"), result)
 
 
-def inconclusive_outcome(name: str, reason: str) -> CheckOutcome:
+def build_inconclusive_outcome(name: str, reason: str) -> CheckOutcome:
     """Return the outcome of a check that got no data."""
     return CheckOutcome(
         Verdict(inconclusive=reason),
@@ -70,14 +70,14 @@ def inconclusive_outcome(name: str, reason: str) -> CheckOutcome:
     )
 
 
-def skipped_outcome(name: str, reason: str) -> CheckOutcome:
+def build_skipped_outcome(name: str, reason: str) -> CheckOutcome:
     """Return the outcome of a check that cannot have data at the current canary weight."""
     return CheckOutcome(
         _PASSED, CheckResult(name=name, state=CheckState.PENDING, message=f"skipped: {reason}")
     )
 
 
-def smoke_result(job: str, verdict: Verdict | None) -> CheckResult:
+def build_smoke_result(job: str, verdict: Verdict | None) -> CheckResult:
     """Return the result of a smoke test; its verdict is None while it runs."""
     if verdict is None:
         return CheckResult(name=_SMOKE, state=CheckState.PENDING, message=f"waits for {job}")
@@ -87,7 +87,7 @@ def smoke_result(job: str, verdict: Verdict | None) -> CheckResult:
     return CheckResult(name=_SMOKE, state=state, message=verdict.failure or verdict.inconclusive)
 
 
-def tolerate(outcome: CheckOutcome, rollout: Rollout) -> CheckOutcome:
+def apply_failure_tolerance(outcome: CheckOutcome, rollout: Rollout) -> CheckOutcome:
     """Apply `max-failed-checks`. A tolerated failure extends the step until the next check."""
     limit = 0 if rollout.analysis is None else rollout.analysis.max_failed_checks
     verdict, result = outcome.verdict, outcome.result
@@ -106,7 +106,7 @@ def tolerate(outcome: CheckOutcome, rollout: Rollout) -> CheckOutcome:
     return CheckOutcome(verdict, result)
 
 
-def combine(verdicts: Sequence[Verdict]) -> Verdict:
+def combine_verdicts(verdicts: Sequence[Verdict]) -> Verdict:
     """Return the first failure, else the first undecided verdict, with all tolerated failures."""
     failed = next((verdict for verdict in verdicts if verdict.failure), None)
     undecided = next((verdict for verdict in verdicts if verdict != _PASSED), _PASSED)

@@ -26,7 +26,7 @@ MAX_CHECKS: Final = 20
 MAX_CHECKS_LENGTH: Final = 8192
 _SECOND_NS: Final = 10**9
 _MINUTE_NS: Final = 60 * _SECOND_NS
-_CHECK: Final = "check."
+_CHECK_PREFIX: Final = "check."
 _FULL_SHARE: Final = 100
 _SMOKE_TEST_STEP: Final = Step(0, 0)
 """The step in which canary tasks are tested before they get traffic."""
@@ -84,8 +84,10 @@ def validate_labels(labels: Mapping[str, str], *stored: Mapping[str, str]) -> No
             raise _label_error(
                 key, f"it has {len(text)} characters; the limit is {MAX_LABEL_LENGTH}"
             )
-    checks = [key for key in changed if key.startswith(_CHECK)]
-    lengths = [len(text) for name, text in labels.items() if name.startswith(PREFIX + _CHECK)]
+    checks = [key for key in changed if key.startswith(_CHECK_PREFIX)]
+    lengths = [
+        len(text) for name, text in labels.items() if name.startswith(PREFIX + _CHECK_PREFIX)
+    ]
     if checks and (len(lengths) > MAX_CHECKS or sum(lengths) > MAX_CHECKS_LENGTH):
         raise _label_error(
             checks[-1],
@@ -112,7 +114,7 @@ def uses_new_syntax(spec: ServiceSpec) -> bool:
     if not is_new or len(labels) > MAX_CHECKS + len(_PARSERS):
         return False
     try:
-        policy_of(spec)
+        parse_rollout_policy(spec)
     except InvalidSpec:
         return False
     return True
@@ -124,7 +126,7 @@ def is_global_rollout(spec: ServiceSpec) -> bool:
     return spec.Mode.Global is not None and strategy.lower() != Strategy.ROLLING
 
 
-def policy_of(spec: ServiceSpec) -> RolloutPolicy:
+def parse_rollout_policy(spec: ServiceSpec) -> RolloutPolicy:
     """Return a service's rollout policy.
 
     Errors:  InvalidSpec, with the name of an invalid label.
@@ -134,7 +136,7 @@ def policy_of(spec: ServiceSpec) -> RolloutPolicy:
         for name, text in spec.Labels.items()
         if name.startswith(PREFIX)
     }
-    checks = {key: labels.pop(key) for key in [*labels] if key.startswith(_CHECK)}
+    checks = {key: labels.pop(key) for key in [*labels] if key.startswith(_CHECK_PREFIX)}
     # Validation refuses unknown labels, but an older release may have stored some.
     settings = {key: _PARSERS[key](key, text) for key, text in labels.items() if key in _PARSERS}
     strategy = settings.pop("strategy", Strategy.ROLLING)
@@ -201,7 +203,8 @@ def _parse_analysis(settings: dict[str, Any], check_labels: Mapping[str, str]) -
     if not check_labels and not webhook and not smoke and connections is None:
         return None
     checks = [
-        parse_check(PREFIX + key, key.removeprefix(_CHECK), t) for key, t in check_labels.items()
+        parse_check(PREFIX + key, key.removeprefix(_CHECK_PREFIX), t)
+        for key, t in check_labels.items()
     ]
     return Analysis(
         prometheus=prometheus,

@@ -48,10 +48,10 @@ def lacks_requests(rollout: Rollout) -> bool:
 def with_note(rollout: Rollout, note: str) -> str:
     """Return the reason of a planned pause, followed by a note about its checks."""
     reason = GATE if rollout.reason.startswith(GATE) else MANUAL_PAUSE
-    return to_line(f"{reason}; {note}") if note else reason
+    return sanitize_line(f"{reason}; {note}") if note else reason
 
 
-def to_line(text: str) -> str:
+def sanitize_line(text: str) -> str:
     """Sanitize text from servers or tasks into one short line without control characters."""
     printable = "".join(char if char.isprintable() else " " for char in text[:_MAX_LENGTH])
     return " ".join(printable.split()) + ("..." if len(text) > _MAX_LENGTH else "")

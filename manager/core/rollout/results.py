@@ -10,7 +10,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from manager.core.objects.rollout import Rollout
-from manager.core.rollout.reasons import to_line
+from manager.core.rollout.reasons import sanitize_line
 
 
 class CheckState(StrEnum):
@@ -49,20 +49,20 @@ class CheckResultCache:
             self._results[rollout.id] = rollout.canary, results
         # JSON has no infinity.
         values = {name: float(value) for name, value in result.values.items() if isfinite(value)}
-        results[result.name] = replace(result, message=to_line(result.message), values=values)
+        results[result.name] = replace(result, message=sanitize_line(result.message), values=values)
 
     def discard(self, rollout: Rollout, name: str) -> None:
         """Remove the result of a check that the service no longer has."""
-        self._results_of(rollout).pop(name, None)
+        self._get_results(rollout).pop(name, None)
 
     def results(self, rollout: Rollout) -> list[CheckResult]:
         """Return a rollout's results, in the order of their first recording."""
-        return [*self._results_of(rollout).values()]
+        return [*self._get_results(rollout).values()]
 
     def keep_only(self, service_ids: Collection[str]) -> None:
         """Drop the results of all services except these."""
         self._results = {key: self._results[key] for key in self._results if key in service_ids}
 
-    def _results_of(self, rollout: Rollout) -> dict[str, CheckResult]:
+    def _get_results(self, rollout: Rollout) -> dict[str, CheckResult]:
         revision, results = self._results.get(rollout.id, (0, {}))
         return results if revision == rollout.canary else {}

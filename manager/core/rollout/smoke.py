@@ -8,7 +8,7 @@ from api.errors import Conflict
 from manager.core.dependencies import Condition, find_service, is_met
 from manager.core.objects.rollout import Rollout, RolloutState, SmokeTest
 from manager.core.objects.service import JobRun, Service
-from manager.core.rollout.failures import died_with_node, failed_tasks
+from manager.core.rollout.failures import died_with_node, find_failed_tasks
 from manager.core.rollout.machine import Verdict, needs_smoke_test
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
@@ -22,12 +22,12 @@ class SmokeTestIncomplete(Conflict):
         super().__init__(f"cannot promote before the smoke test {name} has completed: {advice}")
 
 
-def check_passed(tx: Transaction, rollout: Rollout) -> None:
+def check_smoke_test_passed(tx: Transaction, rollout: Rollout) -> None:
     """Reject promotion until the smoke test has passed. Errors: SmokeTestIncomplete."""
     if rollout.analysis is None or not needs_smoke_test(rollout):
         return
     name = rollout.analysis.smoke
-    verdict = judge_smoke_test(tx, rollout, name)
+    verdict = evaluate_smoke_test(tx, rollout, name)
     if verdict != Verdict():
         is_started = has_started(rollout) or rollout.state is RolloutState.HOLDING
         raise SmokeTestIncomplete(name, is_running=verdict is None and is_started)
@@ -50,7 +50,7 @@ def has_started(rollout: Rollout) -> bool:
     )
 
 
-def judge_smoke_test(view: View | Transaction, rollout: Rollout, name: str) -> Verdict | None:
+def evaluate_smoke_test(view: View | Transaction, rollout: Rollout, name: str) -> Verdict | None:
     """Return the verdict of the job; None while it runs."""
     job = _find_job(view, rollout, name)
     if job is None or job.job is None:
@@ -60,12 +60,12 @@ def judge_smoke_test(view: View | Transaction, rollout: Rollout, name: str) -> V
     assert rollout.smoke is not None
     if job.job.iteration != rollout.smoke.iteration:
         return _inconclusive(f"somebody else started {name} again")
-    return _judge_run(view, job, rollout.smoke.iteration)
+    return _evaluate_job_run(view, job, rollout.smoke.iteration)
 
 
-def _judge_run(view: View | Transaction, job: Service, iteration: int) -> Verdict | None:
+def _evaluate_job_run(view: View | Transaction, job: Service, iteration: int) -> Verdict | None:
     tasks = [task for task in view.tasks.by(service=job.id) if task.job_iteration == iteration]
-    failed = next(iter(failed_tasks(tasks, 0)), None)
+    failed = next(iter(find_failed_tasks(tasks, 0)), None)
     if failed is not None:
         reason = failed.status.Err or failed.status.Message
         return Verdict(failure=f"smoke test {failed.name} failed: {reason}")
@@ -81,4 +81,4 @@ def _inconclusive(reason: str) -> Verdict:
 
 
 def _find_job(view: View | Transaction, rollout: Rollout, name: str) -> Service | None:
-    return find_service(view, view.services.need(rollout.id).spec, name)
+    return find_service(view, view.services.require(rollout.id).spec, name)

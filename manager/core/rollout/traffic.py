@@ -12,7 +12,7 @@ from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.changes import active_rollout, split_sides
-from manager.core.rollout.weights import side_weights
+from manager.core.rollout.weights import compute_side_weights
 from manager.core.store.query import View
 
 _SEPARATOR: Final = "+"
@@ -31,7 +31,7 @@ def compute_target_weights(
     canary_ids = {task.id for task in canary_tasks}
     canaries = sum(task.id in canary_ids for task in targets)
     stables = len(targets) - canaries
-    canary_weight, stable_weight = side_weights(
+    canary_weight, stable_weight = compute_side_weights(
         share_in_effect(rollout, stables), canaries, stables
     )
     return {task.id: canary_weight if task.id in canary_ids else stable_weight for task in targets}
@@ -47,13 +47,13 @@ def side_ids(service_id: str) -> tuple[str, str]:
     return f"{service_id}{_SEPARATOR}{_CANARY}", f"{service_id}{_SEPARATOR}{_STABLE}"
 
 
-def split_id(endpoint_id: str) -> tuple[str, str]:
+def split_side_id(endpoint_id: str) -> tuple[str, str]:
     """Split an id from `side_ids` into service id and side; the side is "" for a plain id."""
     service_id, _, side = endpoint_id.partition(_SEPARATOR)
     return service_id, side
 
 
-def side_name_and_tasks(view: View, service: Service, side: str) -> tuple[str, list[Task]]:
+def get_side_name_and_tasks(view: View, service: Service, side: str) -> tuple[str, list[Task]]:
     """Return a side's DNS name and its tasks; ("", []) outside of a rollout."""
     rollout = active_rollout(view, service.id)
     if rollout is None:

@@ -15,7 +15,7 @@ from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements, ServiceVersion
 from manager.core.scheduler.spread import ServiceNode
 
-_LAYOUT_LIMIT = 64
+_MAX_CACHED_LAYOUTS = 64
 """The number of layouts kept; each refers to all its nodes."""
 
 
@@ -52,7 +52,7 @@ class ClusterView:
         if info is None:
             self._last_order += 1
             self._infos[node.id] = NodeInfo(node, self._last_order)
-        elif _is_same(info.node, node):
+        elif _is_same_for_scheduling(info.node, node):
             return False
         else:
             info.replace(node)
@@ -124,7 +124,7 @@ class ClusterView:
         key = (requirements.placement_key, requirements.preferences)
         layout = self._layouts.get(key)
         if layout is None:
-            if len(self._layouts) >= _LAYOUT_LIMIT:
+            if len(self._layouts) >= _MAX_CACHED_LAYOUTS:
                 self._layouts.clear()
             candidates = FilterPipeline(requirements).filter_static(self._infos.values())
             layout = self._layouts[key] = Layout(candidates, requirements.preferences)
@@ -147,7 +147,7 @@ class ClusterView:
             del self._by_failure[version]
 
 
-def _is_same(before: Node, after: Node) -> bool:
+def _is_same_for_scheduling(before: Node, after: Node) -> bool:
     return (
         before.description == after.description
         and before.spec == after.spec

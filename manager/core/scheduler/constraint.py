@@ -64,7 +64,7 @@ def is_met(constraints: Sequence[Constraint], node: Node) -> bool:
     return all(_matches(constraint, node) for constraint in constraints)
 
 
-def label_of(node: Node, descriptor: str) -> str:
+def get_node_label(node: Node, descriptor: str) -> str:
     """Return the node's label for `node.labels.x` or `engine.labels.x`, "" if it is missing."""
     labels = _labels(node, descriptor.lower())
     name = descriptor.partition(".")[2].partition(".")[2]
@@ -97,7 +97,7 @@ def _node_value(original_key: str, key: str, node: Node) -> str | None:
         case "node.platform.arch":
             return description.Platform.Architecture
         case _:
-            return label_of(node, original_key) if _labels(node, key) is not None else None
+            return get_node_label(node, original_key) if _labels(node, key) is not None else None
 
 
 def _labels(node: Node, key: str) -> dict[str, str] | None:

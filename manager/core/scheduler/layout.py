@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from heapq import heapify, heappush
 
-from manager.core.scheduler.constraint import label_of
+from manager.core.scheduler.constraint import get_node_label
 from manager.core.scheduler.node_info import NodeInfo
 
 Path = tuple[str, ...]
@@ -76,14 +76,14 @@ class Layout:
         groups: dict[Path, list[NodeInfo]] = {}
         for info in candidates:
             self._orders.add(info.order)
-            groups.setdefault(self.path_of(info), []).append(info)
+            groups.setdefault(self.get_path(info), []).append(info)
         self.root = self._build_tree(groups, 0) if groups else None
 
-    def path_of(self, info: NodeInfo) -> Path:
+    def get_path(self, info: NodeInfo) -> Path:
         """Return a node's values of the preferred labels."""
         path = self._paths.get(info.order)
         if path is None:
-            path = tuple(label_of(info.node, descriptor) for descriptor in self._preferences)
+            path = tuple(get_node_label(info.node, descriptor) for descriptor in self._preferences)
             self._paths[info.order] = path
         return path
 

@@ -26,7 +26,7 @@ class NodeInfo:
 
     __slots__ = (
         "_failures",
-        "_held",
+        "_tasks",
         "active",
         "by_service",
         "free",
@@ -40,7 +40,7 @@ class NodeInfo:
         self.order = order
         self.by_service: dict[str, int] = {}
         self.active = 0
-        self._held: dict[str, _HeldTask] = {}
+        self._tasks: dict[str, _TaskRecord] = {}
         self._failures: dict[ServiceVersion, list[int]] = {}
         self.replace(node)
 
@@ -52,43 +52,43 @@ class NodeInfo:
         self.plugins = frozenset(
             (plugin.Type, plugin.Name) for plugin in node.description.Engine.Plugins
         )
-        for held in self._held.values():
-            self.free.reclaim(held.requirements.reservation, held.generic_resources)
-            self._count_ports(held.requirements, 1)
+        for record in self._tasks.values():
+            self.free.reclaim(record.requirements.reservation, record.generic_resources)
+            self._count_ports(record.requirements, 1)
 
     def assign(self, task_id: str, requirements: Requirements) -> list[GenericResource]:
         """Add a newly placed task; return its generic resources."""
         generic_resources = self.free.claim(requirements.reservation)
-        self._add_held_task(task_id, _HeldTask(requirements, generic_resources))
+        self._add_record(task_id, _TaskRecord(requirements, generic_resources))
         return generic_resources
 
     def has_task(self, task: Task, requirements: Requirements) -> bool:
         """Return whether the task is already recorded, with the same resources and activity."""
-        held = self._held.get(task.id)
+        record = self._tasks.get(task.id)
         return (
-            held is not None
-            and held.requirements is requirements
-            and held.is_active is (task.desired_state <= TaskState.COMPLETE)
-            and held.generic_resources == task.generic_resources
+            record is not None
+            and record.requirements is requirements
+            and record.is_active is (task.desired_state <= TaskState.COMPLETE)
+            and record.generic_resources == task.generic_resources
         )
 
     def add(self, task: Task, requirements: Requirements) -> None:
         """Add or update a task."""
         self.remove(task.id)
         self.free.reclaim(requirements.reservation, task.generic_resources)
-        held = _HeldTask(requirements, task.generic_resources)
-        held.is_active = task.desired_state <= TaskState.COMPLETE
-        self._add_held_task(task.id, held)
+        record = _TaskRecord(requirements, task.generic_resources)
+        record.is_active = task.desired_state <= TaskState.COMPLETE
+        self._add_record(task.id, record)
 
     def remove(self, task_id: str) -> bool:
         """Remove an ended task; return False if it was not here."""
-        held = self._held.pop(task_id, None)
-        if held is None:
+        record = self._tasks.pop(task_id, None)
+        if record is None:
             return False
-        self.free.release(held.requirements.reservation, held.generic_resources)
-        self._count_ports(held.requirements, -1)
-        if held.is_active:
-            self._count_active(held.requirements.service_id, -1)
+        self.free.release(record.requirements.reservation, record.generic_resources)
+        self._count_ports(record.requirements, -1)
+        if record.is_active:
+            self._count_active(record.requirements.service_id, -1)
         return True
 
     def record_failure(self, version: ServiceVersion, now_ns: int) -> None:
@@ -114,13 +114,13 @@ class NodeInfo:
 
     def task_ids(self) -> list[str]:
         """Return the tasks that hold resources here."""
-        return list(self._held)
+        return list(self._tasks)
 
-    def _add_held_task(self, task_id: str, held: _HeldTask) -> None:
-        self._held[task_id] = held
-        self._count_ports(held.requirements, 1)
-        if held.is_active:
-            self._count_active(held.requirements.service_id, 1)
+    def _add_record(self, task_id: str, record: _TaskRecord) -> None:
+        self._tasks[task_id] = record
+        self._count_ports(record.requirements, 1)
+        if record.is_active:
+            self._count_active(record.requirements.service_id, 1)
 
     def _count_active(self, service_id: str, change: int) -> None:
         self.active += change
@@ -139,7 +139,7 @@ class NodeInfo:
                 del self.ports[port]
 
 
-class _HeldTask:
+class _TaskRecord:
     """A task on a node: its requirements, its generic resources, and whether it should run."""
 
     __slots__ = ("generic_resources", "is_active", "requirements")

@@ -8,7 +8,7 @@ from manager.core.objects.task import Task
 from manager.core.scheduler.requirements import ServiceVersion
 
 
-class _Waiting:
+class _TaskGroup:
     """The pending tasks of one spec version: preassigned to a node, or unassigned."""
 
     __slots__ = ("preassigned", "unassigned")
@@ -28,14 +28,14 @@ class PendingTasks:
     """
 
     def __init__(self) -> None:
-        self._waiting: dict[ServiceVersion, _Waiting] = {}
+        self._waiting: dict[ServiceVersion, _TaskGroup] = {}
         self._versions: dict[str, ServiceVersion] = {}
         self._unplaceable: set[ServiceVersion] = set()
 
     def add(self, task: Task) -> None:
         """Add or update a waiting task."""
         version = (task.service_id, task.spec_version)
-        waiting = self._waiting.setdefault(version, _Waiting())
+        waiting = self._waiting.setdefault(version, _TaskGroup())
         tasks = waiting.preassigned if task.node_id else waiting.unassigned
         if task.id not in tasks:
             self.remove(task.id)

@@ -19,7 +19,7 @@ from manager.core.scheduler.filters import (
     VolumesFilter,
 )
 from manager.core.scheduler.node_info import NodeInfo
-from manager.core.scheduler.requirements import Requirements, requirements_of
+from manager.core.scheduler.requirements import Requirements, build_requirements
 
 FILTERS: tuple[Callable[[Requirements], Filter], ...] = (
     ReadyFilter,
@@ -51,7 +51,7 @@ class FilterPipeline:
         ]
 
     @property
-    def has_limits(self) -> bool:
+    def has_dynamic_filters(self) -> bool:
         """Return whether any filter depends on the tasks that a node already has."""
         return bool(self._dynamic)
 
@@ -83,5 +83,5 @@ class FilterPipeline:
 
 def fits_any(task: Task, nodes: Mapping[str, Node]) -> bool:
     """Return whether any node passes the static filters for a task."""
-    pipeline = FilterPipeline(requirements_of(task))
+    pipeline = FilterPipeline(build_requirements(task))
     return any(pipeline.filter_static([NodeInfo(node, 0)]) for node in nodes.values())

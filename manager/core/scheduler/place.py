@@ -13,8 +13,8 @@ from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements
 from manager.core.scheduler.spread import DecisionTree, ServiceNode
 
-ASSIGNED = "scheduler assigned task to node"
-CONFIRMED = "scheduler confirmed task can run on preassigned node"
+ASSIGNED_MESSAGE = "scheduler assigned task to node"
+CONFIRMED_MESSAGE = "scheduler confirmed task can run on preassigned node"
 
 
 class Assignment(Struct, frozen=True, kw_only=True, gc=False):
@@ -23,7 +23,7 @@ class Assignment(Struct, frozen=True, kw_only=True, gc=False):
     task_id: str
     node_id: str
     generic_resources: list[GenericResource]
-    message: str = ASSIGNED
+    message: str = ASSIGNED_MESSAGE
 
 
 class Unplaced(Struct, frozen=True, gc=False):
@@ -36,18 +36,18 @@ class Unplaced(Struct, frozen=True, gc=False):
 Decision = Assignment | Unplaced
 
 
-def place(
+def place_tasks(
     task_ids: Sequence[str],
     requirements: Requirements,
     layout: Layout,
     service_nodes: Iterable[ServiceNode],
-    infos: Iterable[NodeInfo],
+    all_nodes: Iterable[NodeInfo],
 ) -> list[Decision]:
     """Return a decision for each task, and record the placed ones on their nodes.
 
     `layout` has the nodes that pass the static filters; `service_nodes` are the nodes with tasks or
     failures of the service.
-    `infos` are all nodes, to explain why a task was not placed.
+    `all_nodes` are all nodes, to explain why a task was not placed.
     Cost: (tasks + service nodes) x log(nodes).
     """
     tree = DecisionTree(requirements, layout, service_nodes)
@@ -55,7 +55,7 @@ def place(
     for placed, task_id in enumerate(task_ids):
         info = tree.take()
         if info is None:
-            reason = FilterPipeline(requirements).explain(infos)
+            reason = FilterPipeline(requirements).explain(all_nodes)
             decisions.extend(Unplaced(unplaced_id, reason) for unplaced_id in task_ids[placed:])
             break
         generic_resources = info.assign(task_id, requirements)
@@ -66,7 +66,9 @@ def place(
     return decisions
 
 
-def confirm(task_id: str, requirements: Requirements, info: NodeInfo | None) -> Decision:
+def confirm_preassigned(
+    task_id: str, requirements: Requirements, info: NodeInfo | None
+) -> Decision:
     """Return the decision for a task that is preassigned to a node, as in global services."""
     infos: Iterable[NodeInfo] = () if info is None else (info,)
     pipeline = FilterPipeline(requirements)
@@ -76,5 +78,5 @@ def confirm(task_id: str, requirements: Requirements, info: NodeInfo | None) -> 
         task_id=task_id,
         node_id=info.node.id,
         generic_resources=info.assign(task_id, requirements),
-        message=CONFIRMED,
+        message=CONFIRMED_MESSAGE,
     )

@@ -9,7 +9,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
-from manager.core.scheduler.requirements import ServiceVersion, requirements_of
+from manager.core.scheduler.requirements import ServiceVersion, build_requirements
 
 
 class Recheck:
@@ -43,5 +43,5 @@ class Recheck:
     def _get_pipeline(self, version: ServiceVersion, task: Task) -> FilterPipeline:
         pipeline = self._pipelines.get(version)
         if pipeline is None:
-            pipeline = self._pipelines[version] = FilterPipeline(requirements_of(task))
+            pipeline = self._pipelines[version] = FilterPipeline(build_requirements(task))
         return pipeline

@@ -13,7 +13,7 @@ from api.types.tasks import Placement
 from api.wire_version import required_version
 from manager.core.objects.task import Task
 from manager.core.scheduler.constraint import Constraint, parse_constraints
-from manager.core.scheduler.resources import Reservation, reservation_of
+from manager.core.scheduler.resources import Reservation, get_reservation
 
 Port = tuple[str, int]
 """Protocol and number."""
@@ -26,7 +26,7 @@ _NO_PLACEMENT = Placement()
 PREFERENCE_LIMIT = 64
 """Each preference is a level of a tree that the scheduler walks recursively."""
 
-_LABELS = ("node.labels.", "engine.labels.")
+_LABEL_PREFIXES = ("node.labels.", "engine.labels.")
 
 
 class Requirements(Struct, frozen=True, kw_only=True):
@@ -60,7 +60,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
         )
 
 
-def requirements_of(task: Task) -> Requirements:
+def build_requirements(task: Task) -> Requirements:
     """Return a task's requirements."""
     spec = task.spec
     placement = spec.Placement or _NO_PLACEMENT
@@ -68,19 +68,19 @@ def requirements_of(task: Task) -> Requirements:
     return Requirements(
         service_id=task.service_id,
         spec_version=task.spec_version,
-        reservation=reservation_of(spec),
+        reservation=get_reservation(spec),
         ports=host_ports(task.endpoint.Ports),
         max_replicas=placement.MaxReplicas,
         constraints=tuple(parse_constraints(placement.Constraints)),
         platforms=tuple(placement.Platforms),
-        plugins=tuple(_plugins(task, mounts)),
+        plugins=tuple(_iter_required_plugins(task, mounts)),
         needs_cluster_volume=any(mount.Type == "cluster" for mount in mounts),
-        preferences=preferences_of(placement),
+        preferences=list_spread_labels(placement),
         wire_version=required_version(spec),
     )
 
 
-def preferences_of(placement: Placement | None) -> tuple[str, ...]:
+def list_spread_labels(placement: Placement | None) -> tuple[str, ...]:
     """Return the labels over which tasks are spread.
 
     Omits node.id and node.hostname, since tasks are always spread over nodes.
@@ -91,7 +91,9 @@ def preferences_of(placement: Placement | None) -> tuple[str, ...]:
         for preference in preferences
         if preference.Spread is not None
     )
-    return tuple(name for name in names if name.lower().startswith(_LABELS))[:PREFERENCE_LIMIT]
+    return tuple(name for name in names if name.lower().startswith(_LABEL_PREFIXES))[
+        :PREFERENCE_LIMIT
+    ]
 
 
 def host_ports(ports: Iterable[PortConfig]) -> frozenset[Port]:
@@ -103,7 +105,7 @@ def host_ports(ports: Iterable[PortConfig]) -> frozenset[Port]:
     )
 
 
-def _plugins(task: Task, mounts: Iterable[Mount]) -> Iterable[tuple[str, str]]:
+def _iter_required_plugins(task: Task, mounts: Iterable[Mount]) -> Iterable[tuple[str, str]]:
     for mount in mounts:
         driver = _volume_driver(mount)
         if driver not in ("", "local"):

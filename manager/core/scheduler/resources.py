@@ -30,7 +30,7 @@ _NO_RESOURCES: list[GenericResource] = []
 """Shared by all tasks without generic resources; never change it."""
 
 
-def reservation_of(spec: TaskSpec) -> Reservation:
+def get_reservation(spec: TaskSpec) -> Reservation:
     """Return the reservations in a spec."""
     reservations = spec.Resources.Reservations if spec.Resources is not None else None
     if reservations is None:

@@ -18,8 +18,8 @@ from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.cluster_view import ClusterView
 from manager.core.scheduler.pending import PendingTasks
-from manager.core.scheduler.place import Decision, Unplaced, confirm, place
-from manager.core.scheduler.requirements import Requirements, ServiceVersion, requirements_of
+from manager.core.scheduler.place import Decision, Unplaced, confirm_preassigned, place_tasks
+from manager.core.scheduler.requirements import Requirements, ServiceVersion, build_requirements
 
 _MIN_BATCH_SIZE = 512
 """The minimum number of a service's tasks to place before other services have their turn."""
@@ -49,12 +49,12 @@ def holds_same_resources(old: Task | None, task: Task) -> bool:
 class Scheduler:
     """Nodes with their tasks, and tasks that wait for a node.
 
-    `slot_of` returns the tasks in a task's slot. When a replacement is placed, the tasks that it
-    replaces are not counted, since they will stop once it is running.
+    `get_slot_tasks` returns all tasks in the slot of a task. When a replacement is placed, the
+    tasks that it replaces are not counted, since they will stop once it is running.
     """
 
-    def __init__(self, slot_of: Callable[[Task], Iterable[Task]] = lambda _: ()) -> None:
-        self._slot_of = slot_of
+    def __init__(self, get_slot_tasks: Callable[[Task], Iterable[Task]] = lambda _: ()) -> None:
+        self._get_slot_tasks = get_slot_tasks
         self._view = ClusterView()
         self._pending = PendingTasks()
         self._requirements: dict[ServiceVersion, Requirements] = {}
@@ -113,15 +113,17 @@ class Scheduler:
         """
         versions = self._pending.schedulable()
         for version in versions:
-            if decisions := self._decide_or_report_error(version, partial(self._confirm, version)):
+            if decisions := self._decide_or_report_error(
+                version, partial(self._confirm_preassigned, version)
+            ):
                 yield decisions
-        size = max(_MIN_BATCH_SIZE, len(self._view) // 2)
+        batch_size = max(_MIN_BATCH_SIZE, len(self._view) // 2)
         current_round = versions
         while current_round:
             next_round = []
             for version in current_round:
                 decisions = self._decide_or_report_error(
-                    version, partial(self._place, version, size, now_ns)
+                    version, partial(self._place_batch, version, batch_size, now_ns)
                 )
                 if decisions and not isinstance(decisions[-1], Unplaced):
                     next_round.append(version)
@@ -147,28 +149,32 @@ class Scheduler:
                 for task_id in (*preassigned, *self._pending.unassigned(version))
             ]
 
-    def _confirm(self, version: ServiceVersion) -> list[Decision]:
+    def _confirm_preassigned(self, version: ServiceVersion) -> list[Decision]:
         """Return the decisions for a version's preassigned tasks."""
         tasks = self._pending.preassigned(version)
         if not tasks:
             return []
         requirements = self._get_requirements(tasks[0])
         decisions = [
-            confirm(task.id, requirements, self._view.info(task.node_id)) for task in tasks
+            confirm_preassigned(task.id, requirements, self._view.info(task.node_id))
+            for task in tasks
         ]
         self._record_assignments(version, decisions)
         if any(isinstance(decision, Unplaced) for decision in decisions):
             self._pending.mark_unplaceable(version)
         return [decision for decision in decisions if not self._is_already_reported(decision)]
 
-    def _place(self, version: ServiceVersion, size: int, now_ns: int) -> list[Decision]:
-        """Place a version's next `size` tasks. If one finds no node, report all the rest too."""
+    def _place_batch(self, version: ServiceVersion, batch_size: int, now_ns: int) -> list[Decision]:
+        """Place the next `batch_size` tasks of a spec version.
+
+        If a task finds no node, all remaining tasks are reported as unplaced too.
+        """
         sample = self._pending.any_unassigned(version)
         if sample is None:
             return []
         requirements, view = self._get_requirements(sample), self._view
-        task_ids = self._pending.unassigned(version, size)
-        leaving = self._count_leaving(task_ids)
+        task_ids = self._pending.unassigned(version, batch_size)
+        leaving = self._count_tasks_being_replaced(task_ids)
         layout, service_nodes = view.layout(requirements), view.service_nodes(requirements, now_ns)
         if leaving:
             service_nodes = [
@@ -177,7 +183,7 @@ class Scheduler:
                 else entry
                 for entry in service_nodes
             ]
-        decisions = place(task_ids, requirements, layout, service_nodes, view.infos)
+        decisions = place_tasks(task_ids, requirements, layout, service_nodes, view.infos)
         self._record_assignments(version, decisions)
         last = decisions[-1]
         if isinstance(last, Unplaced):
@@ -189,7 +195,7 @@ class Scheduler:
             decisions += [Unplaced(task_id, last.reason) for task_id in rest]
         return decisions
 
-    def _count_leaving(self, task_ids: Sequence[str]) -> Counter[str]:
+    def _count_tasks_being_replaced(self, task_ids: Sequence[str]) -> Counter[str]:
         """Return the number of tasks on each node that will stop once these tasks run."""
         if len(task_ids) > _MAX_REPLACEMENTS:
             return Counter()
@@ -197,7 +203,7 @@ class Scheduler:
         return Counter(
             other.node_id
             for task in waiting
-            for other in self._slot_of(task)
+            for other in self._get_slot_tasks(task)
             if other.id != task.id
             and other.desired_state <= TaskState.COMPLETE
             and TaskState.PENDING < other.status.State <= TaskState.RUNNING
@@ -219,13 +225,13 @@ class Scheduler:
     def _get_requirements(self, task: Task) -> Requirements:
         """Return a task's requirements, which all tasks of a version share in memory."""
         if not task.service_id:
-            return requirements_of(task)
+            return build_requirements(task)
         version = (task.service_id, task.spec_version)
         requirements = self._requirements.get(version)
         if requirements is None:
             if len(self._requirements) >= _MAX_CACHED_SPECS:
                 self._requirements.clear()
-            requirements = self._requirements[version] = requirements_of(task)
+            requirements = self._requirements[version] = build_requirements(task)
         return requirements
 
     def _release(self, task_id: str) -> bool:

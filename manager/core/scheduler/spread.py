@@ -46,7 +46,7 @@ class DecisionTree:
         self._counts: dict[Path, int] = {}
         self._service_nodes: dict[Path, list[ServiceNode]] = {}
         for entry in service_nodes:
-            path = layout.path_of(entry.info)
+            path = layout.get_path(entry.info)
             if entry.info in layout:
                 self._service_nodes.setdefault(path, []).append(entry)
             for depth in range(len(path) + 1):
@@ -114,7 +114,7 @@ class _Leaf:
     """The nodes of one pool: nodes without tasks or failures of the service come first, by load."""
 
     __slots__ = (
-        "_has_limits",
+        "_has_dynamic_filters",
         "_heap",
         "_leaving",
         "_pipeline",
@@ -136,7 +136,7 @@ class _Leaf:
         self.tasks = tasks
         self._service_id = service_id
         self._pipeline = pipeline
-        self._has_limits = pipeline.has_limits
+        self._has_dynamic_filters = pipeline.has_dynamic_filters
         self._pool = pool
         self._popped: list[NodeInfo] = []
         self._service_nodes = {entry.info.order for entry in service_nodes}
@@ -154,7 +154,7 @@ class _Leaf:
         return self._pool.load
 
     def take(self) -> NodeInfo | None:
-        info = self._take_new() or self._take_service_node()
+        info = self._take_unused_node() or self._take_service_node()
         if info is not None:
             self.tasks += 1
             self._pool.active += 1
@@ -164,7 +164,7 @@ class _Leaf:
         self._pool.put_back(self._popped)
         self._popped = []
 
-    def _take_new(self) -> NodeInfo | None:
+    def _take_unused_node(self) -> NodeInfo | None:
         heap = self._pool.heap
         while heap:
             active, order, info = heap[0]
@@ -176,7 +176,7 @@ class _Leaf:
             if order in self._service_nodes:
                 continue
             self._service_nodes.add(order)
-            if not self._has_limits or self._pipeline.has_capacity(info):
+            if not self._has_dynamic_filters or self._pipeline.has_capacity(info):
                 heappush(self._heap, (0, 1, active + 1, order, info))
                 return info
         return None
@@ -188,7 +188,7 @@ class _Leaf:
             current = info.by_service.get(service_id, 0) - self._leaving.get(order, 0)
             if current != tasks or info.active != active:
                 heapreplace(heap, (failures, current, info.active, order, info))
-            elif self._has_limits and not self._pipeline.has_capacity(info):
+            elif self._has_dynamic_filters and not self._pipeline.has_capacity(info):
                 heappop(heap)
             else:
                 return info

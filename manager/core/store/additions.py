@@ -35,7 +35,7 @@ KINDS: Final[dict[str, int]] = {"revision": 2, "rollout": 2, "certificate": 3, "
 """Added kinds of objects and their schemas."""
 
 
-def schema_needed(
+def compute_required_schema(
     table: Table[Any],
     values: Mapping[str, Any],
     *,
@@ -44,5 +44,5 @@ def schema_needed(
 ) -> int:
     """Return the oldest schema that can hold these fields of an object."""
     added = fields.get(table.type, {})
-    own = (added.get(name, 1) for name in values)
-    return max(kinds.get(table.kind, 1), *own, version_needed([*values.values()], fields))
+    field_schemas = (added.get(name, 1) for name in values)
+    return max(kinds.get(table.kind, 1), *field_schemas, version_needed([*values.values()], fields))

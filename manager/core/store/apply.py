@@ -7,7 +7,7 @@ from typing import Any, TypeAlias
 from msgspec import Struct
 
 from manager.core.objects.meta import Meta, StoredObject
-from manager.core.store.codec import FieldCodec, FieldReader, codec_of
+from manager.core.store.codec import FieldCodec, FieldReader, get_codec
 from manager.core.store.command import Action, Command, ObjectChange
 from manager.core.store.draft import StoreDraft, TableDraft
 from manager.core.store.errors import UnreadableState
@@ -48,7 +48,7 @@ def apply(state: StoreState, command: Command, index: int, reader: FieldReader) 
     draft.schema = max(state.schema, command.schema)
     old_objects: OldObjects = {}
     for change in command.changes:
-        codec = codec_of(change.kind)
+        codec = get_codec(change.kind)
         table = draft.table(codec.table)
         old = _apply_change(table, codec, change, command, index, reader)
         old_objects.setdefault((change.kind, change.id), old)
@@ -66,7 +66,7 @@ def freeze(draft: StoreDraft, old_objects: OldObjects, index: int) -> ApplyResul
         for (kind, object_id), old in old_objects.items()
         if (
             event := _build_event(
-                kind, old, draft.table(codec_of(kind).table).get(object_id), index
+                kind, old, draft.table(get_codec(kind).table).get(object_id), index
             )
         )
     )

@@ -84,7 +84,7 @@ CODECS: Final[Mapping[str, FieldCodec]] = {
 }
 
 
-def codec_of(kind: str) -> FieldCodec:
+def get_codec(kind: str) -> FieldCodec:
     """Return the codec of a kind. Errors: UnreadableState if the kind is unknown."""
     codec = CODECS.get(kind)
     if codec is None:
@@ -116,7 +116,7 @@ class FieldWriter:
         size_bytes = 0
         for name, value in values.items():
             if name in table.shared:
-                positions[name] = self._position_of(value)
+                positions[name] = self._add_shared_value(value)
             else:
                 data = _ENCODER.encode(value)
                 own[name] = Raw(data)
@@ -135,7 +135,7 @@ class FieldWriter:
         del self.shared[count:]
         self._by_identity.clear()
 
-    def _position_of(self, value: Any) -> int:
+    def _add_shared_value(self, value: Any) -> int:
         cached = self._by_identity.get(id(value))
         if cached is not None:
             return cached[1]

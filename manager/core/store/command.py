@@ -15,7 +15,7 @@ from msgspec import Raw, Struct
 from msgspec.msgpack import Decoder, Encoder
 
 from manager.core.objects.meta import StoredObject
-from manager.core.store.additions import schema_needed
+from manager.core.store.additions import compute_required_schema
 from manager.core.store.codec import CODECS, FieldWriter
 from manager.core.store.errors import NeedsNewerManagers, NewerSchema, UnreadableState
 from manager.core.store.migrate import SCHEMA, migrate_fields, needs_migration
@@ -134,7 +134,7 @@ class CommandWriter:
             assert old is not None
             return ObjectChange(Action.REMOVE, table.kind, old.id, {}, {}), 0
         values = CODECS[table.kind].changes(old, new)
-        if self._schema < SCHEMA and schema_needed(table, values) > self._schema:
+        if self._schema < SCHEMA and compute_required_schema(table, values) > self._schema:
             raise NeedsNewerManagers(table.kind)
         own, shared_positions, size_bytes = self._writer.write(table, values)
         action = Action.CREATE if old is None else Action.UPDATE

@@ -106,21 +106,21 @@ class EntryBuilder:
         was_empty, limit_bytes = self.is_empty, self._limits.max_bytes
         old_objects: OldObjects = {}
         for table, old, new in self._transaction.changes():
-            wire = self._writer.add(table, old, new)
+            change = self._writer.add(table, old, new)
             if self._writer.size_bytes > limit_bytes:
                 size_bytes = self._writer.size_bytes
                 raise ChangeTooLarge(size_bytes, limit_bytes) if was_empty else EntryFull
             if new is not None:
-                self._read_back(table, old, new, wire)
-            old_objects[table.kind, wire.id] = old
+                self._read_back(table, old, new, change)
+            old_objects[table.kind, change.id] = old
         return old_objects
 
     def _read_back(
-        self, table: Table[Any], old: StoredObject | None, new: StoredObject, wire: WireChange
+        self, table: Table[Any], old: StoredObject | None, new: StoredObject, change: WireChange
     ) -> None:
         """Replace the written object by its decoded form, which all managers will have."""
         codec, meta = CODECS[table.kind], new.meta
         if old is not None:
             meta = Meta(meta.version_index, old.meta.created_ns, meta.updated_ns)
-        values = self._reader.read(codec, wire.own, wire.shared_positions, self._writer.shared)
+        values = self._reader.read(codec, change.own, change.shared_positions, self._writer.shared)
         self._draft.table(table).replace_equal(codec.build(old, new.id, meta, values))

@@ -76,7 +76,7 @@ class Rows(Generic[T]):
         """Return the object with this full id, or None."""
         return self._source.get(object_id)
 
-    def need(self, object_id: str) -> T:
+    def require(self, object_id: str) -> T:
         """Return the object with this full id. Errors: the kind's NotFound."""
         item = self._source.get(object_id)
         if item is None:
@@ -102,7 +102,7 @@ class Rows(Generic[T]):
         """Return the number of objects that `by` would return."""
         return len(self._ids(keys))
 
-    def prefixed(self, prefix: str) -> list[T]:
+    def find_by_prefix(self, prefix: str) -> list[T]:
         """Return the objects whose ids start with `prefix`."""
         if len(prefix) < ID_BUCKET_CHARACTERS:
             return [item for item in self if item.id.startswith(prefix)]
@@ -119,7 +119,7 @@ class Rows(Generic[T]):
             return [item]
         if "name" in self._table.indexes and (named := self.by(name=ref)):
             return named
-        return self.prefixed(ref) if ref else []
+        return self.find_by_prefix(ref) if ref else []
 
     def _ids(self, keys: dict[str, str]) -> Collection[str]:
         id_sets = [self._source.ids(name, self._key(name, key)) for name, key in keys.items()]
@@ -130,7 +130,7 @@ class Rows(Generic[T]):
         return [object_id for object_id in smallest if all(object_id in other for other in others)]
 
     def _key(self, name: str, key: str) -> str:
-        return key.lower() if self._table.indexes[name].is_folded else key
+        return key.lower() if self._table.indexes[name].ignores_case else key
 
 
 class _RowsAttribute(Generic[T]):

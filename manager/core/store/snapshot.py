@@ -15,7 +15,7 @@ from msgspec import Raw, Struct
 from msgspec.msgpack import Decoder, Encoder
 
 from manager.core.objects.meta import Meta, StoredObject
-from manager.core.store.codec import CODECS, FieldCodec, FieldReader, FieldWriter, codec_of
+from manager.core.store.codec import CODECS, FieldCodec, FieldReader, FieldWriter, get_codec
 from manager.core.store.command import decode_envelope
 from manager.core.store.draft import StoreDraft
 from manager.core.store.errors import UnreadableState
@@ -190,7 +190,7 @@ class _SnapshotLoader:
         return self._draft.freeze(version=self._header.version, sequence=self._header.sequence)
 
     def _add(self, chunk: RowChunk, schema: int) -> None:
-        codec = codec_of(chunk.kind)
+        codec = get_codec(chunk.kind)
         table = self._draft.table(TABLES[chunk.kind])
         for row in chunk.rows:
             own, shared_positions = self._fields(row, chunk, schema)

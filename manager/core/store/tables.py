@@ -53,12 +53,12 @@ class TableIndex(Generic[T]):
     """An index of a table; `keys` returns any number of keys for an object.
 
     `fields` are the fields that the keys depend on: the object is reindexed only if they change.
-    With `is_folded`, keys are compared case-insensitively, as Docker compares names.
+    With `ignores_case`, keys are compared case-insensitively, as Docker compares names.
     """
 
     keys: Callable[[T], Sequence[str]]
     fields: tuple[str, ...]
-    is_folded: bool = False
+    ignores_case: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +131,7 @@ def _name_index(get: Callable[[T], str], field_name: str) -> TableIndex[T]:
         name = get(item)
         return (name.lower(),) if name else ()
 
-    return TableIndex(keys, (field_name,), is_folded=True)
+    return TableIndex(keys, (field_name,), ignores_case=True)
 
 
 def _label_index(get: Callable[[T], Mapping[str, str]], field_name: str) -> TableIndex[T]:
@@ -224,7 +224,7 @@ SERVICES: Table[Service] = Table(
     Service,
     {
         **_SPEC_INDEXES,
-        "name": TableIndex(_service_names, ("spec", "is_removed"), is_folded=True),
+        "name": TableIndex(_service_names, ("spec", "is_removed"), ignores_case=True),
         "runtime": TableIndex(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
         "host": TableIndex(_hosts, ("spec", "is_removed")),
         "https_host": TableIndex(_https_hosts, ("spec", "is_removed")),

@@ -77,7 +77,7 @@ class EditableRows(Rows[T]):
         The item's version, or `version` if given, must match the stored version (compare-and-swap).
         Errors:  StaleVersion if the object has changed since; the kind's NotFound; NameConflict.
         """
-        old = self.need(item.id)
+        old = self.require(item.id)
         if (item.meta.version_index if version is None else version) != old.meta.version_index:
             raise StaleVersion
         self._check_name(item)
@@ -85,7 +85,7 @@ class EditableRows(Rows[T]):
 
     def remove(self, object_id: str) -> T:
         """Remove and return an object. Errors: the kind's NotFound."""
-        self.need(object_id)
+        self.require(object_id)
         old = self._draft.drop(object_id)
         self._journal.record(self._table, old, object_id)
         return old

@@ -54,7 +54,7 @@ class WatchFilter(Generic[T]):
             event.kind == self.table.kind
             and event.action in self.actions
             and (self.id is None or event.object.id == self.id)
-            and all(key in _keys(self.table, name, event) for name, key in self._folded())
+            and all(key in _keys(self.table, name, event) for name, key in self._normalized_keys())
             and (self.where is None or self.where(event.object))
         )
 
@@ -62,13 +62,13 @@ class WatchFilter(Generic[T]):
         """Return the key under which the watcher is registered; None if it watches a whole kind."""
         if self.id is not None:
             return (self.table.kind, "id", self.id)
-        for name, key in self._folded():
+        for name, key in self._normalized_keys():
             return (self.table.kind, name, key)
         return None
 
-    def _folded(self) -> Iterable[tuple[str, str]]:
+    def _normalized_keys(self) -> Iterable[tuple[str, str]]:
         for name, key in self.keys.items():
-            yield name, key.lower() if self.table.indexes[name].is_folded else key
+            yield name, key.lower() if self.table.indexes[name].ignores_case else key
 
 
 class Mailbox:

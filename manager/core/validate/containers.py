@@ -14,25 +14,25 @@ from api.types.containers import HealthConfig
 from manager.core.validate.mounts import check_mounts
 from manager.core.validate.names import quoted
 
-MIN_PROBE_NANOS = 10**6
-_HOST_NAME_BYTES = 64  # sethostname(2)
+MIN_HEALTH_DURATION_NS = 10**6
+_MAX_HOSTNAME_BYTES = 64  # sethostname(2)
 
 # Sample values for validating templates. They have the maximum length, so that `slice` succeeds.
-SAMPLE = TemplateContext(
+SAMPLE_CONTEXT = TemplateContext(
     service_id="serviceid".ljust(25, "0"),
     service_name="servicename",
     node_id="nodeid".ljust(25, "0"),
-    node_hostname="nodeHostname".ljust(_HOST_NAME_BYTES, "0"),
+    node_hostname="nodeHostname".ljust(_MAX_HOSTNAME_BYTES, "0"),
     node_os="linux",
     node_architecture="architecture",
     task_id="taskid".ljust(25, "0"),
-    task_name="taskname".ljust(_HOST_NAME_BYTES, "0"),
+    task_name="taskname".ljust(_MAX_HOSTNAME_BYTES, "0"),
     task_slot="1",
 )
 
 
 def check_container(
-    spec: ContainerSpec, context: TemplateContext = SAMPLE, budget: Budget | None = None
+    spec: ContainerSpec, context: TemplateContext = SAMPLE_CONTEXT, budget: Budget | None = None
 ) -> None:
     """Reject a container that no node could run. Errors: InvalidSpec."""
     try:
@@ -43,8 +43,8 @@ def check_container(
     for variable in expanded.Env:
         if not variable or variable.startswith("=") or "\0" in variable:
             raise InvalidSpec(f"ContainerSpec: invalid environment variable: {quoted(variable)}")
-    if "{{" not in spec.Hostname and len(spec.Hostname.encode()) > _HOST_NAME_BYTES:
-        raise InvalidSpec(f"ContainerSpec: Hostname is longer than {_HOST_NAME_BYTES} bytes")
+    if "{{" not in spec.Hostname and len(spec.Hostname.encode()) > _MAX_HOSTNAME_BYTES:
+        raise InvalidSpec(f"ContainerSpec: Hostname is longer than {_MAX_HOSTNAME_BYTES} bytes")
     check_mounts(expanded.Mounts)
     if spec.Healthcheck is not None:
         _check_health(spec.Healthcheck)
@@ -74,8 +74,8 @@ def check_image(image: str) -> None:
 
 def _check_health(health: HealthConfig) -> None:
     for name in ("Interval", "Timeout", "StartPeriod", "StartInterval"):
-        nanos = getattr(health, name)
-        if nanos is not UNSET and nanos != 0 and nanos < MIN_PROBE_NANOS:
+        duration_ns = getattr(health, name)
+        if duration_ns is not UNSET and duration_ns != 0 and duration_ns < MIN_HEALTH_DURATION_NS:
             raise InvalidSpec(f"ContainerSpec: {name} in HealthConfig cannot be less than 1ms")
     if health.Retries is not UNSET and health.Retries < 0:
         raise InvalidSpec("ContainerSpec: Retries in HealthConfig cannot be negative")

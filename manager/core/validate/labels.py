@@ -9,14 +9,14 @@ from api.labels import LabelScope, check_labels
 from api.types.services import ServiceSpec
 from manager.core import cron_schedule, dependencies
 from manager.core.ingress_labels import check_ingress_labels
-from manager.core.rollout.policy import policy_of, validate_labels
+from manager.core.rollout.policy import parse_rollout_policy, validate_labels
 from manager.gateway.core import stop_delay
 from manager.gateway.core.admission import check_http_labels, check_split_labels
 from manager.gateway.core.criteria import check_criteria_labels
 from manager.notifications.core import labels as notify_labels
 
 
-def _check_request_labels(spec: ServiceSpec) -> None:
+def _check_rollout_http_labels(spec: ServiceSpec) -> None:
     check_split_labels(spec)
     check_criteria_labels(spec)
 
@@ -24,11 +24,11 @@ def _check_request_labels(spec: ServiceSpec) -> None:
 # The loops tolerate invalid values of these labels, which an older release may have stored.
 _CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
     dependencies.LABEL: dependencies.check_dependencies,
-    cron_schedule.LABEL: cron_schedule.schedule_of,
+    cron_schedule.LABEL: cron_schedule.parse_schedule,
     stop_delay.LABEL: stop_delay.parse_stop_delay,
     notify_labels.ADDRESS: lambda spec: notify_labels.check_notify_labels(spec.Labels),
     "skep.http.": check_http_labels,
-    "skep.rollout.": _check_request_labels,
+    "skep.rollout.": _check_rollout_http_labels,
 }
 
 
@@ -43,7 +43,7 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
     warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, exempt)
     check_ingress_labels(spec)
     validate_labels(spec.Labels, *(old.Labels for old in stored))
-    policy_of(spec)
+    parse_rollout_policy(spec)
     for prefix, check in _CHECKS.items():
         try:
             check(spec)

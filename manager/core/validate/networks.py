@@ -10,16 +10,14 @@ from api.errors import Forbidden
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from api.types.objects import Driver
 from manager.core.allocator.node_local import PREDEFINED_LABEL
-from manager.core.allocator.vnis import LAST as LAST_VNI
-from manager.core.allocator.vnis import OPTION as VNI_OPTION
-from manager.core.allocator.vnis import parse_vnis
+from manager.core.allocator.vnis import LAST_VNI, VNI_OPTION, parse_vnis
 from manager.core.validate.names import check_dns_name
 from manager.core.validate.storable import check_storable
 
 INTERNAL_LABEL = "com.docker.swarm.internal"
 NODE_LOCAL_DRIVERS = frozenset(("bridge", "host", "ipvlan", "macvlan"))
 
-_MTU = "com.docker.network.driver.mtu"
+_MTU_OPTION = "com.docker.network.driver.mtu"
 _MIN_MTU, _MAX_MTU = 68, 65535
 
 _IPV4 = 4
@@ -48,7 +46,7 @@ def check_network_spec(spec: NetworkSpec) -> None:
     if spec.Ingress:
         _check_ingress(spec)
     if spec.IPAMOptions is not None:
-        _check_addresses(spec.IPAMOptions)
+        _check_ipam(spec.IPAMOptions)
         for config in spec.IPAMOptions.Configs:
             _check_usable(config)
     check_storable(spec)
@@ -67,7 +65,7 @@ def _check_driver(driver: Driver | None) -> None:
     if driver.Name.lower() != "overlay":
         raise InvalidSpec(f"plugin {driver.Name} not supported")
     _check_vnis(driver.Options.get(VNI_OPTION, ""))
-    _check_mtu(driver.Options.get(_MTU, ""))
+    _check_mtu(driver.Options.get(_MTU_OPTION, ""))
 
 
 def _check_vnis(text: str) -> None:
@@ -80,7 +78,7 @@ def _check_vnis(text: str) -> None:
 def _check_mtu(text: str) -> None:
     is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(_MAX_MTU))
     if text and not (is_number and _MIN_MTU <= int(text) <= _MAX_MTU):
-        raise InvalidSpec(f"invalid value {text!r} of the option {_MTU}")
+        raise InvalidSpec(f"invalid value {text!r} of the option {_MTU_OPTION}")
 
 
 def _check_ingress(spec: NetworkSpec) -> None:
@@ -90,7 +88,7 @@ def _check_ingress(spec: NetworkSpec) -> None:
         raise InvalidSpec("the ingress network cannot be internal")
 
 
-def _check_addresses(options: IPAMOptions) -> None:
+def _check_ipam(options: IPAMOptions) -> None:
     if options.Driver.Name.lower() not in ("", "default"):
         raise InvalidSpec(f"plugin {options.Driver.Name} not supported")
     for config in options.Configs:

@@ -13,7 +13,7 @@ from api.templates.swarm_functions import payload_functions
 from api.types.configs import ConfigSpec
 from api.types.objects import Driver
 from api.types.secrets import SecretSpec
-from manager.core.validate.containers import SAMPLE
+from manager.core.validate.containers import SAMPLE_CONTEXT
 from manager.core.validate.names import check_file_name
 from manager.core.validate.storable import check_storable
 
@@ -58,7 +58,7 @@ def _check_templating(driver: Driver | None, data: bytes) -> None:
     try:
         data.decode()
         with suppress(CallError):  # the call may succeed with a real task's values
-            render(TEMPLATE_NAME, data, SAMPLE.to_record(), functions, Budget())
+            render(TEMPLATE_NAME, data, SAMPLE_CONTEXT.to_record(), functions, Budget())
     except UnicodeDecodeError as error:
         raise InvalidSpec("a payload that is not text cannot be a template") from error
     except TemplateError as error:

@@ -11,7 +11,7 @@ from api.data_root import data_root_hint
 from api.errors import InvalidArgument
 from api.templates.limits import Budget
 from api.types.services import FailureAction, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder
-from manager.core.validate.containers import SAMPLE
+from manager.core.validate.containers import SAMPLE_CONTEXT
 from manager.core.validate.endpoints import check_endpoint_spec
 from manager.core.validate.labels import check_service_labels
 from manager.core.validate.names import check_dns_name
@@ -30,8 +30,8 @@ def check_service_spec(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) ->
     """
     check_dns_name(spec.Name)
     check_storable(spec)  # before any parser reads it
-    context = replace(SAMPLE, service_name=spec.Name, service_labels=spec.Labels)
-    is_stored = any(_templates_of(old) == _templates_of(spec) for old in stored)
+    context = replace(SAMPLE_CONTEXT, service_name=spec.Name, service_labels=spec.Labels)
+    is_stored = any(_get_templated_fields(old) == _get_templated_fields(spec) for old in stored)
     check_task_spec(spec.TaskTemplate, context, Budget(is_stored=is_stored))
     _check_mode(spec.Mode)
     if spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None:
@@ -52,7 +52,7 @@ def _mount_warnings(spec: ServiceSpec) -> list[str]:
     return [hint for hint in hints if hint]
 
 
-def _templates_of(spec: ServiceSpec) -> object:
+def _get_templated_fields(spec: ServiceSpec) -> object:
     container = spec.TaskTemplate.ContainerSpec
     return container and (container.Hostname, container.Env, container.Mounts)
 

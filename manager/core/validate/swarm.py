@@ -9,12 +9,12 @@ from api.addresses import parse_cidr
 from api.cluster_errors import InvalidSpec
 from api.errors import InvalidArgument
 from api.types.swarm import CAConfig, SwarmSpec
-from manager.core.network_keys import check_rotation
+from manager.core.network_keys import check_rotation_label
 from manager.core.validate.names import quoted
 from manager.core.validate.storable import check_storable
 
 SWARM_NAME = "default"
-MIN_CERT_EXPIRY_NANOS = 3600 * 10**9
+MIN_CERT_EXPIRY_NS = 3600 * 10**9
 MAX_SUBNET_SIZE = 29
 DEFAULT_SUBNET_SIZE = 24
 DATA_PATH_PORTS = range(1024, 49152)
@@ -30,12 +30,12 @@ def check_swarm_spec(spec: SwarmSpec) -> None:
     if election < 0 or heartbeat < 0 or (election and heartbeat and election <= heartbeat):
         raise InvalidSpec("ElectionTick must be greater than HeartbeatTick, and both positive")
     _check_ca_config(spec.CAConfig)
-    check_rotation(spec)
+    check_rotation_label(spec)
     check_storable(spec)
 
 
 def _check_ca_config(config: CAConfig) -> None:
-    if config.NodeCertExpiry and config.NodeCertExpiry < MIN_CERT_EXPIRY_NANOS:
+    if config.NodeCertExpiry and config.NodeCertExpiry < MIN_CERT_EXPIRY_NS:
         raise InvalidSpec("minimum certificate expiry time is: 1h0m0s")
     for external in config.ExternalCAs:
         if external.Protocol not in ("", "cfssl"):

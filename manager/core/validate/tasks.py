@@ -9,7 +9,7 @@ from api.templates.limits import Budget
 from api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec
 from manager.core.scheduler.constraint import parse_constraints
 from manager.core.scheduler.requirements import PREFERENCE_LIMIT
-from manager.core.validate.containers import SAMPLE, check_container
+from manager.core.validate.containers import SAMPLE_CONTEXT, check_container
 from manager.core.validate.names import quoted
 from manager.core.validate.references import check_references
 from manager.core.validate.resources import check_resources
@@ -18,7 +18,7 @@ _CONSTRAINT_LIMIT = 5000
 
 
 def check_task_spec(
-    spec: TaskSpec, context: TemplateContext = SAMPLE, budget: Budget | None = None
+    spec: TaskSpec, context: TemplateContext = SAMPLE_CONTEXT, budget: Budget | None = None
 ) -> None:
     """Reject tasks that could never run. Errors: InvalidArgument, Unimplemented."""
     check_resources(spec.Resources)

@@ -8,7 +8,7 @@ from api.errors import Conflict
 from api.types.gateway import HTTP_PORT, HTTPS_PORT
 from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL
-from manager.core.allocator.vips import attachments_of, is_on_ingress
+from manager.core.allocator.vips import get_network_attachments, is_on_ingress
 from manager.core.ingress_labels import health_ports
 from manager.core.objects.service import Service
 from manager.core.rollout.changes import active_rollout, stable_service
@@ -48,7 +48,7 @@ def check_http_labels(spec: ServiceSpec) -> None:
     if settings is None:
         return
     parse_certificate_label(spec.Labels)
-    if any(config.Target in NODE_LOCAL for config in attachments_of(spec)):
+    if any(config.Target in NODE_LOCAL for config in get_network_attachments(spec)):
         raise label_error(PORT, "the gateway reaches tasks on overlay networks only")
 
 
@@ -96,7 +96,9 @@ def _check_host_network(
     previous_spec: ServiceSpec, stable: ServiceSpec, canary: ServiceSpec
 ) -> None:
     """Reject host names if a rollout's stable and canary tasks have no network in common."""
-    if not attachments_of(stable) and (attachments_of(canary) or not is_on_ingress(previous_spec)):
+    if not get_network_attachments(stable) and (
+        get_network_attachments(canary) or not is_on_ingress(previous_spec)
+    ):
         raise label_error(
             HOST,
             "the old tasks of a canary or blue-green rollout would not be on the network over "

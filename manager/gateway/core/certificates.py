@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from api.engineless import has_engine
 from api.types.gateway import HostCertificate, HttpRoute
 from api.types.services import ServiceSpec
-from manager.core.content_names import name_in_references
+from manager.core.content_names import get_original_name
 from manager.core.dispatcher.node_status import is_live
 from manager.core.objects.certificate import (
     ACCOUNT_ID,
@@ -167,7 +167,7 @@ def may_refer_to(settings: CertificateSettings, secret: Secret) -> bool:
     Names are compared by suffix, because a stack prefixes the names of its secrets.
     """
     suffixes = tuple(name.lower() for name in settings.secrets)
-    return any(n.lower().endswith(suffixes) for n in (secret.spec.Name, name_in_references(secret)))
+    return any(n.lower().endswith(suffixes) for n in (secret.spec.Name, get_original_name(secret)))
 
 
 def _iter_certificate_settings(

@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 from api.types.gateway import RequestCount, Side
 from api.types.rollouts import RolloutCheck, RolloutSide
 from manager.core.objects.rollout import Rollout
-from manager.core.rollout.connections import CONNECTIONS, ConnectionReports, ConnectionTally
-from manager.core.rollout.history import result_of
+from manager.core.rollout.connections import CONNECTIONS, ConnectionReports, ConnectionTotals
+from manager.core.rollout.history import find_result
 from manager.core.rollout.machine import Verdict, needs_smoke_test
-from manager.core.rollout.outcomes import result_names, smoke_result
+from manager.core.rollout.outcomes import build_smoke_result, result_names
 from manager.core.rollout.results import CheckResult, CheckResultCache, CheckState
 from manager.core.store.query import View
 from manager.gateway.core.analyzer import RequestAnalyzer
@@ -53,7 +53,7 @@ class RolloutMonitor:
         analyzer = self.reports.analyzers.get(key)
         if (
             analyzer is None
-            and key not in self.connections.tallies
+            and key not in self.connections.totals
             and not self.check_results.results(rollout)
         ):
             return RolloutMetrics([], [])
@@ -62,14 +62,14 @@ class RolloutMonitor:
     def forget(self, rollout: Rollout) -> None:
         """Free the counters of a rollout that has ended."""
         self.reports.analyzers.pop((rollout.id, rollout.canary), None)
-        self.connections.tallies.pop((rollout.id, rollout.canary), None)
+        self.connections.totals.pop((rollout.id, rollout.canary), None)
         for result in self.check_results.results(rollout):
             self.check_results.discard(rollout, result.name)
 
     def _build_metrics(self, rollout: Rollout, analyzer: RequestAnalyzer | None) -> RolloutMetrics:
         results = {result.name: result for result in _iter_placeholder_results(rollout)}
         results |= {result.name: result for result in self.check_results.results(rollout)}
-        connection_counts = self.connections.tallies.get((rollout.id, rollout.canary))
+        connection_counts = self.connections.totals.get((rollout.id, rollout.canary))
         if analyzer is None:
             sides = (
                 [] if connection_counts is None else _build_connection_metrics(connection_counts)
@@ -97,7 +97,7 @@ def get_rollout_metrics(
 
     `monitor` is None on a follower, which has no live metrics.
     """
-    result = result_of(rollout)
+    result = find_result(rollout)
     if result is not None and (result.Sides or result.Checks):
         return RolloutMetrics(result.Sides, result.Checks)
     return RolloutMetrics([], []) if monitor is None else monitor.measure(view, rollout)
@@ -112,7 +112,7 @@ def _iter_placeholder_results(rollout: Rollout) -> Iterator[CheckResult]:
     if needs_smoke_test(rollout):
         names.append("smoke")
     elif analysis.smoke:
-        yield smoke_result(analysis.smoke, Verdict())
+        yield build_smoke_result(analysis.smoke, Verdict())
     for name in names:
         yield CheckResult(name=name, state=CheckState.PENDING, message="has not run yet")
 
@@ -155,7 +155,7 @@ def _build_side_metrics(
     )
 
 
-def _build_connection_metrics(counts: ConnectionTally) -> list[RolloutSide]:
+def _build_connection_metrics(counts: ConnectionTotals) -> list[RolloutSide]:
     """Return the TCP connection metrics of the stable and the canary tasks."""
     stable_share, canary_share = _compute_percentages(counts.step_stable, counts.step_canary)
     return [

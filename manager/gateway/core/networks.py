@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from api.types.cluster_networks import PublishMode
 from api.types.services import ServiceSpec
-from manager.core.allocator.vips import networks_of
+from manager.core.allocator.vips import list_service_networks
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -39,12 +39,12 @@ def select_host_route_network(view: View, service: Service, ingress_id: str) -> 
     Prefers a network of the service that its previous spec also has, so that both old and new tasks
     are reachable during an update. Falls back to the ingress network.
     """
-    current = networks_of(service.spec, "")
+    current = list_service_networks(service.spec, "")
     rollout = active_rollout(view, service.id)
     previous_spec = (
         service.previous_spec if rollout is None else stable_service(view, service, rollout).spec
     )
-    previous = current if previous_spec is None else networks_of(previous_spec, "")
+    previous = current if previous_spec is None else list_service_networks(previous_spec, "")
     return min(
         current, key=lambda network_id: (network_id not in previous, network_id), default=ingress_id
     )

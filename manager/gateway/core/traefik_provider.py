@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from api.types.gateway import RequestField, Split
-from manager.core.allocator.vips import networks_of
+from manager.core.allocator.vips import list_service_networks
 from manager.core.dispatcher.network_members import is_target_of
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -92,7 +92,9 @@ def _add_service(http: Document, view: View, service: Service, default_network: 
 
 def _choose_network(view: View, service: Service, name: str) -> str:
     """Return the id of the service's network `name`. Like Traefik, fall back to the first."""
-    networks = [view.networks.get(network_id) for network_id in networks_of(service.spec, "")]
+    networks = [
+        view.networks.get(network_id) for network_id in list_service_networks(service.spec, "")
+    ]
     names = {network.spec.Name: network.id for network in networks if network is not None}
     return names.get(name) or next(iter(names.values()), "")
 

@@ -10,15 +10,19 @@ from api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability
 from api.types.services import ServiceSpec
-from manager.core.allocator.vips import attachments_of, is_on_ingress, networks_of
+from manager.core.allocator.vips import (
+    get_network_attachments,
+    is_on_ingress,
+    list_service_networks,
+)
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.orchestrator.defaults import update_policy
-from manager.core.orchestrator.replicated import replicas_of
+from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout
-from manager.core.rollout.policy import Strategy, policy_of
+from manager.core.rollout.policy import Strategy, parse_rollout_policy
 from manager.core.store.transaction import Transaction
 from manager.gateway.core import split
 from manager.gateway.core.labels import PORT, http_settings
@@ -60,14 +64,14 @@ def iter_canary_weight_warnings(
 
 def iter_outage_warnings(previous: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:
     """Yield a warning if a rolling update of an HTTP service stops all its tasks at once."""
-    if spec.Mode.Replicated is None or not replicas_of(spec) or not replicas_of(previous):
+    if spec.Mode.Replicated is None or not get_replicas(spec) or not get_replicas(previous):
         return
-    if policy_of(spec).strategy is not Strategy.ROLLING:
+    if parse_rollout_policy(spec).strategy is not Strategy.ROLLING:
         return
     is_http = PORT in spec.Labels or traefik_labels(spec.Labels) is not None
     is_replacing = previous.TaskTemplate != spec.TaskTemplate
     policy = update_policy(spec, is_rollback=False)
-    replaces_all = not 0 < policy.parallelism < replicas_of(spec)
+    replaces_all = not 0 < policy.parallelism < get_replicas(spec)
     if is_http and is_replacing and replaces_all and not policy.is_start_first:
         yield (
             "requests will fail, because this update stops all tasks before it starts new ones: "
@@ -108,7 +112,7 @@ def _iter_client_warnings(spec: ServiceSpec, traefik: TraefikLabels | None) -> I
         )
     elif traefik is not None and not has_gateway:
         yield f"Traefik keeps its connections, and may never reach the new tasks: add {port_hint}"
-    elif not has_gateway and (networks_of(spec, "") or is_on_ingress(spec)):
+    elif not has_gateway and (list_service_networks(spec, "") or is_on_ingress(spec)):
         yield (
             f"the share counts connections; for HTTP and gRPC, {port_hint} makes it count requests"
         )
@@ -128,7 +132,7 @@ def _iter_host_port_warnings(
         port and (port, protocol) in _list_host_ports(stable) for port, protocol in ports
     )
     node_count = sum(is_up(n) and n.spec.Availability != NodeAvailability.DRAIN for n in tx.nodes)
-    required_nodes = 2 * replicas_of(spec)
+    required_nodes = 2 * get_replicas(spec)
     if has_port_conflict and node_count < required_nodes:
         yield (
             f"the rollout cannot reach 100 %: with mode=host, its old and new tasks need "
@@ -185,8 +189,10 @@ def _node_name(node: Node) -> str:
 
 def _find_dnsrr_clients(tx: Transaction, service: Service) -> list[str]:
     """Return the services on a shared network whose spec or configs mention `tasks.<service>`."""
-    networks = set(networks_of(service.spec, ""))
-    aliases = (alias for network in attachments_of(service.spec) for alias in network.Aliases)
+    networks = set(list_service_networks(service.spec, ""))
+    aliases = (
+        alias for network in get_network_attachments(service.spec) for alias in network.Aliases
+    )
     names = "|".join(map(re.escape, {service.spec.Name, *aliases}))
     pattern = re.compile(rf"tasks\.(?:{names})(?![\w-])".encode())
     in_config: dict[str, bool] = {}
@@ -202,7 +208,7 @@ def _find_dnsrr_clients(tx: Transaction, service: Service) -> list[str]:
         container = other.spec.TaskTemplate.ContainerSpec
         if other.id == service.id or other.is_removed or container is None:
             continue
-        if networks.isdisjoint(networks_of(other.spec, "")):
+        if networks.isdisjoint(list_service_networks(other.spec, "")):
             continue
         texts = [*container.Command, *container.Args, *container.Env, *other.spec.Labels.values()]
         if pattern.search("\n".join(texts).encode()) or any(

@@ -10,7 +10,7 @@ from msgspec import to_builtins
 from api.types.rollouts import RolloutResult, RolloutSide
 from manager.core.objects.rollout import Notification, RolloutState
 from manager.core.objects.service import Service
-from manager.core.rollout.reasons import to_line
+from manager.core.rollout.reasons import sanitize_line
 from manager.notifications.core.labels import Format
 from process.times import to_api_time
 
@@ -74,7 +74,7 @@ def _describe_side(side: RolloutSide) -> str:
 
 
 def _describe(name: str, notification: Notification) -> str:
-    image = to_line(notification.canary_image.partition("@")[0])
+    image = sanitize_line(notification.canary_image.partition("@")[0])
     text = f"{name}: rollout of {image} (revision {notification.canary})"
     step = f"step {notification.step}/{notification.steps}"
     if notification.state is RolloutState.COMPLETED:

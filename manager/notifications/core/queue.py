@@ -13,7 +13,7 @@ from manager.core.objects.rollout import Notification, Rollout
 from manager.core.objects.service import Service
 from manager.core.revisions import revisions_of
 from manager.core.rollout.events import has_progressed
-from manager.core.rollout.reasons import is_halted, to_line
+from manager.core.rollout.reasons import is_halted, sanitize_line
 from manager.core.store.additions import FIELDS
 from manager.core.store.transaction import Transaction
 from manager.notifications.core.labels import find_webhook_labels
@@ -48,7 +48,9 @@ def finish_notification(tx: Transaction, service_id: str, sent: Notification, er
         return
     queue = [queued for queued in rollout.notifications if queued != sent]
     error = (
-        to_line(f"{_describe(sent)} was not delivered: {error}") if error else rollout.notify_error
+        sanitize_line(f"{_describe(sent)} was not delivered: {error}")
+        if error
+        else rollout.notify_error
     )
     tx.rollouts.update(replace(rollout, notifications=queue, notify_error=error))
 

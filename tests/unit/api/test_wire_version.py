@@ -10,7 +10,7 @@ from api.types.tasks import TaskSpec, TaskState
 from api.wire_version import required_version, supported_version, version_plugins
 from manager.cluster.nodes import render
 from manager.core.dispatcher.assign import NodeAssignments
-from manager.core.orchestrator.enforcer import AGENT_TOO_OLD, enforce
+from manager.core.orchestrator.enforcer import AGENT_TOO_OLD, enforce_constraints
 from manager.core.store.draft import StoreDraft
 from manager.core.store.query import View
 from manager.core.store.state import empty_state
@@ -67,7 +67,8 @@ def test_downgraded_node_loses_unsupported_tasks() -> None:
     ]
 
     assert [("new.1", AGENT_TOO_OLD)] == [
-        (eviction.task_id, eviction.reason) for eviction in enforce(OLD, running, lambda _: None)
+        (eviction.task_id, eviction.reason)
+        for eviction in enforce_constraints(OLD, running, lambda _: None)
     ]
 
 
@@ -81,7 +82,7 @@ def test_assignments_omit_unsupported_tasks() -> None:
     view = View(draft.freeze(version=1, sequence=1))
 
     def assigned_ids(version: int) -> list[str]:
-        return [task.ID for task in NodeAssignments("old", version).all(view).items]
+        return [task.ID for task in NodeAssignments("old", version).compute_complete(view).items]
 
     assert (["plain.1"], ["new.1", "plain.1"]) == (assigned_ids(1), assigned_ids(2))
 

@@ -36,7 +36,7 @@ from manager.cluster.services.rollout import control_rollout, retry_rollout
 from manager.cluster.services.update import roll_back_service, update_service, with_new_spec
 from manager.core.objects.network import Network
 from manager.core.objects.rollout import RolloutState
-from manager.core.rollout.changes import change_service
+from manager.core.rollout.changes import record_service_change
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.traffic import compute_target_weights
 from manager.core.store.transaction import Transaction
@@ -57,7 +57,7 @@ def secret_values(cluster: ServiceCluster, service_id: str) -> list[bytes]:
     """Return the secret values of the running tasks."""
     secrets = cluster.store.view().secrets
     return [
-        secrets.need(reference.SecretID).spec.Data
+        secrets.require(reference.SecretID).spec.Data
         for task in cluster.running(service_id)
         for reference in task.spec.ContainerSpec.Secrets
     ]
@@ -87,7 +87,7 @@ async def test_unchanged_content_creates_no_version() -> None:
         again = await rotate_secret_or_config(env, SECRET, "key", b"old", "", {"a": "b"})
 
         assert (secret.ID, []) == (again.ID, again.Services)
-        assert {"a": "b"} == cluster.store.view().secrets.need(secret.ID).spec.Labels
+        assert {"a": "b"} == cluster.store.view().secrets.require(secret.ID).spec.Labels
 
 
 CANARY = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "0:pause,100"}
@@ -119,7 +119,7 @@ async def roll_back(cluster: ServiceCluster, service_id: str) -> list[str] | Non
 
 async def wait_for_pause(cluster: ServiceCluster, service_id: str) -> None:
     await cluster.settle(
-        lambda: cluster.store.view().rollouts.need(service_id).state is RolloutState.PAUSED
+        lambda: cluster.store.view().rollouts.require(service_id).state is RolloutState.PAUSED
     )
 
 
@@ -165,7 +165,7 @@ async def test_new_labels_do_not_detach_an_older_version() -> None:
         service_id = await start(cluster)
         old_id = cluster.store.view().secrets.find(name="key").id
         await rotate(cluster, b"two")
-        old = cluster.store.view().secrets.need(old_id)
+        old = cluster.store.view().secrets.require(old_id)
 
         labelled = SecretSpec(Name=old.spec.Name, Labels={"a": "b"})
         await update_object(cluster.cluster.env, SECRET, old_id, old.meta.version_index, labelled)
@@ -179,7 +179,7 @@ async def test_rotation_during_a_canary_reaches_both_sides_and_survives_the_abor
         service_id = await start(cluster, Labels=CANARY, Mode=replicas(2))
         await change_container(cluster, service_id, Image="b")
         await wait_for_pause(cluster, service_id)
-        before = cluster.store.view().rollouts.need(service_id)
+        before = cluster.store.view().rollouts.require(service_id)
 
         await rotate(cluster, b"two")
         running = cluster.running(service_id)
@@ -187,7 +187,7 @@ async def test_rotation_during_a_canary_reaches_both_sides_and_survives_the_abor
         await wait_for_tasks(cluster, service_id, {("a", b"two"): 2, ("b", b"two"): 1})
 
         assert {task.spec.ContainerSpec.Image for task in running if weights[task.id]} == {"a"}
-        assert cluster.store.view().rollouts.need(service_id) == before
+        assert cluster.store.view().rollouts.require(service_id) == before
         await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
         await wait_for_tasks(cluster, service_id, {("a", b"two"): 2})
 
@@ -285,8 +285,8 @@ async def test_stable_side_keeps_its_secret_network_and_port() -> None:
 
         def start_rollout(tx: Transaction) -> None:
             """Start it as release 0.2.0 did: an update may no longer remove ports in a rollout."""
-            before = tx.services.need(service_id)
-            change_service(
+            before = tx.services.require(service_id)
+            record_service_change(
                 tx, before, tx.services.update(with_new_spec(before, bare, tx.now_ns)), ""
             )
 

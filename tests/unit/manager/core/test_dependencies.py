@@ -12,7 +12,7 @@ from manager.core.dependencies import (
     Condition,
     Dependency,
     check_dependencies,
-    dependencies_of,
+    parse_dependencies,
     uses_new_syntax,
 )
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
@@ -92,7 +92,7 @@ def test_alternative_label_spellings_are_accepted(text: str, is_new: bool) -> No
 
     check_dependencies(service_spec)
 
-    assert dependencies_of(service_spec) == [
+    assert parse_dependencies(service_spec) == [
         Dependency("db", Condition.HEALTHY),
         Dependency("migrate", Condition.COMPLETE),
     ]

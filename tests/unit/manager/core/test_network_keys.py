@@ -11,10 +11,10 @@ from api.types.swarm import SwarmSpec
 from manager.core.network_keys import (
     NEVER_NS,
     ROTATION_LABEL,
-    check_rotation,
-    due_ns,
+    check_rotation_label,
+    compute_next_rotation_ns,
+    get_keyring,
     is_encrypted,
-    keys_of,
     rotate_keys,
 )
 from manager.core.objects.cluster import Cluster
@@ -30,7 +30,7 @@ def secrets(first: int) -> list[bytes]:
 
 def clocks(cluster: Cluster) -> list[int]:
     """Return the clocks of a cluster's keys."""
-    return [key.clock for key in keys_of(cluster)]
+    return [key.clock for key in get_keyring(cluster)]
 
 
 def spec_with_rotation(text: str) -> SwarmSpec:
@@ -42,8 +42,8 @@ def test_keys_are_removed_without_encrypted_networks() -> None:
     empty = Cluster(id="c")
     with_keys = rotate_keys(empty, 5, secrets(1), is_needed=True)
 
-    assert due_ns(empty, is_needed=False) == NEVER_NS
-    assert due_ns(with_keys, is_needed=False) == 0
+    assert compute_next_rotation_ns(empty, is_needed=False) == NEVER_NS
+    assert compute_next_rotation_ns(with_keys, is_needed=False) == 0
     assert clocks(rotate_keys(with_keys, 6, secrets(4), is_needed=False)) == []
 
 
@@ -53,9 +53,9 @@ def test_first_encrypted_network_creates_three_keys() -> None:
 
     with_keys = rotate_keys(cluster, 5, secrets(1), is_needed=True)
 
-    assert due_ns(cluster, is_needed=True) == 0
+    assert compute_next_rotation_ns(cluster, is_needed=True) == 0
     assert clocks(with_keys) == [3, 2, 1]
-    assert len({key.key for key in keys_of(with_keys)}) == 3
+    assert len({key.key for key in get_keyring(with_keys)}) == 3
 
 
 def test_rotation_adds_one_key_and_drops_the_oldest() -> None:
@@ -64,18 +64,18 @@ def test_rotation_adds_one_key_and_drops_the_oldest() -> None:
 
     rotated = rotate_keys(with_keys, 12 * HOUR_NS, secrets(7), is_needed=True)
 
-    assert due_ns(with_keys, is_needed=True) == 5 + 12 * HOUR_NS
+    assert compute_next_rotation_ns(with_keys, is_needed=True) == 5 + 12 * HOUR_NS
     assert clocks(rotated) == [4, 3, 2]
-    assert keys_of(rotated)[1:] == keys_of(with_keys)[:2]
-    assert due_ns(rotated, is_needed=True) == 24 * HOUR_NS
+    assert get_keyring(rotated)[1:] == get_keyring(with_keys)[:2]
+    assert compute_next_rotation_ns(rotated, is_needed=True) == 24 * HOUR_NS
 
 
 def test_worn_keys_rotate_early() -> None:
     """The rotation still waits until all nodes can have the next key."""
     with_keys = rotate_keys(Cluster(id="c"), 5, secrets(1), is_needed=True)
 
-    assert due_ns(with_keys, is_needed=True, is_overused=True) == 5 + 60 * 10**9
-    assert due_ns(Cluster(id="c"), is_needed=False, is_overused=True) == NEVER_NS
+    assert compute_next_rotation_ns(with_keys, is_needed=True, is_overused=True) == 5 + 60 * 10**9
+    assert compute_next_rotation_ns(Cluster(id="c"), is_needed=False, is_overused=True) == NEVER_NS
 
 
 def test_key_clock_is_never_reused_after_keys_were_removed() -> None:
@@ -90,11 +90,11 @@ def test_rotation_interval_comes_from_a_swarm_label() -> None:
     cluster = Cluster(id="c", spec=spec_with_rotation("90s"))
     with_keys = rotate_keys(cluster, 0, secrets(1), is_needed=True)
 
-    assert due_ns(with_keys, is_needed=True) == 90 * 10**9
-    check_rotation(spec_with_rotation("6h"))
+    assert compute_next_rotation_ns(with_keys, is_needed=True) == 90 * 10**9
+    check_rotation_label(spec_with_rotation("6h"))
     for text in ("1s", "often", "-5m", "²h", "9999999h", "5"):
         with pytest.raises(InvalidSpec, match=ROTATION_LABEL):
-            check_rotation(spec_with_rotation(text))
+            check_rotation_label(spec_with_rotation(text))
 
 
 def test_repr_hides_keys() -> None:

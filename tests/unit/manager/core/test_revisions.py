@@ -23,7 +23,7 @@ def images(state: StoreState) -> list[str]:
 
 
 def update(tx: Transaction, image: str, **spec) -> None:
-    before = tx.services.need("s1")
+    before = tx.services.require("s1")
     template = TaskSpec(ContainerSpec=ContainerSpec(Image=image))
     changed = replace(before.spec, TaskTemplate=template, **spec)
     version = before.spec_version + 1

@@ -13,7 +13,7 @@ from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from manager.core.objects.rollout import Rollout, RolloutState, Step
 from manager.core.objects.task import Task
-from manager.core.rollout.checks import with_tasks
+from manager.core.rollout.checks import substitute_task_names
 from manager.core.rollout.machine import (
     InvalidTransition,
     RolloutCommand,
@@ -22,8 +22,8 @@ from manager.core.rollout.machine import (
     apply_command,
     desired_canaries,
 )
-from manager.core.rollout.policy import FULL_SET, policy_of, validate_labels
-from manager.core.rollout.weights import side_weights
+from manager.core.rollout.policy import FULL_SET, parse_rollout_policy, validate_labels
+from manager.core.rollout.weights import compute_side_weights
 
 S = RolloutState
 SECOND = 10**9
@@ -32,7 +32,7 @@ SECOND = 10**9
 def policy(**labels: str):
     prefixed = {f"skep.rollout.{key.replace('_', '-')}": text for key, text in labels.items()}
     validate_labels(prefixed, {})
-    return policy_of(ServiceSpec(Name="web", Labels=prefixed))
+    return parse_rollout_policy(ServiceSpec(Name="web", Labels=prefixed))
 
 
 def test_steps_are_shares_with_a_time_or_a_gate() -> None:
@@ -70,7 +70,7 @@ def test_invalid_label_is_rejected_by_name(labels: dict[str, str], message: str)
 @given(share=st.integers(1, 99), canaries=st.integers(1, 40), stables=st.integers(1, 100))
 def test_weights_give_each_side_its_share(share: int, canaries: int, stables: int) -> None:
     """The error is within a percentage point, and the weights fit the nodes' tables."""
-    new, old = side_weights(share, canaries, stables)
+    new, old = compute_side_weights(share, canaries, stables)
     total = new * canaries + old * stables
 
     assert abs(100 * new * canaries - share * total) <= total
@@ -84,7 +84,7 @@ def test_weights_give_each_side_its_share(share: int, canaries: int, stables: in
 def test_only_side_with_tasks_or_share_gets_all_traffic(
     arguments: tuple[int, int, int], expected: tuple[int, int]
 ) -> None:
-    assert expected == side_weights(*arguments)
+    assert expected == compute_side_weights(*arguments)
 
 
 STEPS = [Step(10, 60 * SECOND), Step(50), Step(100)]
@@ -151,6 +151,6 @@ def test_share_rises_only_when_enough_canaries_are_ready(
 def test_placeholder_of_an_empty_side_matches_no_task() -> None:
     task = Task(id="t1", service_name="web", slot=2)
 
-    assert 'a{t=~"web[.]2[.]t1"} - a{t=~"[.]"}' == with_tasks(
+    assert 'a{t=~"web[.]2[.]t1"} - a{t=~"[.]"}' == substitute_task_names(
         'a{t=~"$canary"} - a{t=~"$stable"}', [task], []
     )

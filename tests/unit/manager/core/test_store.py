@@ -73,7 +73,7 @@ class StoreModel(RuleBasedStateMachine):
     @rule(object_id=IDS, state=STATES, node_id=st.sampled_from(["", "n1", "n2"]))
     def update_task(self, object_id: str, state: TaskState, node_id: str) -> None:
         def change(tx: Transaction) -> None:
-            stored = tx.tasks.need(object_id)
+            stored = tx.tasks.require(object_id)
             tx.tasks.update(replace(stored, desired_state=state, node_id=node_id))
 
         if (old := self.pending.get(("task", object_id))) is not None:
@@ -83,7 +83,7 @@ class StoreModel(RuleBasedStateMachine):
     @rule(object_id=IDS, service_id=IDS, slot=st.integers(0, 3))
     def adopt_task(self, object_id: str, service_id: str, slot: int) -> None:
         def change(tx: Transaction) -> None:
-            tx.tasks.update(replace(tx.tasks.need(object_id), service_id=service_id, slot=slot))
+            tx.tasks.update(replace(tx.tasks.require(object_id), service_id=service_id, slot=slot))
 
         if (old := self.pending.get(("task", object_id))) is not None:
             self.builder.run(change)

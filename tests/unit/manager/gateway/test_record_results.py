@@ -146,7 +146,7 @@ async def test_no_result_is_stored_while_a_manager_is_older(
         service_id = await test_rollouts.start_rollout(cluster, strategy="blue-green", bake="1s")
 
         await cluster.settle(lambda: rollout(cluster, service_id).is_over)
-        await cluster.settle(lambda: not cluster.sessions.connections.tallies)
+        await cluster.settle(lambda: not cluster.sessions.connections.totals)
 
         assert (cluster.store.view().schema, stored_results(cluster)) == (2, [])
 
@@ -158,7 +158,7 @@ async def test_removed_service_leaves_no_counts() -> None:
         await remove_service(cluster.cluster.env, service_id)
 
         await cluster.settle(lambda: not cluster.reports.analyzers)
-        await cluster.settle(lambda: not cluster.sessions.connections.tallies)
+        await cluster.settle(lambda: not cluster.sessions.connections.totals)
 
 
 async def test_metrics_have_the_state_the_sides_the_checks_and_the_outcomes() -> None:

@@ -312,7 +312,7 @@ async def test_tasks_of_a_node_that_stays_down_are_orphaned_after_a_day() -> Non
         await cluster.settle(
             lambda: ["w2", "w2"] == [task.node_id for task in cluster.running(service_id)]
         )
-        assert S.RUNNING is cluster.store.view().tasks.need(lost).status.State
+        assert S.RUNNING is cluster.store.view().tasks.require(lost).status.State
 
         cluster.advance(24 * 3600)
 

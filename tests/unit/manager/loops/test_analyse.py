@@ -9,7 +9,7 @@ from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import RolloutCommand
-from manager.core.rollout.policy import policy_of
+from manager.core.rollout.policy import parse_rollout_policy
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.test_secret_labels import add_secret
 from tests.unit.manager.loops.test_rollouts import rollout, rollout_spec, start_rollout
@@ -169,4 +169,4 @@ async def test_results_follow_checks_that_are_added_and_removed() -> None:
 )
 def test_invalid_label_is_refused_by_name(label: str, value: str, expected: str) -> None:
     with pytest.raises(InvalidSpec, match=f"label skep.rollout.{label}: .*{expected}"):
-        policy_of(rollout_spec("a", **TIMED, **{label: value}))
+        parse_rollout_policy(rollout_spec("a", **TIMED, **{label: value}))

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
-from manager.core.cron_schedule import CronSchedule, due_ns, schedule_of, uses_new_syntax
+from manager.core.cron_schedule import CronSchedule, compute_due_ns, parse_schedule, uses_new_syntax
 from manager.core.objects.service import JobRun
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
@@ -73,9 +73,9 @@ async def test_run_is_skipped_while_the_previous_one_is_active() -> None:
 
 def test_schedule_follows_daylight_saving_time() -> None:
     """2:30 does not exist that night: the run comes when it would have been."""
-    schedule = schedule_of(cron_spec(at="30 2 * * *", timezone="Europe/Berlin"))
+    schedule = parse_schedule(cron_spec(at="30 2 * * *", timezone="Europe/Berlin"))
 
-    first = due_ns(schedule, JobRun(started_ns=MARCH), MARCH)
+    first = compute_due_ns(schedule, JobRun(started_ns=MARCH), MARCH)
 
     assert first - MARCH <= 60 * MINUTE
 
@@ -83,8 +83,8 @@ def test_schedule_follows_daylight_saving_time() -> None:
 def test_missed_run_starts_late_or_is_skipped() -> None:
     run, now_ns = JobRun(started_ns=MARCH), MARCH + 600 * MINUTE
 
-    late = due_ns(schedule_of(cron_spec(at="0 * * * *")), run, now_ns)
-    skipped = due_ns(schedule_of(cron_spec(at="0 * * * *", missed="skip")), run, now_ns)
+    late = compute_due_ns(parse_schedule(cron_spec(at="0 * * * *")), run, now_ns)
+    skipped = compute_due_ns(parse_schedule(cron_spec(at="0 * * * *", missed="skip")), run, now_ns)
 
     assert late <= now_ns < skipped
 
@@ -105,7 +105,7 @@ def test_missed_run_starts_late_or_is_skipped() -> None:
 )
 def test_invalid_schedule_is_refused(service_spec: ServiceSpec, message: str) -> None:
     with pytest.raises(InvalidSpec, match=message):
-        schedule_of(service_spec)
+        parse_schedule(service_spec)
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ def test_invalid_schedule_is_refused(service_spec: ServiceSpec, message: str) ->
 def test_new_spelling_is_understood_and_needs_new_managers(
     labels: dict[str, str], expected: CronSchedule
 ) -> None:
-    assert schedule_of(cron_spec(**labels)) == expected
+    assert parse_schedule(cron_spec(**labels)) == expected
     assert uses_new_syntax(cron_spec(**labels))
 
 
@@ -187,4 +187,4 @@ def test_any_schedule_is_read_or_refused(fields: list[str], position: int) -> No
     expression[position : position + len(fields)] = fields
 
     with suppress(InvalidSpec):
-        schedule_of(cron_spec(at=" ".join(expression))).next_ns(MARCH)
+        parse_schedule(cron_spec(at=" ".join(expression))).next_ns(MARCH)

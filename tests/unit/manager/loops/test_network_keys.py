@@ -11,7 +11,7 @@ from secrets import token_bytes
 from api.types.cluster_networks import NetworkSpec
 from api.types.objects import Driver
 from manager.cluster.networks.create import add_network
-from manager.core.network_keys import keys_of
+from manager.core.network_keys import get_keyring
 from manager.core.objects.network import Network
 from manager.loops.network_keys import NetworkKeyLoop
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
@@ -21,7 +21,7 @@ HOUR_S = 3600.0
 
 def clocks(cluster: ServiceCluster) -> list[int]:
     """Return the clocks of the cluster's keys."""
-    return [key.clock for key in keys_of(next(iter(cluster.store.view().clusters)))]
+    return [key.clock for key in get_keyring(next(iter(cluster.store.view().clusters)))]
 
 
 @asynccontextmanager

@@ -403,7 +403,7 @@ async def test_wait_settled_waits_for_nodes_that_have_not_registered_with_a_new_
         await harness.cluster.settle(lambda: all(view.sequence for view in harness.views.values()))
         for node_id, session_id in sessions.items():
             harness.loop.confirm(node_id, session_id, harness.views[node_id].sequence)
-        before = harness.cluster.store.view().nodes.need("w2")
+        before = harness.cluster.store.view().nodes.require("w2")
         await harness.cluster.cluster.change_node("w2", mark_unknown)
 
         waiting = asyncio.ensure_future(harness.loop.wait_settled("w1", sessions["w1"], 1000.0))

@@ -32,7 +32,7 @@ def images(cluster: ServiceCluster, service_id: str) -> Counter[str]:
 
 
 def rollout(cluster: ServiceCluster, service_id: str) -> Rollout:
-    return cluster.store.view().rollouts.need(service_id)
+    return cluster.store.view().rollouts.require(service_id)
 
 
 async def start_rollout(cluster: ServiceCluster, **labels: str) -> str:

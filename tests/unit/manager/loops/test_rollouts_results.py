@@ -280,7 +280,7 @@ async def test_failure_of_a_task_that_was_already_replaced_does_not_count() -> N
         agent.holds_stops = True
         await agent.connect()
         await agent.report(lost.id, TaskState.FAILED)
-        await cluster.settle(lambda: cluster.store.view().tasks.need(lost.id).ended_ns > 0)
+        await cluster.settle(lambda: cluster.store.view().tasks.require(lost.id).ended_ns > 0)
         await pass_time(cluster, 2)
 
         assert rollout(cluster, service_id).state is R.PAUSED
@@ -354,7 +354,7 @@ async def test_damaged_rollout_does_not_stop_the_others() -> None:
         service_id = await cluster.create(replace(rollout_spec("old", **labels), Name="other"))
 
         def damage(tx: Transaction) -> None:
-            tx.rollouts.update(replace(tx.rollouts.need(damaged_id), step=7))
+            tx.rollouts.update(replace(tx.rollouts.require(damaged_id), step=7))
 
         # The orchestrator plans a service again only when it changes.
         await cluster.store.update(damage)

@@ -42,7 +42,7 @@ class ApiHarness:
 
     async def create_task(self, service_id: str, number: int, **changes: Any) -> Task:
         """Create a running task of a service."""
-        service = self.cluster.store.view().services.need(service_id)
+        service = self.cluster.store.view().services.require(service_id)
         task = Task(
             id=f"task{number}",
             spec=service.spec.TaskTemplate,

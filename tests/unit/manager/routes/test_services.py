@@ -148,7 +148,7 @@ async def test_rollback_restores_the_spec_version(api: ApiHarness) -> None:
         target = f"/services/web/update?version={current['Version']['Index']}{query}"
         await api.app.request("POST", target, {**current["Spec"], "Labels": {"a": "b"}})
 
-    service = api.cluster.store.view().services.need(service_id)
+    service = api.cluster.store.view().services.require(service_id)
     assert 0 == service.spec_version
     assert service.previous_spec_version > 0
 
@@ -193,7 +193,7 @@ async def test_removed_service_disappears_while_its_tasks_stop(api: ApiHarness) 
     assert 404 == (await api.expect_error("GET", f"/services/{service_id}"))[0]
     assert [] == await api.app.get("/services")
     await api.create("services", WEB)
-    assert api.cluster.store.view().services.need(service_id).is_removed
+    assert api.cluster.store.view().services.require(service_id).is_removed
 
 
 async def test_registry_credentials_follow_their_spec_and_are_never_shown(api: ApiHarness) -> None:

@@ -54,7 +54,7 @@ def create(name: str) -> Change[Service]:
 
 def rename(object_id: str, name: str) -> Change[Service]:
     def change(tx: Transaction) -> Service:
-        stored = tx.services.need(object_id)
+        stored = tx.services.require(object_id)
         return tx.services.update(replace(stored, spec=replace(stored.spec, Name=name)))
 
     return change
@@ -65,7 +65,7 @@ async def test_update_is_visible_when_it_returns(harness: StoreHarness) -> None:
 
     view = harness.store.view()
     assert ["a"] == harness.names()
-    assert harness.log.index == view.version == view.services.need("a").meta.version_index
+    assert harness.log.index == view.version == view.services.require("a").meta.version_index
 
 
 async def test_updates_that_wait_share_one_entry(harness: StoreHarness) -> None:
@@ -105,7 +105,7 @@ async def test_second_of_two_updates_of_one_version_is_out_of_sequence(
 ) -> None:
     """Also when both go into the same entry: a version is used up by one update."""
     await harness.store.update(create("a"))
-    original = harness.store.view().services.need("a")
+    original = harness.store.view().services.require("a")
 
     def mark(number: int) -> Change[Service]:
         return lambda tx: tx.services.update(replace(original, spec_version=number))
@@ -115,7 +115,7 @@ async def test_second_of_two_updates_of_one_version_is_out_of_sequence(
     )
 
     assert isinstance(results[1], StaleVersion)
-    assert 1 == harness.store.view().services.need("a").spec_version
+    assert 1 == harness.store.view().services.require("a").spec_version
 
 
 @pytest.mark.parametrize(

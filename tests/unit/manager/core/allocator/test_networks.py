@@ -14,10 +14,10 @@ from manager.core.allocator import vnis
 from manager.core.allocator.networks import (
     SubnetOverlaps,
     allocate_network,
+    list_subnets,
     record_last_allocated,
-    subnets_of,
 )
-from manager.core.allocator.vnis import OPTION, VnisExhausted, VniTaken, allocate_vnis, vnis_of
+from manager.core.allocator.vnis import VNI_OPTION, VnisExhausted, VniTaken, allocate_vnis, get_vnis
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.network import Network
 
@@ -39,9 +39,9 @@ def test_subnets_and_vxlan_ids_are_allocated_in_sequence() -> None:
             allocate_network(new_network(name, Ingress=name == "ingress"), networks, CLUSTER)
         )
 
-    ipv4 = [subnet for subnet in subnets_of(networks) if "." in subnet]
+    ipv4 = [subnet for subnet in list_subnets(networks) if "." in subnet]
     assert ipv4 == ["10.0.0.0/24", "10.0.1.0/24", "10.0.2.0/24"]
-    assert [vnis_of(network) for network in networks] == [[4097, 4098], [4099], [4100]]
+    assert [get_vnis(network) for network in networks] == [[4097, 4098], [4099], [4100]]
     assert networks[1].ipam is not None
     assert networks[1].ipam.Configs[0].Gateway == "10.0.1.1"
 
@@ -52,7 +52,7 @@ def test_released_subnets_and_vxlan_ids_are_not_reused_immediately() -> None:
     for name, subnets in (("a", ()), ("b", ("10.77.0.0/24",)), ("c", ()), ("d", ())):
         network = allocate_network(new_network(name, *subnets), [], cluster)
         cluster = record_last_allocated(cluster, network)
-        last.append((*subnets_of([network]), *vnis_of(network)))
+        last.append((*list_subnets([network]), *get_vnis(network)))
 
     assert last == [
         ("10.0.0.0/24", 4097),
@@ -67,7 +67,7 @@ def test_ingress_network_is_always_dual_stack() -> None:
     for subnets in ([], ["10.9.0.0/24"], ["fd09::/64"]):
         network = allocate_network(new_network("ingress", *subnets, Ingress=True), [], CLUSTER)
 
-        allocated = subnets_of([network])
+        allocated = list_subnets([network])
         assert [4, 6] == sorted(ip_network(subnet).version for subnet in allocated)
         assert set(subnets) <= set(allocated)
         assert network.spec.IPv6Enabled
@@ -79,10 +79,10 @@ def test_each_family_gets_a_subnet_and_each_subnet_a_vxlan_id() -> None:
         new_network("several", "10.9.0.0/24", "10.9.1.0/24"), [dual], CLUSTER
     )
 
-    first, second = subnets_of([dual])
+    first, second = list_subnets([dual])
     assert (first, second[:2], second[-4:]) == ("10.0.0.0/24", "fd", "::/64"[-4:])
-    assert subnets_of([several]) == ["10.9.0.0/24", "10.9.1.0/24"]
-    assert [vnis_of(network) for network in (dual, several)] == [[4097, 4098], [4099, 4100]]
+    assert list_subnets([several]) == ["10.9.0.0/24", "10.9.1.0/24"]
+    assert [get_vnis(network) for network in (dual, several)] == [[4097, 4098], [4099, 4100]]
 
 
 def test_overlapping_subnet_and_exhausted_pool_are_rejected() -> None:
@@ -98,10 +98,10 @@ def test_overlapping_subnet_and_exhausted_pool_are_rejected() -> None:
 
 def test_requested_vxlan_id_is_allocated_only_once() -> None:
     """Automatic allocation skips it."""
-    driver = Driver(Name="overlay", Options={OPTION: "4098"})
+    driver = Driver(Name="overlay", Options={VNI_OPTION: "4098"})
     first = allocate_network(new_network("first", DriverConfiguration=driver), [], CLUSTER)
 
-    assert vnis_of(first) == [4098]
+    assert get_vnis(first) == [4098]
     assert allocate_vnis(2, [], [first]) == [4097, 4099]
     with pytest.raises(VniTaken):
         allocate_network(new_network("second", DriverConfiguration=driver), [first], CLUSTER)
@@ -109,11 +109,11 @@ def test_requested_vxlan_id_is_allocated_only_once() -> None:
 
 def test_vxlan_ids_wrap_around_and_can_be_exhausted(monkeypatch: pytest.MonkeyPatch) -> None:
     """The 24-bit range is reduced to two ids here."""
-    monkeypatch.setattr(vnis, "LAST", vnis.FIRST + 1)
+    monkeypatch.setattr(vnis, "LAST_VNI", vnis.FIRST_VNI + 1)
     full = [allocate_network(new_network("a"), [], CLUSTER)]
-    assert allocate_vnis(2, [], [], after=vnis.LAST - 1) == [vnis.LAST, vnis.FIRST]
+    assert allocate_vnis(2, [], [], after=vnis.LAST_VNI - 1) == [vnis.LAST_VNI, vnis.FIRST_VNI]
 
-    assert allocate_vnis(1, [], full) == [vnis.FIRST + 1]
+    assert allocate_vnis(1, [], full) == [vnis.FIRST_VNI + 1]
     with pytest.raises(VnisExhausted):
         allocate_vnis(2, [], full)
 

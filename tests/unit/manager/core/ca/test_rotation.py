@@ -23,7 +23,7 @@ from manager.core.ca.rotation import (
     request_renewal,
     start_rotation,
 )
-from manager.core.ca.signer import signer_of, trusted_roots
+from manager.core.ca.signer import get_signer, trusted_roots
 from manager.core.objects.cluster import Cluster, NetworkKey, RootCA
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate
 
@@ -96,7 +96,7 @@ def test_root_without_key_or_external_ca_is_rejected(
 
 
 def test_new_root_signs_immediately_and_old_root_stays_trusted() -> None:
-    signer = signer_of(ROTATING)
+    signer = get_signer(ROTATING)
 
     assert ("B", "b", "B by A") == (signer.certificate, signer.key, signer.cross_signed)
     assert ("A", "B") == trusted_roots(ROTATING)
@@ -107,7 +107,7 @@ def test_second_rotation_replaces_the_pending_root() -> None:
     again = start_rotation(ROTATING, "C", "c", "C by A", 5)
 
     assert ("A", "C") == trusted_roots(again)
-    assert "C by A" == signer_of(again).cross_signed
+    assert "C by A" == get_signer(again).cross_signed
 
 
 def test_rotation_can_be_cancelled() -> None:
@@ -118,7 +118,7 @@ def test_rotation_can_be_cancelled() -> None:
 
 def test_key_of_the_next_root_changes() -> None:
     assert ("B", "b2") == (continue_rotation(ROTATING, "b2", 4).rotation.certificate, "b2")  # type: ignore[union-attr]
-    assert "b2" == signer_of(continue_rotation(ROTATING, "b2", 4)).key
+    assert "b2" == get_signer(continue_rotation(ROTATING, "b2", 4)).key
 
 
 def test_finished_rotation_leaves_the_new_root_and_no_old_token() -> None:
@@ -170,7 +170,7 @@ def test_renewal_request_keeps_the_node_certificate() -> None:
 
 @pytest.mark.parametrize(
     "value",
-    [signer_of(ROTATING), CancelRotation("a"), ContinueRotation("b"), StartRotation("B", "b")],
+    [get_signer(ROTATING), CancelRotation("a"), ContinueRotation("b"), StartRotation("B", "b")],
 )
 def test_repr_hides_keys(value: object) -> None:
     assert "key" not in repr(value)

@@ -6,7 +6,7 @@ import pytest
 
 from api.swarm_errors import InvalidJoinToken
 from api.types.nodes import NodeRole
-from manager.core.ca.tokens import role_of_token
+from manager.core.ca.tokens import verify_join_token
 from manager.core.objects.cluster import RootCA
 
 ROOT = RootCA(worker_token="SWMTKN-1-d-w", manager_token="SWMTKN-1-d-m")
@@ -17,16 +17,16 @@ ROOT = RootCA(worker_token="SWMTKN-1-d-w", manager_token="SWMTKN-1-d-m")
     [("SWMTKN-1-d-w", NodeRole.WORKER), (" SWMTKN-1-d-m\n", NodeRole.MANAGER)],
 )
 def test_token_gives_its_role(token: str, role: NodeRole) -> None:
-    assert role is role_of_token(token, ROOT)
+    assert role is verify_join_token(token, ROOT)
 
 
 @pytest.mark.parametrize("token", ["", "SWMTKN-1-d", "SWMTKN-1-d-wm", "swmtkn-1-d-w", "é", "\x00"])
 def test_other_tokens_are_refused(token: str) -> None:
     with pytest.raises(InvalidJoinToken):
-        role_of_token(token, ROOT)
+        verify_join_token(token, ROOT)
 
 
 @pytest.mark.parametrize("token", ["", " "])
 def test_empty_token_is_rejected_when_the_cluster_has_no_tokens(token: str) -> None:
     with pytest.raises(InvalidJoinToken):
-        role_of_token(token, RootCA())
+        verify_join_token(token, RootCA())

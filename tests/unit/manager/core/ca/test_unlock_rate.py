@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from manager.core.ca.unlock_rate import NO_FAILURES, TooManyTries, UnlockRate
+from manager.core.ca.unlock_rate import NO_FAILURES, TooManyTries, UnlockBackoff
 
 
-def after_failures(times: int, now_s: float = 0.0) -> UnlockRate:
+def after_failures(times: int, now_s: float = 0.0) -> UnlockBackoff:
     """Return the state after this many wrong keys."""
     rate = NO_FAILURES
     for _ in range(times):

@@ -13,7 +13,7 @@ from api.types.container_spec import ContainerSpec
 from api.types.secrets import SecretReference, SecretSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec, TaskState, TaskStatus
-from manager.core.dispatcher.assign import NodeAssignments, concerns_node
+from manager.core.dispatcher.assign import NodeAssignments, must_notify_node
 from manager.core.objects.config import Config
 from manager.core.objects.meta import StoredObject
 from manager.core.objects.secret import Secret
@@ -80,7 +80,7 @@ def ids(items: Iterable[object]) -> list[str]:
 
 
 def test_complete_set_has_dependencies_before_tasks() -> None:
-    change = NodeAssignments("n1").all(
+    change = NodeAssignments("n1").compute_complete(
         view(task(1), task(2, S.RUNNING), task(3, node_id="n2"), task(4, S.PENDING))
     )
 
@@ -89,7 +89,7 @@ def test_complete_set_has_dependencies_before_tasks() -> None:
 
 
 def test_assigned_secret_has_its_data_but_repr_hides_it() -> None:
-    change = NodeAssignments("n1").all(view(task(1)))
+    change = NodeAssignments("n1").compute_complete(view(task(1)))
 
     secret = change.items[0]
     assert isinstance(secret, AssignedSecret)
@@ -111,7 +111,7 @@ def test_image_is_pulled_with_the_credentials_of_the_tasks_own_spec() -> None:
         for number, version in ((1, 7), (2, 3))
     ]
 
-    change = NodeAssignments("n1").all(view(service, *tasks))
+    change = NodeAssignments("n1").compute_complete(view(service, *tasks))
 
     assigned = {item.ID: item for item in change.items if isinstance(item, AssignedTask)}
     assert ("new", "old") == (assigned["t1"].RegistryAuth, assigned["t2"].RegistryAuth)
@@ -119,9 +119,9 @@ def test_image_is_pulled_with_the_credentials_of_the_tasks_own_spec() -> None:
 
 def test_ended_task_stays_assigned_and_its_secrets_are_removed() -> None:
     assignments = NodeAssignments("n1")
-    assignments.all(view(task(1, S.RUNNING)))
+    assignments.compute_complete(view(task(1, S.RUNNING)))
 
-    change = assignments.change(["t1"], view(task(1, S.SHUTDOWN, desired=S.SHUTDOWN)))
+    change = assignments.compute_changes(["t1"], view(task(1, S.SHUTDOWN, desired=S.SHUTDOWN)))
 
     assert ["t1"] == ids(change.items)
     assert {(AssignedSecret, "s1"), (AssignedConfig, "c1")} == set(change.removed)
@@ -129,9 +129,9 @@ def test_ended_task_stays_assigned_and_its_secrets_are_removed() -> None:
 
 def test_secrets_stay_for_the_other_task_that_needs_them() -> None:
     assignments = NodeAssignments("n1")
-    assignments.all(view(task(1), task(2)))
+    assignments.compute_complete(view(task(1), task(2)))
 
-    change = assignments.change(["t1"], view(task(2)))
+    change = assignments.compute_changes(["t1"], view(task(2)))
 
     assert [(AssignedTask, "t1")] == change.removed
     assert [] == change.items
@@ -139,9 +139,9 @@ def test_secrets_stay_for_the_other_task_that_needs_them() -> None:
 
 def test_replacement_in_one_change_keeps_the_secret() -> None:
     assignments = NodeAssignments("n1")
-    assignments.all(view(task(1)))
+    assignments.compute_complete(view(task(1)))
 
-    change = assignments.change(["t1", "t2"], view(task(2)))
+    change = assignments.compute_changes(["t1", "t2"], view(task(2)))
 
     assert ["t2"] == ids(change.items)
     assert [(AssignedTask, "t1")] == change.removed
@@ -149,9 +149,9 @@ def test_replacement_in_one_change_keeps_the_secret() -> None:
 
 def test_status_reports_are_not_sent_back_to_the_node() -> None:
     assignments = NodeAssignments("n1")
-    assignments.all(view(task(1)))
+    assignments.compute_complete(view(task(1)))
 
-    assert not assignments.change(["t1"], view(task(1, S.RUNNING)))
+    assert not assignments.compute_changes(["t1"], view(task(1, S.RUNNING)))
 
 
 def test_node_local_network_is_sent_with_its_task() -> None:
@@ -160,7 +160,7 @@ def test_node_local_network_is_sent_with_its_task() -> None:
         networks=[TaskNetwork(network_id="host")],
     )
 
-    change = NodeAssignments("n1").all(view(on_host))
+    change = NodeAssignments("n1").compute_complete(view(on_host))
 
     network, _ = change.items
     assert isinstance(network, ClusterNetwork)
@@ -169,9 +169,11 @@ def test_node_local_network_is_sent_with_its_task() -> None:
 
 def test_concerns_node_selects_changes_that_must_be_sent() -> None:
     update = Action.UPDATE
-    assert concerns_node(task(1, S.PENDING, ""), task(1), update)
-    assert concerns_node(task(1), task(1, desired=S.SHUTDOWN), update)
-    assert concerns_node(task(1), task(1), Action.REMOVE)
-    assert concerns_node(task(1, S.RUNNING), task(1, S.FAILED), update), "its secrets are removed"
-    assert not concerns_node(task(1), task(1, S.RUNNING), update)
-    assert not concerns_node(task(1, S.NEW, ""), task(1, S.PENDING, ""), update)
+    assert must_notify_node(task(1, S.PENDING, ""), task(1), update)
+    assert must_notify_node(task(1), task(1, desired=S.SHUTDOWN), update)
+    assert must_notify_node(task(1), task(1), Action.REMOVE)
+    assert must_notify_node(task(1, S.RUNNING), task(1, S.FAILED), update), (
+        "its secrets are removed"
+    )
+    assert not must_notify_node(task(1), task(1, S.RUNNING), update)
+    assert not must_notify_node(task(1, S.NEW, ""), task(1, S.PENDING, ""), update)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from api.types.tasks import Placement
 from manager.core.objects.service import Service
-from manager.core.orchestrator.enforcer import CONSTRAINTS_NOT_MET, enforce
+from manager.core.orchestrator.enforcer import CONSTRAINTS_NOT_MET, enforce_constraints
 from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 from tests.unit.manager.core.scheduler.samples import reserve
 
@@ -25,9 +25,9 @@ def test_tasks_are_rejected_when_node_fails_constraints_or_reservations() -> Non
     tasks = world.running()
 
     world.set_node("a", cpus=4)
-    smaller = enforce(world.nodes["a"], tasks, service_getter(world))
+    smaller = enforce_constraints(world.nodes["a"], tasks, service_getter(world))
     world.set_node("a", labels={"disk": "hdd"})
-    unfit = enforce(world.nodes["a"], tasks, service_getter(world))
+    unfit = enforce_constraints(world.nodes["a"], tasks, service_getter(world))
 
     assert [tasks[1].id] == [action.task_id for action in smaller]
     assert {CONSTRAINTS_NOT_MET} == {action.reason for action in unfit}
@@ -52,7 +52,7 @@ def test_removed_constraints_are_not_enforced() -> None:
     world.set_node("n", labels={"b": "1"})
 
     assert tasks == world.running()
-    assert [] == enforce(world.nodes["n"], tasks, service_getter(world))
+    assert [] == enforce_constraints(world.nodes["n"], tasks, service_getter(world))
 
 
 def test_a_paused_node_that_no_longer_fits_keeps_its_tasks_until_it_is_active() -> None:
@@ -62,10 +62,11 @@ def test_a_paused_node_that_no_longer_fits_keeps_its_tasks_until_it_is_active() 
     tasks = world.running()
 
     world.set_node("n", availability="pause")
-    paused = enforce(world.nodes["n"], tasks, service_getter(world))
+    paused = enforce_constraints(world.nodes["n"], tasks, service_getter(world))
     world.set_node("n")
 
     assert [] == paused
     assert [tasks[0].id] == [
-        action.task_id for action in enforce(world.nodes["n"], tasks, service_getter(world))
+        action.task_id
+        for action in enforce_constraints(world.nodes["n"], tasks, service_getter(world))
     ]

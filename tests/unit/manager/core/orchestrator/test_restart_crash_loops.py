@@ -12,7 +12,7 @@ from api.types.tasks import RestartPolicy, TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import CreateTask
 from manager.core.orchestrator.defaults import SECOND_NS
-from manager.core.orchestrator.draft import SlotKey, slot_of
+from manager.core.orchestrator.draft import SlotKey, get_slot_key
 from tests.examples import scaled
 from tests.unit.manager.core.orchestrator.world import GLOBAL, World, replicas, spec
 
@@ -47,7 +47,7 @@ class CrashLoop:
             before = dict(self.world.tasks)
             for action in self.world.orchestrate():
                 if isinstance(action, CreateTask):
-                    self.created[slot_of(action.task)] += 1
+                    self.created[get_slot_key(action.task)] += 1
             self.reconciliations += 1
             self.world.schedule()
             for task_id in list(self.world.tasks):
@@ -61,7 +61,7 @@ class CrashLoop:
 
     def ended(self) -> Counter[SlotKey]:
         """Return how many ended tasks are stored, by slot."""
-        return Counter(map(slot_of, filter(_has_ended, self.world.tasks.values())))
+        return Counter(map(get_slot_key, filter(_has_ended, self.world.tasks.values())))
 
 
 def _has_ended(task: Task) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from manager.core.raft.bootstrap import first_entries
+from manager.core.raft.bootstrap import build_bootstrap_entries
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import (
     ConfChange,
@@ -16,7 +16,7 @@ from tests.fakes.raft_members import RaftGroup, SingleMember
 
 def test_first_voters_learn_the_configuration_by_applying_their_entries() -> None:
     """No member campaigns before that."""
-    hard_state, entries = first_entries({2: b"b", 1: b"a"})
+    hard_state, entries = build_bootstrap_entries({2: b"b", 1: b"a"})
     lone = SingleMember(MemoryLog(hard_state, entries=entries))
 
     lone.raft.campaign()
@@ -36,7 +36,7 @@ def test_first_voters_learn_the_configuration_by_applying_their_entries() -> Non
 def test_member_that_joins_later_gets_the_first_entries() -> None:
     """It learns the configuration from the log, without a snapshot."""
     cluster = RaftGroup(voters=0)
-    hard_state, entries = first_entries({1: b""})
+    hard_state, entries = build_bootstrap_entries({1: b""})
     cluster.add(1, MemoryLog(hard_state, entries=entries))
     cluster.settle()
     cluster.elect(1)

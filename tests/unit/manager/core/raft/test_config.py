@@ -22,7 +22,7 @@ from tests.fakes.raft_members import make_member
         {"election_ticks": 2, "heartbeat_ticks": 2},
         {"max_inflight_messages": 0},
         {"max_inflight_bytes": 10, "max_message_bytes": 11},
-        {"read_mode": ReadMode.LEASE, "has_check_quorum": False},
+        {"read_mode": ReadMode.LEASE, "check_quorum": False},
     ],
 )
 def test_invalid_config_is_rejected(options: dict[str, Any]) -> None:

@@ -9,7 +9,7 @@ from tests.fakes.raft_members import RaftGroup
 
 def cluster_led_by_first(**options):
     """Return a cluster whose members all have the same timeout, the worst case for an election."""
-    members = RaftGroup(election_ticks=14, heartbeat_ticks=2, **{"has_pre_vote": True, **options})
+    members = RaftGroup(election_ticks=14, heartbeat_ticks=2, **{"pre_vote": True, **options})
     members.elect(1)
     members.sent.clear()
     return members
@@ -66,7 +66,7 @@ def test_a_single_follower_deposes_no_leader():
 
 
 @pytest.mark.parametrize(
-    ("peer", "options"), [(3, {}), (1, {"read_mode": ReadMode.LEASE}), (1, {"has_pre_vote": False})]
+    ("peer", "options"), [(3, {}), (1, {"read_mode": ReadMode.LEASE}), (1, {"pre_vote": False})]
 )
 def test_the_full_timeout_holds_for_other_peers_with_leases_and_without_pre_votes(peer, options):
     members = cluster_led_by_first(**options)

@@ -130,11 +130,11 @@ def test_committed_entries_are_returned_once_and_within_max_apply_bytes() -> Non
     log = _log((1, 1, 1, 1), max_apply=2 * _SIZE)
     log.commit_to(6)
 
-    first = tuple(log.next_committed(is_unstable_allowed=False))
-    log.accept_committed(first, is_unstable_allowed=False)
-    while_applying = log.has_next_committed(is_unstable_allowed=False)
+    first = tuple(log.next_committed(allow_unstable=False))
+    log.accept_committed(first, allow_unstable=False)
+    while_applying = log.has_next_committed(allow_unstable=False)
     log.applied_to(4, 2 * _SIZE)
-    second = log.next_committed(is_unstable_allowed=False)
+    second = log.next_committed(allow_unstable=False)
 
     assert [3, 4] == [entry.index for entry in first]
     assert not while_applying
@@ -146,11 +146,11 @@ def test_applying_pauses_when_the_next_entry_would_exceed_the_limit() -> None:
     log = _log((1, 1), max_apply=_SIZE + 5)
     log.commit_to(4)
 
-    first = tuple(log.next_committed(is_unstable_allowed=False))
-    log.accept_committed(first, is_unstable_allowed=False)
+    first = tuple(log.next_committed(allow_unstable=False))
+    log.accept_committed(first, allow_unstable=False)
 
     assert 1 == len(first)
-    assert not log.has_next_committed(is_unstable_allowed=False)
+    assert not log.has_next_committed(allow_unstable=False)
 
 
 def test_unstable_entries_are_applied_only_if_allowed() -> None:
@@ -158,8 +158,8 @@ def test_unstable_entries_are_applied_only_if_allowed() -> None:
     log = _log((1,), (1,))
     log.commit_to(4)
 
-    assert 1 == len(log.next_committed(is_unstable_allowed=False))
-    assert 2 == len(log.next_committed(is_unstable_allowed=True))
+    assert 1 == len(log.next_committed(allow_unstable=False))
+    assert 2 == len(log.next_committed(allow_unstable=True))
 
 
 def test_nothing_is_applied_while_a_snapshot_is_pending() -> None:
@@ -169,7 +169,7 @@ def test_nothing_is_applied_while_a_snapshot_is_pending() -> None:
     log.append(_entries(10, 2))
     log.commit_to(10)
 
-    assert not log.has_next_committed(is_unstable_allowed=True)
+    assert not log.has_next_committed(allow_unstable=True)
     assert (10, 10) == (log.first_index(), log.last_index())
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from manager.core.raft.progress import Inflights, Progress
-from manager.core.raft.status import ProgressKind
+from manager.core.raft.status import ProgressState
 
 
 def _progress(match: int = 0, next_index: int = 5, window: int = 2) -> Progress:
@@ -138,7 +138,7 @@ def test_probing_resumes_after_the_snapshot_only_if_it_was_sent() -> None:
     failed.become_probe()
 
     assert (9, 2) == (sent.next, failed.next)
-    assert ProgressKind.PROBE is sent.kind
+    assert ProgressState.PROBE is sent.state
 
 
 def test_commit_index_is_resent_when_probing_restarts() -> None:

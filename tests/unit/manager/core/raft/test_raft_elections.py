@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from manager.core.raft.candidate import TRANSFER
+from manager.core.raft.candidate import CAMPAIGN_TRANSFER
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import (
     ConfChange,
@@ -54,7 +54,7 @@ def test_one_vote_for_each_term_even_after_a_restart() -> None:
 
 def test_no_vote_is_granted_once_the_term_has_a_leader() -> None:
     """The member refuses even if it has not voted in the term."""
-    lone = SingleMember(has_check_quorum=False)
+    lone = SingleMember(check_quorum=False)
     lone.step(append((1, 1), 2))
 
     sent = lone.step(message(MessageKind.VOTE, sender=3, log_term=2, index=9))
@@ -70,7 +70,12 @@ def test_no_vote_for_a_candidate_whose_log_is_behind(log_term: int, index: int) 
 
     sent = lone.step(
         message(
-            MessageKind.VOTE, sender=3, term=3, log_term=log_term, index=index, context=TRANSFER
+            MessageKind.VOTE,
+            sender=3,
+            term=3,
+            log_term=log_term,
+            index=index,
+            context=CAMPAIGN_TRANSFER,
         )
     )
 
@@ -100,7 +105,7 @@ def test_leadership_transfer_bypasses_the_lease() -> None:
     lone.step(append((1, 1), 2))
 
     sent = lone.step(
-        message(MessageKind.VOTE, sender=3, term=3, log_term=2, index=2, context=TRANSFER)
+        message(MessageKind.VOTE, sender=3, term=3, log_term=2, index=2, context=CAMPAIGN_TRANSFER)
     )
 
     assert [False] == [reply.reject for reply in sent]
@@ -183,7 +188,7 @@ def test_vote_of_an_older_term_is_ignored() -> None:
 
 def test_pre_vote_raises_no_term() -> None:
     """A member that returns from a partition must not disrupt the cluster (thesis §9.6)."""
-    cluster = RaftGroup(has_pre_vote=True)
+    cluster = RaftGroup(pre_vote=True)
     cluster.elect(1)
     cluster.isolate(3)
     cluster.tick(3, 50)
@@ -199,7 +204,7 @@ def test_pre_vote_raises_no_term() -> None:
 
 def test_member_with_a_newer_term_rejoins() -> None:
     """It replies to the old leader, which then steps down; otherwise it would wait forever."""
-    cluster = RaftGroup(has_pre_vote=False)
+    cluster = RaftGroup(pre_vote=False)
     cluster.elect(1)
     cluster.isolate(3)
     cluster[3].campaign()
@@ -297,7 +302,7 @@ def test_granting_a_vote_resets_the_election_timer() -> None:
 
 
 def test_pre_candidate_requests_votes_once_per_election_timeout() -> None:
-    lone = SingleMember(has_pre_vote=True, election_ticks=3)
+    lone = SingleMember(pre_vote=True, election_ticks=3)
 
     for _ in range(5):
         lone.raft.tick()
@@ -308,7 +313,7 @@ def test_pre_candidate_requests_votes_once_per_election_timeout() -> None:
 
 def test_vote_does_not_count_as_a_pre_vote() -> None:
     """A vote from an earlier candidacy in the same term says nothing about the next one."""
-    lone = SingleMember(has_pre_vote=True)
+    lone = SingleMember(pre_vote=True)
     lone.raft.campaign()
     lone.drain()
     lone.step(message(MessageKind.PRE_VOTE_REPLY, term=2))
@@ -323,7 +328,7 @@ def test_vote_does_not_count_as_a_pre_vote() -> None:
 
 
 def test_rejected_pre_vote_with_a_newer_term_updates_the_term() -> None:
-    lone = SingleMember(has_pre_vote=True)
+    lone = SingleMember(pre_vote=True)
     lone.raft.campaign()
     lone.drain()
 
@@ -335,7 +340,7 @@ def test_rejected_pre_vote_with_a_newer_term_updates_the_term() -> None:
 
 def test_stale_pre_vote_is_rejected_with_the_current_term() -> None:
     """Otherwise the stale sender would keep requesting forever."""
-    lone = SingleMember(has_pre_vote=True)
+    lone = SingleMember(pre_vote=True)
     lone.step(message(MessageKind.HEARTBEAT, term=5))
 
     sent = lone.step(message(MessageKind.PRE_VOTE, term=3, sender=3, **_VOTE))

@@ -16,7 +16,7 @@ from tests.fakes.raft_members import RaftGroup
 
 def test_leadership_is_transferred_to_the_named_member() -> None:
     """The transfer skips the pre-vote, and works within the old leader's lease."""
-    cluster = RaftGroup(has_pre_vote=True)
+    cluster = RaftGroup(pre_vote=True)
     cluster.elect(1)
 
     cluster[1].transfer_leader(3)

@@ -180,7 +180,7 @@ def test_removed_leader_does_not_serve_reads_for_a_single_voter() -> None:
     lone = SingleMember(initial_log((1, 2)), steps_down_on_removal=False)
     lone.become_leader()
     lone.step(message(MessageKind.APPEND_REPLY, term=2, index=2))
-    members = lone.raft._state.tracker.members
+    members = lone.raft._state.tracker.config
     lone.raft._state.switch_to_config(type(members)(voters=frozenset({2})))
 
     lone.raft.read_index(b"r")
@@ -190,7 +190,7 @@ def test_removed_leader_does_not_serve_reads_for_a_single_voter() -> None:
 
 def test_read_sent_to_a_deposed_leader_is_not_served_in_its_next_term() -> None:
     """Its commit index at that time may be below entries that others had acknowledged."""
-    cluster = RaftGroup(has_check_quorum=False)
+    cluster = RaftGroup(check_quorum=False)
     cluster.elect(1)
     cluster.isolate(1)
     cluster.elect(2)

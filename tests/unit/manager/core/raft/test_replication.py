@@ -16,7 +16,7 @@ from manager.core.raft.messages import (
     Snapshot,
     SnapshotMeta,
 )
-from manager.core.raft.status import ProgressKind, RaftRole
+from manager.core.raft.status import ProgressState, RaftRole
 from tests.fakes.raft_members import RaftGroup, SingleMember, append, initial_log, message
 
 
@@ -258,9 +258,9 @@ def test_unreachable_member_is_probed() -> None:
     cluster[1].report_unreachable(2)
     cluster[1].report_unreachable(9)
 
-    assert ProgressKind.PROBE is cluster[1].status().peers[2].kind
+    assert ProgressState.PROBE is cluster[1].status().peers[2].state
     cluster.tick(1)
-    assert ProgressKind.REPLICATE is cluster[1].status().peers[2].kind
+    assert ProgressState.REPLICATE is cluster[1].status().peers[2].state
 
 
 def test_leader_of_a_former_term_follows_the_new_one() -> None:
@@ -276,7 +276,7 @@ def test_leader_of_a_former_term_follows_the_new_one() -> None:
 
 def test_stale_leader_gets_a_reply_with_the_newer_term() -> None:
     """Its followers ignore vote requests within the lease, so it has no other way to learn it."""
-    lone = SingleMember(has_check_quorum=True)
+    lone = SingleMember(check_quorum=True)
     lone.step(append((1, 1), 3, term=3, sender=3))
 
     sent = lone.step(append((1, 1), 2, term=2))

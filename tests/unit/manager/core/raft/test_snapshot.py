@@ -16,7 +16,7 @@ from manager.core.raft.messages import (
     Snapshot,
     SnapshotMeta,
 )
-from manager.core.raft.status import ProgressKind, RaftRole
+from manager.core.raft.status import ProgressState, RaftRole
 from tests.fakes.raft_members import RaftGroup, SingleMember, append, message
 
 _CONF = ConfState(voters=(1, 2, 3))
@@ -53,7 +53,7 @@ def test_member_far_behind_gets_the_snapshot_and_then_entries() -> None:
     ]
     assert (7, b"state") == (cluster.logs[3].snapshot().meta.index, cluster.logs[3].snapshot().data)
     assert [b"y"] == cluster.data(3)
-    assert ProgressKind.REPLICATE is cluster[1].status().peers[3].kind
+    assert ProgressState.REPLICATE is cluster[1].status().peers[3].state
 
 
 def test_inactive_member_gets_no_snapshot() -> None:
@@ -115,7 +115,7 @@ def test_replication_pauses_after_a_snapshot_until_the_reply() -> None:
     cluster[1].report_snapshot(3, is_ok=True)
 
     peer = cluster[1].status().peers[3]
-    assert (ProgressKind.PROBE, 8, True) == (peer.kind, peer.next, peer.is_paused)
+    assert (ProgressState.PROBE, 8, True) == (peer.state, peer.next, peer.is_paused)
 
 
 def test_snapshot_is_stored_before_it_is_acknowledged() -> None:
@@ -237,7 +237,7 @@ def test_snapshot_from_before_a_member_was_added_is_not_sent_there() -> None:
 
     assert MessageKind.SNAPSHOT not in kinds_before
     assert (4,) == cluster[4].status().conf.learners
-    assert ProgressKind.REPLICATE is cluster[1].status().peers[4].kind
+    assert ProgressState.REPLICATE is cluster[1].status().peers[4].state
 
 
 def test_acknowledgement_of_a_compacted_index_keeps_the_snapshot_state() -> None:
@@ -252,7 +252,7 @@ def test_acknowledgement_of_a_compacted_index_keeps_the_snapshot_state() -> None
     cluster.settle()
 
     peer = cluster[1].status().peers[3]
-    assert (ProgressKind.SNAPSHOT, 4) == (peer.kind, peer.match)
+    assert (ProgressState.SNAPSHOT, 4) == (peer.state, peer.match)
     assert 1 == sum(outgoing.kind is MessageKind.SNAPSHOT for outgoing in cluster.sent)
 
 

@@ -13,7 +13,12 @@ from api.cluster_errors import InvalidSpec
 from api.ids import new_object_id
 from manager.core.objects.rollout import Check
 from manager.core.objects.task import Task
-from manager.core.rollout.checks import MAX_OPERATORS, parse_check, validate_check, with_tasks
+from manager.core.rollout.checks import (
+    MAX_OPERATORS,
+    parse_check,
+    substitute_task_names,
+    validate_check,
+)
 
 OPERANDS = [
     r'x{code=~"5\\d\\d"}',
@@ -96,7 +101,7 @@ def test_any_text_is_split_or_refused(tokens: list[str], repeats: int) -> None:
 def test_names_of_a_thousand_tasks_fit_into_a_query_and_match_only_them() -> None:
     tasks = [Task(id=new_object_id(), service_name="web", slot=n) for n in range(1, 1002)]
 
-    pattern = with_tasks("$canary", tasks[1:], [])
+    pattern = substitute_task_names("$canary", tasks[1:], [])
 
     assert len(pattern) < 10_000
     assert [task for task in tasks if not re.fullmatch(pattern, task.name)] == tasks[:1]

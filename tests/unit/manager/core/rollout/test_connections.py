@@ -30,11 +30,11 @@ class ConnectionHarness:
         self._stats = ConnectionStats(0)
         self._now_ns = 0
 
-    def judge(self, sides: TaskSides = SIDES, *, node: str = "n1", **counts: Count) -> Verdict:
+    def evaluate(self, sides: TaskSides = SIDES, *, node: str = "n1", **counts: Count) -> Verdict:
         """Judge after a node's report of port 80, by task."""
         self.reports.record(node, {(task, 80): count for task, count in counts.items()})
         self._now_ns += 10 * SECOND
-        return self._stats.judge(self._analysis, self.reports, sides, self._now_ns)
+        return self._stats.evaluate(self._analysis, self.reports, sides, self._now_ns)
 
 
 def test_limits_are_read_from_the_label() -> None:
@@ -58,10 +58,10 @@ def test_invalid_limit_is_rejected(text: str) -> None:
 
 def test_refused_connections_fail_the_rollout_with_counts() -> None:
     harness = ConnectionHarness()
-    assert harness.judge(stable=Count(90), canary=Count()) == PASSED
-    assert harness.judge(stable=Count(180), canary=Count(10, 8, 2)) == PASSED
+    assert harness.evaluate(stable=Count(90), canary=Count()) == PASSED
+    assert harness.evaluate(stable=Count(180), canary=Count(10, 8, 2)) == PASSED
 
-    failed = harness.judge(stable=Count(270), canary=Count(20, 17, 3)).failure
+    failed = harness.evaluate(stable=Count(270), canary=Count(20, 17, 3)).failure
 
     assert failed == (
         "20 of 20 connections to the new tasks failed (17 refused, 3 unanswered; port 80): "
@@ -72,32 +72,32 @@ def test_refused_connections_fail_the_rollout_with_counts() -> None:
 def test_failures_of_young_tasks_are_ignored() -> None:
     """A task may run for seconds before it opens its port."""
     harness = ConnectionHarness()
-    harness.judge(YOUNG, canary=Count())
-    harness.judge(YOUNG, canary=Count(50, 50))
+    harness.evaluate(YOUNG, canary=Count())
+    harness.evaluate(YOUNG, canary=Count(50, 50))
 
-    assert [harness.judge(canary=Count(50 + 30 * n, 50)) for n in range(1, 9)] == [PASSED] * 8
+    assert [harness.evaluate(canary=Count(50 + 30 * n, 50)) for n in range(1, 9)] == [PASSED] * 8
 
 
 def test_failures_before_the_state_started_are_ignored() -> None:
     harness = ConnectionHarness()
 
-    assert harness.judge(canary=Count(100, 100)) == PASSED
-    assert harness.judge(canary=Count(130, 100)) == PASSED
+    assert harness.evaluate(canary=Count(100, 100)) == PASSED
+    assert harness.evaluate(canary=Count(130, 100)) == PASSED
 
 
 def test_ports_that_the_old_tasks_refuse_too_do_not_count() -> None:
     """For example, Prometheus may scrape the same port on all tasks of a cluster."""
     harness = ConnectionHarness()
-    harness.judge()
+    harness.evaluate()
 
-    assert harness.judge(stable=Count(50, 50), canary=Count(50, 50)) == PASSED
+    assert harness.evaluate(stable=Count(50, 50), canary=Count(50, 50)) == PASSED
 
 
 def test_short_failure_burst_is_weighed_against_the_previous_window() -> None:
     harness = ConnectionHarness()
-    verdicts = [harness.judge(canary=Count(1000 * n)) for n in range(1, 10)]
+    verdicts = [harness.evaluate(canary=Count(1000 * n)) for n in range(1, 10)]
 
-    verdicts.append(harness.judge(canary=Count(10_000, 100)))
+    verdicts.append(harness.evaluate(canary=Count(10_000, 100)))
 
     assert verdicts == [PASSED] * 10
 
@@ -105,33 +105,33 @@ def test_short_failure_burst_is_weighed_against_the_previous_window() -> None:
 def test_long_healthy_period_does_not_hide_new_failures() -> None:
     harness = ConnectionHarness()
     for n in range(1, 100):
-        assert harness.judge(canary=Count(1000 * n)) == PASSED
+        assert harness.evaluate(canary=Count(1000 * n)) == PASSED
 
-    assert harness.judge(canary=Count(100_000, 500)).failure
+    assert harness.evaluate(canary=Count(100_000, 500)).failure
 
 
 def test_counter_reset_on_a_node_is_handled() -> None:
     harness = ConnectionHarness()
-    harness.judge(canary=Count(1000))
+    harness.evaluate(canary=Count(1000))
 
-    assert harness.judge(canary=Count(30, 30)).failure
+    assert harness.evaluate(canary=Count(30, 30)).failure
 
 
 def test_first_report_of_a_node_is_the_baseline() -> None:
     """A new leader does not know the earlier counts."""
     harness = ConnectionHarness()
-    harness.judge(canary=Count())
+    harness.evaluate(canary=Count())
 
-    assert harness.judge(node="n2", canary=Count(500, 500)) == PASSED
-    assert harness.judge(node="n2", canary=Count(530, 500)) == PASSED
-    assert harness.judge(node="n2", canary=Count(560, 530)).failure
+    assert harness.evaluate(node="n2", canary=Count(500, 500)) == PASSED
+    assert harness.evaluate(node="n2", canary=Count(530, 500)) == PASSED
+    assert harness.evaluate(node="n2", canary=Count(560, 530)).failure
 
 
 def test_required_check_becomes_inconclusive_without_enough_connections() -> None:
     harness = ConnectionHarness(is_required=True)
     harness.reports.record("of an older release", None)
 
-    verdicts = [harness.judge(canary=Count(n)) for n in range(8)]
+    verdicts = [harness.evaluate(canary=Count(n)) for n in range(8)]
 
     message = "only 7 connections to the new tasks were counted, not 20 (nodes that count none: 1)"
     assert verdicts == [
@@ -144,6 +144,6 @@ def test_required_check_becomes_inconclusive_without_enough_connections() -> Non
 def test_required_check_passes_after_a_window_with_enough_connections() -> None:
     harness = ConnectionHarness(is_required=True)
 
-    verdicts = [harness.judge(canary=Count(20 * n)) for n in range(5)]
+    verdicts = [harness.evaluate(canary=Count(20 * n)) for n in range(5)]
 
     assert verdicts == [EARLY, EARLY, PASSED, PASSED, PASSED]

@@ -13,7 +13,7 @@ from api.types.services import ServiceSpec
 from manager.core.rollout.policy import (
     PREFIX,
     RolloutPolicy,
-    policy_of,
+    parse_rollout_policy,
     uses_new_syntax,
     validate_labels,
 )
@@ -24,7 +24,7 @@ BASE = {"strategy": "canary", "prometheus": "http://metrics"}
 def parse_policy(labels: dict[str, str], *, is_stored: bool = False) -> RolloutPolicy:
     prefixed = {PREFIX + key: text for key, text in (BASE | labels).items()}
     validate_labels(prefixed, prefixed if is_stored else {})
-    return policy_of(ServiceSpec(Name="web", Labels=prefixed))
+    return parse_rollout_policy(ServiceSpec(Name="web", Labels=prefixed))
 
 
 def is_new(labels: dict[str, str]) -> bool:
@@ -110,7 +110,7 @@ def test_service_behind_the_gateway_does_not_wait_for_connections() -> None:
     labels = {f"{PREFIX}strategy": "canary", f"{PREFIX}max-failed-connections": "1%:50"}
 
     limits = [
-        policy_of(ServiceSpec(Name="web", Labels=labels | more)).analysis.connections
+        parse_rollout_policy(ServiceSpec(Name="web", Labels=labels | more)).analysis.connections
         for more in ({}, {"skep.http.port": "80"})
     ]
 

@@ -19,8 +19,8 @@ from manager.core.objects.node import Node
 from manager.core.scheduler.constraint import (
     Constraint,
     Operator,
+    get_node_label,
     is_met,
-    label_of,
     parse_constraint,
 )
 
@@ -128,7 +128,7 @@ def test_any_text_is_a_constraint_or_refused(text: str) -> None:
 
 def test_labels_are_found_by_descriptor() -> None:
     values = [
-        label_of(NODE, descriptor)
+        get_node_label(NODE, descriptor)
         for descriptor in ("node.labels.Zone", "Engine.Labels.disk", "x.y.z")
     ]
 

@@ -15,7 +15,7 @@ from api.types.objects import Driver
 from api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
 from manager.core.objects.node import Node
 from manager.core.scheduler.node_info import FAILURE_WINDOW_NS, MAX_FAILURES
-from manager.core.scheduler.place import CONFIRMED, Assignment, Unplaced
+from manager.core.scheduler.place import CONFIRMED_MESSAGE, Assignment, Unplaced
 from manager.core.scheduler.recheck import Recheck
 from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
 from tests.unit.manager.core.scheduler.samples import (
@@ -354,7 +354,7 @@ def test_a_task_of_a_global_service_stays_on_its_node() -> None:
     decisions = decide(new_scheduler([node("a"), node("b", availability="pause")], waiting))
 
     assert {"agent.1": "a"} == assigned_nodes(decisions)
-    assert CONFIRMED in {
+    assert CONFIRMED_MESSAGE in {
         decision.message for decision in decisions if isinstance(decision, Assignment)
     }
     assert {

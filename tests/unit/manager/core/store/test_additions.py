@@ -10,7 +10,7 @@ from api.errors import NotFound
 from api.types.nodes import NodeDescription, Platform
 from manager.core.objects.service import Service
 from manager.core.store import additions, command
-from manager.core.store.additions import schema_needed
+from manager.core.store.additions import compute_required_schema
 from manager.core.store.codec import FieldReader
 from manager.core.store.entry import EntryBuilder, EntryLimits
 from manager.core.store.errors import NeedsNewerManagers, NewerSchema
@@ -89,7 +89,7 @@ def test_a_raise_is_undone_with_its_change() -> None:
 
     def fail(tx: Transaction) -> None:
         tx.raise_schema(NEXT)
-        tx.services.need("missing")
+        tx.services.require("missing")
 
     with pytest.raises(NotFound):
         builder.run(fail)
@@ -110,10 +110,12 @@ def test_nested_added_fields_need_their_schema_only_when_set() -> None:
     fields = {Platform: {"OS": 3}}
     linux = NodeDescription(Hostname="a", Platform=Platform(OS="linux"))
 
-    assert 1 == schema_needed(NODES, {"description": node("n1", "a").description}, fields=fields)
-    assert 3 == schema_needed(NODES, {"description": linux}, fields=fields)
-    assert 3 == schema_needed(NODES, {"any": {"key": [linux]}}, fields=fields)
+    assert 1 == compute_required_schema(
+        NODES, {"description": node("n1", "a").description}, fields=fields
+    )
+    assert 3 == compute_required_schema(NODES, {"description": linux}, fields=fields)
+    assert 3 == compute_required_schema(NODES, {"any": {"key": [linux]}}, fields=fields)
 
 
 def test_added_kind_needs_its_schema() -> None:
-    assert 2 == schema_needed(SERVICES, {}, kinds={"service": 2})
+    assert 2 == compute_required_schema(SERVICES, {}, kinds={"service": 2})

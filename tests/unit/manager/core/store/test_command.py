@@ -32,7 +32,7 @@ def test_objects_are_stamped_with_the_index_and_the_time_of_their_command() -> N
     changed = apply_entry(
         created,
         encode_entry(
-            created, lambda tx: tx.services.update(tx.services.need("s1")), now_ns=NOW_NS + 5
+            created, lambda tx: tx.services.update(tx.services.require("s1")), now_ns=NOW_NS + 5
         ),
         9,
     ).state
@@ -46,7 +46,9 @@ def test_update_carries_only_changed_fields() -> None:
 
     data = encode_entry(
         state,
-        lambda tx: tx.tasks.update(replace(tx.tasks.need("t1"), desired_state=TaskState.RUNNING)),
+        lambda tx: tx.tasks.update(
+            replace(tx.tasks.require("t1"), desired_state=TaskState.RUNNING)
+        ),
     )
 
     (change,) = decode_command(data).changes
@@ -95,8 +97,8 @@ def test_several_changes_of_an_object_are_one_event() -> None:
     state = state_after(lambda tx: tx.services.create(WEB))
     data = encode_entry(
         state,
-        lambda tx: tx.services.update(replace(tx.services.need("s1"), spec_version=1)),
-        lambda tx: tx.services.update(replace(tx.services.need("s1"), spec_version=2)),
+        lambda tx: tx.services.update(replace(tx.services.require("s1"), spec_version=1)),
+        lambda tx: tx.services.update(replace(tx.services.require("s1"), spec_version=2)),
         lambda tx: tx.tasks.create(task("t1", WEB)),
         lambda tx: tx.tasks.remove("t1"),
     )

@@ -61,4 +61,4 @@ def test_names_of_nodes_may_be_shared() -> None:
 
 def test_need_raises_the_not_found_error_of_the_kind() -> None:
     with pytest.raises(NoSuchTask, match="task t9 not found"):
-        _view().tasks.need("t9")
+        _view().tasks.require("t9")

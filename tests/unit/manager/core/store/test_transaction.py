@@ -56,7 +56,7 @@ def test_a_name_is_free_again_after_removal() -> None:
 
 def test_stale_update_is_out_of_sequence() -> None:
     tx = _transaction("web")
-    old = tx.services.need("web")
+    old = tx.services.require("web")
     tx.services.update(replace(old, is_removed=True))
 
     with pytest.raises(StaleVersion, match="update out of sequence"):
@@ -65,7 +65,7 @@ def test_stale_update_is_out_of_sequence() -> None:
 
 def test_update_with_a_wrong_version_is_rejected() -> None:
     tx = _transaction("web")
-    old = tx.services.need("web")
+    old = tx.services.require("web")
 
     with pytest.raises(StaleVersion):
         tx.services.update(old, version=old.meta.version_index + 5)
@@ -82,7 +82,7 @@ def test_missing_object_cannot_be_updated_or_removed() -> None:
 
 def test_undo_puts_back_objects_and_indexes() -> None:
     tx = _transaction("a", "b")
-    before = tx.services.need("a")
+    before = tx.services.require("a")
 
     tx.begin()
     tx.services.update(replace(before, spec=replace(before.spec, Name="c")))
@@ -90,7 +90,7 @@ def test_undo_puts_back_objects_and_indexes() -> None:
     tx.services.create(service("d", "b"))
     tx.undo()
 
-    assert before == tx.services.need("a")
+    assert before == tx.services.require("a")
     assert ["a"] == [s.id for s in tx.services.by(name="a")]
     assert ["b"] == [s.id for s in tx.services.by(name="b")]
     assert [] == tx.services.by(name="c")
@@ -174,7 +174,7 @@ def test_a_view_does_not_change() -> None:
     state_after(lambda tx: tx.services.remove("s1"), state=state, index=2)
 
     assert ["s1"] == [s.id for s in view.services]
-    assert 1 == view.version == view.services.need("s1").meta.version_index
+    assert 1 == view.version == view.services.require("s1").meta.version_index
 
 
 def test_index_form_depends_only_on_its_size() -> None:

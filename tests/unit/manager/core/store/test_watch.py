@@ -45,7 +45,7 @@ def create_task(object_id: str, node_id: str = "") -> Change[object]:
 
 
 def move_task(object_id: str, node_id: str) -> Change[object]:
-    return lambda tx: tx.tasks.update(replace(tx.tasks.need(object_id), node_id=node_id))
+    return lambda tx: tx.tasks.update(replace(tx.tasks.require(object_id), node_id=node_id))
 
 
 def ids(events: list[StoreEvent]) -> list[str]:

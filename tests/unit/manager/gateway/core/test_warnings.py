@@ -106,7 +106,7 @@ async def test_services_that_resolve_the_tasks_are_named():
 
 async def test_nodes_of_a_release_without_a_gateway_are_named():
     def downgrade(tx):
-        node = tx.nodes.need("w1")
+        node = tx.nodes.require("w1")
         engine = replace(node.description.Engine, EngineVersion="0.2.0")
         tx.nodes.update(replace(node, description=replace(node.description, Engine=engine)))
 
