@@ -99,7 +99,9 @@ def _store_version(
         return rows.update(replace(current, spec=spec)), False
     if current is not None:
         old_labels = {**current.spec.Labels, VERSION_OF: name}
-        renamed = replace(current.spec, Name=format_old_version_name(name, current.id), Labels=old_labels)
+        renamed = replace(
+            current.spec, Name=format_old_version_name(name, current.id), Labels=old_labels
+        )
         rows.update(replace(current, spec=renamed))
     return rows.create(kind.make(new_object_id(), spec)), True
 

@@ -1,4 +1,4 @@
-"""A task spec's references to secrets and configs.
+"""Read and rewrite the references to secrets and configs in a task spec.
 
 Rotating a secret or config creates a new *version*: an object with the same name and a new id.
 """

@@ -36,14 +36,17 @@ _MIN_REDACTED_LENGTH: Final = 4
 
 
 class HttpCredentials(Struct, frozen=True, kw_only=True):
-    """Request headers, trusted CAs in PEM ("" for the system's), and an optional secret URL."""
+    """Request headers, trusted CA certificates, and an optional secret URL.
+
+    `ca_certificates` is in PEM. If it is empty, the system's trust store is used.
+    """
 
     headers: tuple[tuple[str, str], ...] = ()
     ca_certificates: str = ""
     url: str = ""
 
     def __repr__(self) -> str:
-        return "HttpCredentials(...)"  # never the content
+        return "HttpCredentials(...)"  # must not reveal the credentials
 
     def redact(self, text: str) -> str:
         """Remove header values from a server's response, which may quote them."""
@@ -95,7 +98,10 @@ def _decode(data: bytes) -> str:
 
 
 def _split_certificates(text: str) -> tuple[list[tuple[int, str]], list[str]]:
-    """Return the numbered lines that are not blank or comments, and the certificates."""
+    """Split the text into credential lines (with their line numbers) and PEM certificates.
+
+    Blank lines and comments are dropped.
+    """
     lines: list[tuple[int, str]] = []
     certificates: list[str] = []
     block: list[str] = []

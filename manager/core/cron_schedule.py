@@ -69,7 +69,7 @@ def parse_schedule(spec: ServiceSpec) -> CronSchedule | None:
 
 
 def has_seconds(spec: ServiceSpec) -> bool:
-    """Return whether a schedule has six fields. The first is seconds, unlike in some crons."""
+    """Return whether a cron expression has six fields, of which the first is the seconds."""
     return len(spec.Labels.get(LABEL, "").replace(", ", ",").split(maxsplit=6)) == 6
 
 
@@ -144,7 +144,7 @@ _PARSERS: Mapping[str, Callable[[str, str], tuple[str, object]]] = {
 
 
 def compute_due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
-    """Return when the next run is due, which may be in the past; 0 for never."""
+    """Return the time of the next run, which may be in the past. Return 0 if there is none."""
     since_ns = run.considered_ns or run.started_ns
     if not schedule.catches_up:
         since_ns = max(since_ns, now_ns - _ON_TIME_GRACE_NS)

@@ -95,19 +95,20 @@ def _parse_dependency(item: str) -> Dependency | None:
 
 def check_cycles(tx: Transaction, service: Service) -> None:
     """Reject a dependency cycle that includes the service. Errors: InvalidSpec."""
-    dependents: dict[str, Service] = {}
+    # Breadth-first search. Maps each visited service id to the service that depends on it.
+    required_by: dict[str, Service] = {}
     queue = [service]
     for dependent in queue:
         for dependency in parse_dependencies(dependent.spec):
             target = find_service(tx, dependent.spec, dependency.name)
-            if target is None or target.id in dependents:
+            if target is None or target.id in required_by:
                 continue
-            dependents[target.id] = dependent
+            required_by[target.id] = dependent
             queue.append(target)
             if target.id == service.id:
                 cycle = [service, dependent]
                 while cycle[-1].id != service.id:
-                    cycle.append(dependents[cycle[-1].id])
+                    cycle.append(required_by[cycle[-1].id])
                 names = " -> ".join(member.spec.Name for member in reversed(cycle))
                 raise InvalidSpec(f"label {LABEL}: these services depend on one another: {names}")
 

@@ -3,8 +3,8 @@
 An older leader ignores labels that it does not know, so the manager that receives a request must
 reject it. The schema version of the cluster's state is raised once all managers support it.
 
-To add a feature: raise `CLUSTER_SCHEMA` if this release has not done so yet, and add a row to
-FEATURES. A test fails for each new label and each new write route without a row.
+To add a feature, increment `CLUSTER_SCHEMA` (once per release) and add an entry to `FEATURES`. A
+test fails if a new label or a new write route has no entry.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class WriteRequest(Struct, frozen=True):
 
 
 class Feature(Struct, frozen=True, kw_only=True):
-    """A feature, the schema that it needs, and the ways in which a request uses it.
+    """A gated feature, the schema version that it needs, and how to detect it in a request.
 
     routes:   patterns of paths, with `*` for a variable part.
     label:    the label, or label prefix, that enables the feature on specs of the types `kinds`.
@@ -170,6 +170,7 @@ def _changes_content(spec: Spec, stored: Spec) -> bool:
 
 
 def _content(spec: Spec) -> object:
+    """Return the part of a spec that `_changes_content` compares; b"" if there is none."""
     if isinstance(spec, SwarmSpec):
         return b""
     return (spec.TaskTemplate, spec.EndpointSpec) if isinstance(spec, ServiceSpec) else spec.Data

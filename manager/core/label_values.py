@@ -44,6 +44,9 @@ def parse_duration(text: str) -> int | None:
 
 
 def _convert_to_ns(number: str, unit: str) -> int | None:
-    """Convert a number and its unit. `duration_ns` rejects overflows, which are clamped here."""
+    """Convert a number with a unit to nanoseconds; return None for an unknown unit.
+
+    Only the unit is passed to `duration_ns`, which would reject a value that overflows.
+    """
     unit_ns = duration_ns("24h" if unit in _DAYS else f"1{_UNITS.get(unit, unit)}")
     return None if unit_ns is None else int(Fraction(number) * unit_ns)

@@ -51,7 +51,7 @@ def get_keyring(cluster: Cluster | None) -> tuple[NetworkKey, ...]:
 def compute_next_rotation_ns(
     cluster: Cluster, *, is_needed: bool, is_overused: bool = False
 ) -> int:
-    """Return when the next rotation is due: 0 for now, NEVER_NS for none.
+    """Return the time of the next key rotation: 0 if it is due now, NEVER_NS if none is needed.
 
     is_overused: the current key has encrypted so many packets that it must be rotated early, as
     soon as all nodes have had time to receive the next key.

@@ -27,7 +27,7 @@ class RemoveMember(Struct, frozen=True):
 
 
 class TransferLeadership(Struct, frozen=True):
-    """Transfer leadership because the leader is being demoted. The next leader demotes it."""
+    """Transfer leadership, because the leader is being demoted. Its successor then removes it."""
 
 
 Action: TypeAlias = UpdateNode | RemoveMember | TransferLeadership
@@ -74,9 +74,9 @@ def reconcile_role(node: Node, member: RaftMember | None) -> Node:
 
 
 def demote(node: Node) -> Node:
-    """Return the node whose member was just removed from raft.
+    """Return the node as a worker, after its Raft member was removed.
 
-    It is a worker now, even if it was promoted again meanwhile.
+    The node becomes a worker, even if a user has promoted it again since the removal began.
     """
     return replace(node, manager=None, role=NodeRole.WORKER)
 

@@ -20,7 +20,10 @@ from manager.notifications.core.labels import parse_webhook_secret
 
 Labels: TypeAlias = Mapping[str, str]
 Validator: TypeAlias = Callable[[bytes, Labels], object]
-"""Validates secret data, given the referrer's labels. Its ValueError never quotes the data."""
+"""Validates the data of a secret, given the labels of the service or swarm that refers to it.
+
+Raises a ValueError, which never quotes the data.
+"""
 
 SECRET_LABELS: Final[Mapping[str, Validator]] = {
     "skep.rollout.notify.secret": parse_webhook_secret,
@@ -33,7 +36,7 @@ _STACK_LABEL: Final = "com.docker.stack.namespace"
 
 
 def find_secret(view: View | Transaction, labels: Labels, name: str) -> Secret | None:
-    """Return the secret with this name, looking first in the stack that `labels` name."""
+    """Return the secret with this name. If `labels` name a stack, its secrets take precedence."""
     stack = labels.get(_STACK_LABEL, "")
     for full_name in (f"{stack}_{name}", name) if stack else (name,):
         secret = view.secrets.find(name=full_name)

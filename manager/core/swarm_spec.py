@@ -65,7 +65,7 @@ def merge_spec(update: SwarmSpec, current: SwarmSpec) -> SwarmSpec:
 
 
 def _merge_fields(update: _T, current: _T) -> _T:
-    """Return `current` with the fields of `update` that are neither 0, "", [] nor None.
+    """Return `current`, overridden by each field of `update` that differs from its default.
 
     Optional numbers, which may be set to 0, have None as their default.
     """

@@ -16,22 +16,32 @@ from msgspec.structs import replace
 from api.types.tasks import TaskState, TaskStatus
 from manager.core.objects.task import Task
 
-_S = TaskState
-_TERMINAL = frozenset((_S.COMPLETE, _S.SHUTDOWN, _S.FAILED, _S.REJECTED, _S.ORPHANED))
-_ON_NODE = (
-    _S.ASSIGNED,
-    _S.ACCEPTED,
-    _S.PREPARING,
-    _S.READY,
-    _S.STARTING,
-    _S.RUNNING,
+_TERMINAL = frozenset(
+    (
+        TaskState.COMPLETE,
+        TaskState.SHUTDOWN,
+        TaskState.FAILED,
+        TaskState.REJECTED,
+        TaskState.ORPHANED,
+    )
+)
+_ASSIGNED_STATES = (
+    TaskState.ASSIGNED,
+    TaskState.ACCEPTED,
+    TaskState.PREPARING,
+    TaskState.READY,
+    TaskState.STARTING,
+    TaskState.RUNNING,
 )
 
 TRANSITIONS: dict[TaskState, frozenset[TaskState]] = {
-    _S.NEW: frozenset((_S.PENDING, _S.REJECTED)),
-    _S.PENDING: frozenset((_S.ASSIGNED, _S.REJECTED)),
-    **{state: frozenset(_ON_NODE[index + 1 :]) | _TERMINAL for index, state in enumerate(_ON_NODE)},
-    **{state: frozenset() for state in (*_TERMINAL, _S.REMOVE)},
+    TaskState.NEW: frozenset((TaskState.PENDING, TaskState.REJECTED)),
+    TaskState.PENDING: frozenset((TaskState.ASSIGNED, TaskState.REJECTED)),
+    **{
+        state: frozenset(_ASSIGNED_STATES[index + 1 :]) | _TERMINAL
+        for index, state in enumerate(_ASSIGNED_STATES)
+    },
+    **{state: frozenset() for state in (*_TERMINAL, TaskState.REMOVE)},
 }
 """The states that may follow each state. REMOVE is only a desired state."""
 
@@ -46,7 +56,7 @@ def apply_status(task: Task, status: TaskStatus, now_ns: int) -> Task:
         return task if status == task.status else replace(task, status=status)
     if after not in TRANSITIONS[before]:
         return task
-    running_ns = now_ns if after is _S.RUNNING else task.running_ns
+    running_ns = now_ns if after is TaskState.RUNNING else task.running_ns
     ended_ns = now_ns if after in _TERMINAL else 0
     return replace(task, status=status, running_ns=running_ns, ended_ns=ended_ns)
 

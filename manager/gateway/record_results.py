@@ -61,7 +61,7 @@ class RolloutResultLoop:
                 sides, checks = self._monitor.measure_ended(rollout)
                 if sides or checks:
                     await self._store.update(
-                        partial(store_metrics, ended=rollout, sides=sides, checks=checks)
+                        partial(store_metrics, rollout=rollout, sides=sides, checks=checks)
                     )
             except Unavailable:
                 raise

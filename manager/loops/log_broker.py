@@ -106,7 +106,7 @@ class LogBroker:
     def on_event(self, event: StoreEvent) -> None:
         """Add a newly assigned task to subscriptions in follow mode; drop a deleted task."""
         for subscription in self._subscriptions.values():
-            if not subscription.options.follow or not subscription.selector.has(event.object):
+            if not subscription.options.follow or not subscription.selector.matches(event.object):
                 continue
             if event.action is Action.REMOVE:
                 subscription.drop_task(event.object)

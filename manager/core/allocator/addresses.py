@@ -36,6 +36,7 @@ class AddressAllocator:
     """Allocates the addresses of all networks to owners: tasks, services and nodes."""
 
     def __init__(self, networks: Iterable[Network] = ()) -> None:
+        # Maps each network id to the network's name and its address pools.
         self._networks: dict[str, tuple[str, list[_Pool]]] = {}
         self._owned: dict[str, Attachments] = {}
         for network in networks:
@@ -77,7 +78,7 @@ class AddressAllocator:
         return addresses
 
     def reserve(self, owner: str, attachments: Attachments) -> None:
-        """Record an owner's current addresses, and release those that it no longer has."""
+        """Record the current addresses of an owner, and release its other addresses."""
         previous = self._owned.pop(owner, {})
         if not previous and not attachments:
             return
@@ -114,7 +115,7 @@ class _Pool:
         first, last = int(self.network.network_address), int(self.network.broadcast_address)
         if self.network.num_addresses > 2:
             first += 1
-            last -= self.network.version == 4
+            last -= self.network.version == 4  # only IPv4 has a broadcast address
         self._first = max(first, int(ip_range.network_address))
         self._last = min(last, int(ip_range.broadcast_address))
         self._next = self._first
@@ -131,6 +132,7 @@ class _Pool:
         if len(self.owners) >= span:
             return None
         number = self._next
+        # At most the allocated addresses and the gateway are skipped before a free address.
         for _ in range(min(span, len(self.owners) + 2)):
             if number > self._last:
                 number = self._first

@@ -37,11 +37,11 @@ def has_same_allocations(old: Task | None, task: Task) -> bool:
     """Return whether a changed task still has the same allocations."""
     if old is None or old.networks is not task.networks:
         return False
-    unallocated, running_rank = TaskState.NEW, TaskState.RUNNING.rank
+    running_rank = TaskState.RUNNING.rank
     return (
         old.status.State.rank <= running_rank
         and task.status.State.rank <= running_rank
-        and task.status.State is not unallocated
+        and task.status.State is not TaskState.NEW
     )
 
 

@@ -26,8 +26,8 @@ DEFAULT_VXLAN_PORT = 4789
 PORT_OPTION = "skep.overlay.port"
 """The driver option that carries a non-default VXLAN UDP port (`--data-path-port`)."""
 INGRESS_SUBNET = "10.0.0.0/24"
-# RFC 4193: a unique local range. Its bits come from the cluster's id, so that the ranges of two
-# clusters differ.
+# A unique local address (ULA) prefix, as in RFC 4193. Its global id is derived from the cluster id,
+# so that two clusters get different prefixes.
 _ULA_PREFIX_FORMAT = "fd{0}:{1}:{2}::/48"
 _IPV6_PREFIX_LENGTH = 64
 

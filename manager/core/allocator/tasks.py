@@ -1,4 +1,4 @@
-"""Allocate a task before it is scheduled: its service's ports, its networks and addresses."""
+"""Allocate the resources that a task needs before scheduling: ports, networks and addresses."""
 
 from __future__ import annotations
 
@@ -43,7 +43,11 @@ def allocate_task(
 
 
 def _build_task_endpoint(task: Task, service: Service) -> Endpoint:
-    """Return a task's endpoint. A rollout's stable task keeps its own spec and host ports."""
+    """Return the endpoint of a task.
+
+    A task from an older spec, such as a stable task in a rollout, keeps its own endpoint spec and
+    its host-mode ports.
+    """
     spec, endpoint = task.endpoint.Spec, service.endpoint
     if spec == endpoint.Spec:
         return endpoint

@@ -19,7 +19,7 @@ from manager.gateway.core.labels import http_settings
 
 
 def get_network_attachments(spec: ServiceSpec) -> list[NetworkAttachmentConfig]:
-    """Return a service's networks: from the task template, or the deprecated `Networks`."""
+    """Return the networks in the task template, or else in the deprecated `Networks` field."""
     return spec.TaskTemplate.Networks or spec.Networks
 
 

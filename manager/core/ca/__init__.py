@@ -9,6 +9,5 @@ Invariants:
 - Certificates from an external CA are checked for their key, subject and root.
 - No key appears in a `repr`, a log line or an error.
 
-To change the content of certificates: `adapters/issuer.py`, and `pki/certificates.py`,
-which reads them.
+Certificates are created in `adapters/issuer.py` and parsed in `pki/certificates.py`.
 """

@@ -22,7 +22,7 @@ class Signer:
 
 
 def get_signer(root: RootCA) -> Signer:
-    """Return the signing root: during a rotation, the new one."""
+    """Return the root CA that signs certificates. During a rotation, this is the new root."""
     if root.rotation is not None:
         rotation = root.rotation
         return Signer(rotation.certificate, rotation.key, rotation.cross_signed)
@@ -30,7 +30,7 @@ def get_signer(root: RootCA) -> Signer:
 
 
 def trusted_roots(root: RootCA) -> tuple[str, ...]:
-    """Return the roots that all nodes trust: the current one and, in a rotation, the new one."""
+    """Return the roots that all nodes trust: the current root, and the new root of a rotation."""
     if root.rotation is not None:
         return root.certificate, root.rotation.certificate
     return (root.certificate,)

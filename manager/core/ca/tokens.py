@@ -1,4 +1,4 @@
-"""Validate join tokens."""
+"""Verify the join tokens of `docker swarm join`."""
 
 from __future__ import annotations
 
@@ -10,9 +10,12 @@ from manager.core.objects.cluster import RootCA
 
 
 def verify_join_token(token: str, root: RootCA) -> NodeRole:
-    """Return the role that a token grants; InvalidJoinToken for an invalid one.
+    """Verify a join token, and return the role that it grants.
 
-    Compares both tokens completely and in constant time, so that timing reveals nothing.
+    The token is compared with both the manager and the worker token in constant time, to prevent
+    timing attacks.
+
+    Errors:  InvalidJoinToken.
     """
     presented = token.strip().encode()
     is_manager = hmac.compare_digest(presented, root.manager_token.encode())

@@ -20,7 +20,10 @@ class TooManyTries(Unavailable):
 
 @dataclass(frozen=True, slots=True)
 class UnlockBackoff:
-    """Consecutive failures, and the earliest time of the next attempt, in monotonic seconds."""
+    """The number of consecutive wrong keys, and the earliest time of the next attempt.
+
+    Times are in seconds of a monotonic clock.
+    """
 
     failures: int = 0
     next_try_s: float = 0.0

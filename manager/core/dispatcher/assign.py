@@ -39,7 +39,7 @@ class AssignmentChange(Struct, frozen=True):
 
 
 class _SentTask(Struct, frozen=True, gc=False):
-    """The fields of a sent task that decide whether it must be sent again."""
+    """The fields that were sent for a task. A change of these fields may require a resend."""
 
     desired_state: TaskState
     networks: list[TaskNetwork]
@@ -55,7 +55,8 @@ class NodeAssignments:
         self._node_id = node_id
         self._wire_version = wire_version
         self._sent: dict[str, _SentTask] = {}
-        self._uses: Counter[Key] = Counter()
+        # Reference counts of the secrets, configs and networks that the sent tasks use.
+        self._ref_counts: Counter[Key] = Counter()
 
     def compute_complete(self, view: View) -> AssignmentChange:
         """Return all assignments, for a node that has none yet."""
@@ -67,13 +68,13 @@ class NodeAssignments:
         """Return the changes for a node, given the tasks that may have changed."""
         items: list[Item] = []
         removed: list[Key] = []
-        used_before: dict[Key, int] = {}
+        old_counts: dict[Key, int] = {}
         tasks = view.tasks
         for task_id in task_ids:
             old, task = self._sent.get(task_id), self._filter_assignable(tasks.get(task_id))
             new = _to_sent_task(task) if task is not None else None
-            self._count_dependencies(old, -1, used_before)
-            self._count_dependencies(new, 1, used_before)
+            self._count_dependencies(old, -1, old_counts)
+            self._count_dependencies(new, 1, old_counts)
             if task is not None and new is not None:
                 self._sent[task_id] = new
                 if old is None or _needs_resend(old, new):
@@ -81,8 +82,8 @@ class NodeAssignments:
             elif old is not None:
                 del self._sent[task_id]
                 removed.append((AssignedTask, task_id))
-        added = [key for key, count in used_before.items() if not count and self._uses[key]]
-        dropped = [key for key, count in used_before.items() if count and not self._uses[key]]
+        added = [key for key, count in old_counts.items() if not count and self._ref_counts[key]]
+        dropped = [key for key, count in old_counts.items() if count and not self._ref_counts[key]]
         return AssignmentChange([*_load_items(added, view), *items], [*removed, *dropped])
 
     def _filter_assignable(self, task: Task | None) -> Task | None:
@@ -94,17 +95,20 @@ class NodeAssignments:
         return task if task.status.State >= TaskState.ASSIGNED else None
 
     def _count_dependencies(
-        self, sent: _SentTask | None, delta: int, used_before: dict[Key, int]
+        self, sent: _SentTask | None, delta: int, old_counts: dict[Key, int]
     ) -> None:
         for key in _list_dependencies(sent) if sent is not None else ():
-            used_before.setdefault(key, self._uses[key])
-            self._uses[key] += delta
-            if not self._uses[key]:
-                del self._uses[key]
+            old_counts.setdefault(key, self._ref_counts[key])
+            self._ref_counts[key] += delta
+            if not self._ref_counts[key]:
+                del self._ref_counts[key]
 
 
 def must_notify_node(old: Task | None, new: Task, action: Action) -> bool:
-    """Return whether a task change must be sent to its node; status reports need not be."""
+    """Return whether a task change must be sent to its node.
+
+    A change that only records the node's own status report is not sent back.
+    """
     if not new.node_id or new.status.State < TaskState.ASSIGNED:
         return False
     if action is Action.REMOVE or old is None or old.status.State < TaskState.ASSIGNED:

@@ -18,7 +18,8 @@ from manager.core.objects.task import Task
 
 # The kernel's limit; no container starts with a longer host name.
 _MAX_HOSTNAME_LENGTH = 64
-# The leader expands a template for every task, so it allows far less work than an agent does.
+# Limits for expanding a `--hostname` template. They are much lower than on an agent, because the
+# leader expands the template for every task in the cluster.
 _MAX_TOKENS, _MAX_STEPS, _MAX_TEXT_BYTES = 200, 400, 64 << 10
 
 
@@ -33,8 +34,8 @@ def list_dns_names(task: Task, network_id: str, node: Node) -> tuple[str, ...]:
     if has_hostname(task):
         hostname = _expand_hostname(task, node)
         # The service's names must resolve only to its load-balanced, healthy tasks.
-        taken = {name.lower() for name in (task.service_name, *_aliases(task, network_id))}
-        if hostname.lower() not in taken:
+        service_names = {name.lower() for name in (task.service_name, *_aliases(task, network_id))}
+        if hostname.lower() not in service_names:
             names.append(hostname)
     return tuple(dict.fromkeys(name for name in names if name))
 
@@ -87,11 +88,16 @@ def _expand(
     node: tuple[str, str, str, str],
     task: tuple[str, str, str],
 ) -> str:
+    service_id, service_name, service_labels = service
+    node_id, node_hostname, node_os, node_architecture = node
+    task_id, task_name, task_slot = task
     context = TemplateContext(
-        service_id=service[0], service_name=service[1], service_labels=dict(service[2]),
-        node_id=node[0], node_hostname=node[1], node_os=node[2], node_architecture=node[3],
-        task_id=task[0], task_name=task[1], task_slot=task[2],
+        service_id=service_id, service_name=service_name, service_labels=dict(service_labels),
+        node_id=node_id, node_hostname=node_hostname,
+        node_os=node_os, node_architecture=node_architecture,
+        task_id=task_id, task_name=task_name, task_slot=task_slot,
     )  # fmt: skip
+    # Spend most of the default budget in advance, so that only the lower limits remain.
     budget = Budget()
     budget.spend_tokens(TOKEN_LIMIT - _MAX_TOKENS)
     budget.spend_steps(STEP_LIMIT - _MAX_STEPS)

@@ -177,7 +177,7 @@ class OverlayAssignments:
 
 
 def _list_rollout_ids_to_resend(sent: _SentState, view: View, service_id: str) -> set[str]:
-    """Return the ids to resend when a canary weight may have changed: service, canary, stable.
+    """Return the ids of a service and of its canary and stable sides, to resend their weights.
 
     The set is empty unless a rollout is active, or the node still has the state of an earlier one.
     """
@@ -207,7 +207,9 @@ def _diff_targets(
 def find_dirty_for_task(
     old: Task | None, task: Task, *, is_deleted: bool = False
 ) -> dict[str, DirtySet]:
-    """Return the dirty sets for a task's change, by network; {} if no node is affected.
+    """Return the objects that a task change makes dirty, by network id.
+
+    The result is empty if no node is affected.
 
     For a deleted task, pass its last version.
     """
@@ -232,7 +234,7 @@ def find_dirty_for_task(
 
 
 def find_dirty_for_node(view: View, node: Node, *, has_moved: bool) -> dict[str, DirtySet]:
-    """Return the dirty sets for a node's change, by network.
+    """Return the objects that a node change makes dirty, by network id.
 
     has_moved: the node's address or attachments have changed. Otherwise it came up or went down,
     which adds or removes its tasks as targets.
@@ -268,7 +270,7 @@ def _gateway_attachments(node: Node | None) -> set[tuple[str, str, tuple[str, ..
 
 
 def find_dirty_for_service(service: Service, ingress_id: str) -> dict[str, DirtySet]:
-    """Return the dirty sets for a service's change, by network."""
+    """Return the objects that a service change makes dirty, by network id."""
     networks = {vip.NetworkID for vip in service.endpoint.VirtualIPs}
     networks.update(list_service_networks(service.spec, ingress_id))
     return {network_id: DirtySet(services={service.id}) for network_id in networks}
@@ -310,6 +312,7 @@ def mark_all_dirty(network: Network, view: View) -> DirtySet:
 
 
 def _overlay_fields(task: Task | None) -> tuple[object, ...]:
+    """Return the task fields that affect overlay networks, for detecting a change."""
     if task is None or not is_member(task):
         return ()
     attachments = [(network.addresses, network.aliases) for network in task.networks]

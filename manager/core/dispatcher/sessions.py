@@ -115,7 +115,11 @@ class SessionTable:
                 self._disconnected.pop(node_id, None)
 
     def change_period(self, period_s: float) -> None:
-        """Change the heartbeat period. Each agent's next heartbeat is due by the old period."""
+        """Change the heartbeat period.
+
+        If the period gets shorter, the deadlines are extended by the difference, because each agent
+        still sends its next heartbeat after the old period.
+        """
         if (reduction_s := self.period_s - period_s) > 0:
             for node_id in self._last_heartbeat:
                 self._last_heartbeat[node_id] += reduction_s

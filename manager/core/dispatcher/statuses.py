@@ -41,7 +41,7 @@ class ForeignTask(Forbidden):
 
 
 def check_report(task_id: str, status: TaskStatus) -> None:
-    """Reject a state that agents never report. Errors: NotSeen."""
+    """Reject a state that only managers may set. Errors: NotSeen."""
     if status.State not in _AGENT_STATES:
         raise NotSeen(task_id, status.State)
 

@@ -12,23 +12,23 @@ from manager.core.store.query import View
 
 
 class LogSelector(Struct, frozen=True):
-    """Services and tasks by id."""
+    """The ids of the services and tasks whose logs are requested."""
 
     service_ids: frozenset[str] = frozenset()
     task_ids: frozenset[str] = frozenset()
 
-    def has(self, task: Task) -> bool:
+    def matches(self, task: Task) -> bool:
         """Return whether a task is selected and has been assigned to a node."""
         is_selected = task.service_id in self.service_ids or task.id in self.task_ids
         return is_selected and bool(task.node_id) and task.status.State >= TaskState.ASSIGNED
 
     def tasks(self, view: View) -> Iterable[Task]:
-        """Return the selected tasks, including ended ones that are still stored."""
+        """Yield the selected tasks, including tasks that have ended but are still stored."""
         for service_id in sorted(self.service_ids):
-            yield from filter(self.has, view.tasks.by(service=service_id))
+            yield from filter(self.matches, view.tasks.by(service=service_id))
         for task_id in sorted(self.task_ids):
             task = view.tasks.get(task_id)
-            if task is not None and self.has(task):
+            if task is not None and self.matches(task):
                 yield task
 
 

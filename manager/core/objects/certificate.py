@@ -28,9 +28,11 @@ class AcmeAccount(StoredObject, frozen=True, kw_only=True):
 
 
 class IssuedCertificate(Struct, frozen=True, kw_only=True):
-    """A certificate chain and its key in PEM, from the CA with this ACME directory URL.
+    """An issued certificate. `pem` holds the chain and the private key.
 
-    renew_ns: when to renew it. advice_ns: when to fetch renewal information (ARI).
+    directory:  the ACME directory URL of the issuing CA.
+    renew_ns:   when to renew the certificate.
+    advice_ns:  when to next poll the CA for ACME Renewal Information (ARI).
     """
 
     pem: bytes
@@ -46,7 +48,7 @@ class IssuedCertificate(Struct, frozen=True, kw_only=True):
 
 
 class PendingOrder(Struct, frozen=True, kw_only=True):
-    """An order at the CA, and the private key for its certificate in PEM."""
+    """An ACME order in progress, with the private key (PEM) for the requested certificate."""
 
     url: str
     directory: str
@@ -62,7 +64,7 @@ class OrderFailure(Struct, frozen=True, kw_only=True):
 
     settings:       a digest of the ACME settings of that attempt.
     is_refusal:     the CA rejected the order; otherwise it sent no usable response.
-    retry_after_ns: the CA's Retry-After: no attempt before this time.
+    retry_after_ns: the earliest time of the next attempt, from the CA's Retry-After header.
     """
 
     reason: str

@@ -11,22 +11,23 @@ CLUSTER_NAME = "default"
 
 
 class RootRotation(Struct, frozen=True, kw_only=True):
-    """The next root of trust, in PEM. The key is "" with an external CA."""
+    """The new root CA during a root rotation, in PEM. `key` is "" with an external CA."""
 
     certificate: str
     key: str = ""
     cross_signed: str = ""
 
     def __repr__(self) -> str:
-        return "RootRotation(...)"  # an object may appear in a log line, but never its key
+        return "RootRotation(...)"  # keeps the private key out of logs
 
 
 class RootCA(Struct, frozen=True, kw_only=True):
-    """The root of trust in PEM, and the join tokens.
+    """The cluster's root CA, in PEM, and the join tokens.
 
-    The key is "" with an external CA. `digest` is the certificate's digest, as in join tokens.
-    `rotation` is set while nodes move to a new root; `last_forced` is the last ForceRotate value of
-    the spec that was applied.
+    key:          the private key; "" with an external CA.
+    digest:       the digest of the certificate, which join tokens contain.
+    rotation:     set while a root rotation is in progress.
+    last_forced:  the last `ForceRotate` value of the spec that was applied.
     """
 
     certificate: str = ""
@@ -73,8 +74,8 @@ class LastAllocated(Struct, frozen=True, kw_only=True):
 class Cluster(StoredObject, frozen=True, kw_only=True):
     """The cluster.
 
-    `removed_nodes` maps removed nodes to the time when their certificates expire (ns). `unlock_key`
-    unlocks a manager after a restart while the spec's AutoLockManagers is set.
+    removed_nodes:  maps the id of each removed node to the expiry time of its certificate, in ns.
+    unlock_key:     unlocks a restarted manager if autolock (`AutoLockManagers`) is enabled.
     """
 
     spec: SwarmSpec = field(default_factory=SwarmSpec)

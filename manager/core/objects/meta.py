@@ -17,7 +17,7 @@ class Meta(Struct, frozen=True, gc=False):
     updated_ns: int = 0
 
 
-_NEVER = Meta()
+_EMPTY_META = Meta()
 
 
 class StoredObject(Struct, frozen=True, kw_only=True, gc=False):
@@ -28,4 +28,4 @@ class StoredObject(Struct, frozen=True, kw_only=True, gc=False):
     """
 
     id: str
-    meta: Meta = _NEVER
+    meta: Meta = _EMPTY_META

@@ -22,7 +22,10 @@ class IssuanceState(StrEnum):
 
 
 class NodeCertificate(Struct, frozen=True, kw_only=True):
-    """A node's certificate chain and its CSR, both in PEM, and the role that it grants."""
+    """The certificate of a node, and the role that it grants.
+
+    `request` is the CSR, and `certificate` is the issued chain. Both are in PEM.
+    """
 
     role: NodeRole = NodeRole.WORKER
     state: IssuanceState = IssuanceState.PENDING

@@ -9,14 +9,14 @@ from manager.core.objects.meta import StoredObject
 
 
 class Extension(StoredObject, frozen=True, kw_only=True):
-    """A kind of resources, identified by its name."""
+    """A user-defined kind of resource, identified by its name (SwarmKit's Extension)."""
 
     annotations: Annotations = field(default_factory=Annotations)
     description: str = ""
 
 
 class Resource(StoredObject, frozen=True, kw_only=True):
-    """A resource. The store keeps its payload without reading it."""
+    """An object of a kind that an extension defines. Its payload is opaque to the store."""
 
     annotations: Annotations = field(default_factory=Annotations)
     kind: str = ""

@@ -36,7 +36,11 @@ class RolloutState(StrEnum):
 
 
 class Step(Struct, frozen=True, gc=False):
-    """A canary weight in percent, and how long it is held; None holds it until promotion."""
+    """One step of a rollout.
+
+    share:    the canary weight in percent.
+    hold_ns:  the duration of the step; None to wait for manual promotion.
+    """
 
     share: int
     hold_ns: int | None = None
@@ -90,14 +94,17 @@ class Analysis(Struct, frozen=True, kw_only=True):
 
 
 class SmokeTest(Struct, frozen=True, gc=False):
-    """The job iteration that tests the canary tasks, and the rollout attempt it belongs to."""
+    """A started smoke test: the iteration of its job, and the rollout attempt that started it."""
 
     iteration: int
     attempt_started_ns: int = field(name="watched_ns")
 
 
 class Notification(Struct, frozen=True, kw_only=True, gc=False):
-    """A pending notification about a rollout's state; `step` counts from 1."""
+    """A pending notification about the state of a rollout.
+
+    `step` counts from 1, and `steps` is the total. `stable` and `canary` are revision numbers.
+    """
 
     time_ns: int
     state: RolloutState
@@ -116,7 +123,8 @@ class Rollout(StoredObject, frozen=True, kw_only=True):
     """A rollout. It has the id of its service, since a service has only one at a time.
 
     stable, canary:      the numbers of the old and the new revision.
-    canaries:            the number of canary tasks; 0 follows the step's share, -1 is a full set.
+    canaries:            the number of canary tasks. 0 means in proportion to the canary weight,
+                         and -1 means one for each replica.
     share:               the canary weight that is currently in effect.
     since_ns:            when the current state was entered.
     attempt_started_ns:  when the rollout was started, resumed or promoted; earlier task failures

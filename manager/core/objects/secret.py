@@ -9,10 +9,13 @@ from manager.core.objects.meta import StoredObject
 
 
 class Secret(StoredObject, frozen=True, kw_only=True):
-    """A secret. is_internal: created by the managers for their own use and hidden from users."""
+    """A secret.
+
+    is_internal: the managers created it for their own use, and it is hidden from users.
+    """
 
     spec: SecretSpec = field(default_factory=SecretSpec)
     is_internal: bool = False
 
     def __repr__(self) -> str:
-        return f"Secret(id={self.id!r}, name={self.spec.Name!r})"  # never the content
+        return f"Secret(id={self.id!r}, name={self.spec.Name!r})"  # omits the secret data

@@ -1,4 +1,4 @@
-"""Services: the current and previous spec, and the state of endpoint, update and job."""
+"""The stored service object: its current and previous spec, endpoint, update status and job run."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from manager.core.objects.meta import StoredObject
 
 
 class JobRun(Struct, frozen=True, gc=False, kw_only=True):
-    """The current run of a job; tasks of earlier runs no longer count.
+    """The current run of a job. Tasks of earlier runs do not count towards its completion.
 
-    is_waiting: the job has a cron schedule, and has not run yet. considered_ns: the time
-    up to which the schedule was evaluated.
+    is_waiting:     the job has a cron schedule, and has not run yet.
+    considered_ns:  the time up to which the cron schedule has been evaluated.
     """
 
     iteration: int = 0

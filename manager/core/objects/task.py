@@ -37,7 +37,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
     """A task. It never moves: rescheduling creates a new task.
 
     `spec` is the service's TaskTemplate and `spec_version` its version when the task was created.
-    `slot` counts from 1; tasks of global services have 0, since the node is their slot.
+    `slot` is the replica number, from 1. It is 0 in global services, which have a task per node.
     `desired_state` is set by the managers, `status` is reported by the agent. `service_name` and
     `service_labels` are copies that outlive the service. `service_id` is "" for a standalone
     container on a cluster network.
@@ -75,7 +75,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """The full name, also of the task's container: `<service>.<slot or node>.<id>`."""
+        """The name of the task and of its container: `<service>.<slot or node>.<id>`."""
         return f"{self.service_name}.{self.api_slot or self.node_id}.{self.id}"
 
     @property

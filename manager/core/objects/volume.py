@@ -10,7 +10,7 @@ from manager.core.objects.meta import StoredObject
 
 
 class Volume(StoredObject, frozen=True, kw_only=True):
-    """A volume: its name, labels and driver, and the plugin's data."""
+    """A cluster volume: its name, labels and driver, and the state that its CSI plugin reported."""
 
     annotations: Annotations = field(default_factory=Annotations)
     driver: Driver = field(default_factory=Driver)

@@ -49,7 +49,7 @@ class DeleteService(Struct, frozen=True):
 
 
 class SetUpdateStatus(Struct, frozen=True):
-    """Record the start, end or interruption of an update."""
+    """Set the `UpdateStatus` of a service when its update starts, pauses or completes."""
 
     service_id: str
     status: UpdateStatus
@@ -75,7 +75,7 @@ Action = (
 
 
 class ReconcilePlan(Struct, frozen=True):
-    """The actions to apply now, and the time of the next reconciliation; 0 for none."""
+    """The actions to apply now, and when to reconcile again (`wake_ns`; 0 if not needed)."""
 
     actions: list[Action]
     wake_ns: int = 0

@@ -1,6 +1,7 @@
 """Restart and update policies of a service, with defaults filled in.
 
-Source: docker service create, the defaults of its flags; `?insertDefaults=true`.
+The defaults are those of the `docker service create` flags, which the API also returns with
+`?insertDefaults=true`.
 """
 
 from __future__ import annotations

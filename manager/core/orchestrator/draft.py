@@ -1,6 +1,8 @@
-"""A mutable draft of a service's tasks, in which each reconciliation step sees earlier plans.
+"""A mutable draft of a service's tasks, shared by the steps of one reconciliation.
 
-During a rollout, a slot can hold tasks of two *sides*: stable (old spec) and canary (new spec).
+Each step sees the changes that the earlier steps have planned. A *slot* is the position of one
+replica, and holds its current and past tasks. During a rollout, a slot can hold tasks of two
+*sides*: stable (old spec) and canary (new spec).
 """
 
 from __future__ import annotations
@@ -47,8 +49,8 @@ class ServiceDraft:
         self.target_state = TaskState.RUNNING if view.service.job is None else TaskState.COMPLETE
         self._target_rank = self.target_state.rank
         self._new_id = new_id
-        self._before = {task.id: task for task in view.tasks}
-        self._tasks = dict(self._before)
+        self._original_tasks = {task.id: task for task in view.tasks}
+        self._tasks = dict(self._original_tasks)
         self._other_actions: list[Action] = []
         self._wake_times_ns: list[int] = []
         self._slots: dict[SlotKey, list[Task]] | None = None
@@ -97,7 +99,7 @@ class ServiceDraft:
 
     @cached_property
     def has_suitable_node(self) -> bool:
-        """Return whether any available node, even a full one, suits the service's tasks."""
+        """Return whether any node is eligible for the service, regardless of its free resources."""
         return fits_any(new_task(self.view, "", self.now_ns, desired=self.target_state), self.nodes)
 
     def slots(self) -> dict[SlotKey, list[Task]]:
@@ -107,7 +109,7 @@ class ServiceDraft:
         return self._slots
 
     def service_for(self, task: Task) -> Service:
-        """Return the service version that a task belongs to: the current or the stable one."""
+        """Return the version of the service that a task belongs to: current or stable."""
         stable, node = self.view.stable, self.nodes.get(task.node_id)
         if stable is None or is_canary_task(self.service, stable.spec, task, node):
             return self.service
@@ -142,7 +144,7 @@ class ServiceDraft:
         restart_times_ns: Iterable[int] = (),
         consecutive_early_exits: int = 0,
     ) -> None:
-        """Plan a new task in a slot or on a node, with the spec of `version`.
+        """Plan a new task in a slot or on a node, from the given `version` of the service.
 
         During a rollout, `version` defaults to the stable service. While the service has unmet
         dependencies, the task stays in READY.
@@ -184,16 +186,16 @@ class ServiceDraft:
 
     def plan(self) -> ReconcilePlan:
         """Return the actions: changes of desired states first, then task creations."""
-        stops: list[Action] = []
-        starts: list[Action] = []
+        state_changes: list[Action] = []
+        creations: list[Action] = []
         for task in self._tasks.values():
-            before = self._before.get(task.id)
+            before = self._original_tasks.get(task.id)
             if before is None:
-                starts.append(CreateTask(task))
+                creations.append(CreateTask(task))
             elif before.desired_state is not task.desired_state:
-                stops.append(SetDesired(task.id, task.desired_state))
+                state_changes.append(SetDesired(task.id, task.desired_state))
         return ReconcilePlan(
-            [*stops, *starts, *self._other_actions], min(self._wake_times_ns, default=0)
+            [*state_changes, *creations, *self._other_actions], min(self._wake_times_ns, default=0)
         )
 
 

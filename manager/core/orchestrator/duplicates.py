@@ -1,4 +1,4 @@
-"""Stop duplicate tasks in a slot, which failures can leave behind."""
+"""Stop duplicate tasks, which a failure can leave behind in a slot (the position of a replica)."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from manager.core.orchestrator.move import is_move_in_progress
 def stop_duplicates(draft: ServiceDraft) -> None:
     """Stop all but one of a slot's running tasks.
 
-    An old task and its successor may overlap, when an update starts the new one first or when a
-    task moves: they are not duplicates.
+    An old task and its replacement are not duplicates. They overlap during a start-first update,
+    and while a task is being rebalanced to another node.
     """
     for tasks in draft.slots().values():
         runnable = [task for task in tasks if draft.is_runnable(task)]
@@ -30,7 +30,7 @@ def stop_duplicates(draft: ServiceDraft) -> None:
 
 
 def _keep_order(task: Task) -> tuple[bool, int]:
-    """Return the sort key for the task to keep: a running one first, then the oldest."""
+    """Return a sort key that puts the task to keep first: running tasks, then older tasks."""
     return (task.status.State is not TaskState.RUNNING, task.meta.created_ns)
 
 

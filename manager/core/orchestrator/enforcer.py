@@ -22,7 +22,7 @@ _NO_PLACEMENT = Placement()
 def enforce_constraints(
     node: Node, tasks: Iterable[Task], get_service: Callable[[str], Service | None]
 ) -> list[RejectTask]:
-    """Return the tasks whose constraints or reservations their node no longer meets.
+    """Reject each task whose constraints or resource reservations the node no longer meets.
 
     Also rejects tasks that a downgraded agent cannot decode. The service's current constraints
     apply. If resources are insufficient, the oldest tasks keep their reservations. A paused node

@@ -1,4 +1,4 @@
-"""Global services: one task on every eligible node."""
+"""The orchestrator for global services, which run one task on every eligible node."""
 
 from __future__ import annotations
 

@@ -31,10 +31,10 @@ def reconcile_replicated_job(draft: ServiceDraft) -> None:
     assert mode is not None
     max_concurrent = 1 if mode.MaxConcurrent is None else mode.MaxConcurrent
     total = max_concurrent if mode.TotalCompletions is None else mode.TotalCompletions
-    taken = {task.slot for task in _list_current_run_tasks(draft)}
-    active = sum(_is_active(draft, task) for task in _list_current_run_tasks(draft))
-    free = (slot for slot in range(1, total + 1) if slot not in taken)
-    for slot, _ in zip(free, range(max_concurrent - active), strict=False):
+    used_slots = {task.slot for task in _list_current_run_tasks(draft)}
+    active_count = sum(_is_active(draft, task) for task in _list_current_run_tasks(draft))
+    free_slots = (slot for slot in range(1, total + 1) if slot not in used_slots)
+    for slot, _ in zip(free_slots, range(max_concurrent - active_count), strict=False):
         draft.create(draft.target_state, slot=slot)
 
 

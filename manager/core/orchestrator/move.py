@@ -12,7 +12,10 @@ MOVE_TIMEOUT_NS = 60 * SECOND_NS
 
 
 def is_move_in_progress(draft: ServiceDraft, tasks: list[Task]) -> bool:
-    """Return whether a slot's tasks are a moving task and its successor."""
+    """Return whether `tasks` are a running task and its replacement on another node.
+
+    `tasks` are the runnable tasks of one slot (replica).
+    """
     if not draft.view.is_rebalanced or len(tasks) != 2:
         return False
     old, new = sorted(tasks, key=creation_order)

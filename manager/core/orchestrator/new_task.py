@@ -1,4 +1,4 @@
-"""Create a task of a service."""
+"""Build a new task from the spec of its service."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ def new_task(
     node_id: str = "",
     version: Service | None = None,
 ) -> Task:
-    """Return a new task with the service's current spec, or with that of `version`.
+    """Return a task in state NEW, which the allocator processes next.
 
-    The allocator processes it next.
+    version: the version of the service to create the task from; by default the current version.
     """
     service = version or view.service
     spec = service.spec

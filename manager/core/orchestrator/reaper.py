@@ -1,4 +1,7 @@
-"""Task reaper: delete removed tasks, and ended ones beyond the history limit."""
+"""Task reaper: delete removed tasks, and ended tasks beyond `--task-history-limit`.
+
+The limit applies to each slot, that is, to the successive tasks of one replica.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +43,10 @@ def reap(view: ServiceView) -> list[DeleteTask]:
 
 
 def _retention_limit(view: ServiceView) -> int:
-    """Return how many tasks to keep per slot; enough for all `--restart-max-attempts`."""
+    """Return the number of tasks to keep per slot.
+
+    The history limit is raised if necessary, to keep all of `--restart-max-attempts`.
+    """
     attempts = restart_policy(view.service.spec.TaskTemplate).max_attempts
     if view.history_limit <= 0 or not attempts:
         return view.history_limit
@@ -61,7 +67,7 @@ def _select_tasks_to_prune(view: ServiceView, tasks: list[Task], history_limit: 
 
 
 def _is_reapable(task: Task) -> bool:
-    """Return whether neither an agent nor another task depends on a task any more."""
+    """Return whether a task can be deleted: it is not meant to run, and is not on an agent."""
     is_runnable = task.desired_state <= TaskState.COMPLETE
     is_known_to_agent = TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
     return not is_runnable and not is_known_to_agent

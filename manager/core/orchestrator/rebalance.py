@@ -48,7 +48,7 @@ def rebalance(draft: ServiceDraft) -> None:
 
 
 def _group_runnable_by_slot(draft: ServiceDraft) -> list[list[Task]]:
-    """Return the running tasks of each slot, the oldest first."""
+    """Return the runnable tasks of each slot, oldest first."""
     slots = (
         sorted(filter(draft.is_runnable, slot), key=creation_order)
         for slot in draft.slots().values()
@@ -88,7 +88,7 @@ def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
 
     A difference of one task counts as balanced, since a move would only reverse it.
     """
-    counts = {
+    eligible = {
         node.id: 0
         for node in draft.nodes.values()
         if is_schedulable(node) and meets_constraints(draft.service, node)
@@ -98,7 +98,8 @@ def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
         tasks_by_node.setdefault(task.node_id, []).append(task)
     avoided = _find_nodes_to_avoid(draft)
     targets = sorted(
-        counts.keys() - avoided, key=lambda node_id: (len(tasks_by_node.get(node_id, ())), node_id)
+        eligible.keys() - avoided,
+        key=lambda node_id: (len(tasks_by_node.get(node_id, ())), node_id),
     )
     sources = sorted(tasks_by_node, key=lambda node_id: (-len(tasks_by_node[node_id]), node_id))
     for source in sources:
@@ -112,6 +113,7 @@ def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
 
 
 def _find_nodes_to_avoid(draft: ServiceDraft) -> set[str]:
+    """Return the nodes on which a task of the service recently failed, or never started."""
     since_ns = draft.now_ns - FAILED_NODE_COOLDOWN_NS
     return {
         task.node_id

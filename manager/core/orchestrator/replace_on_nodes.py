@@ -1,7 +1,7 @@
 """Replace a global service's tasks in batches of nodes, during a rollout or after its abort.
 
-Each node has a *source*: the canary or stable version of the service that it should run. As in the
-updater, all progress is derived from the tasks.
+The caller chooses the version of the service (canary or stable) that each node should run. As in a
+rolling update, no progress is stored: it is derived from the tasks.
 """
 
 from __future__ import annotations
@@ -25,9 +25,12 @@ _PLACEMENT_POLL_NS: Final = SECOND_NS
 
 
 class _NodeTasks(Struct, frozen=True):
-    """A node's runnable tasks: `current` tasks match the spec of `version`, `outdated` do not.
+    """The tasks of the service on one node.
 
-    finished: the newest task, if it matches the spec, has ended and will not be restarted.
+    version:   the version of the service that the node should run.
+    current:   the runnable tasks that match this version.
+    outdated:  the other runnable tasks.
+    finished:  the newest task, if it matches the version, has ended and will not be restarted.
     """
 
     node_id: str
@@ -43,7 +46,7 @@ def replace_on_nodes(
     policy: UpdateSettings,
     since_ns: int,
 ) -> None:
-    """Converge each node to its source's spec, starting with nodes that have no running task.
+    """Bring each node to its desired version, starting with nodes that have no running task.
 
     since_ns: the start of the rollout attempt. Failures of earlier tasks are ignored.
     """
@@ -53,7 +56,9 @@ def replace_on_nodes(
     ]
     busy = sum(_is_busy(draft, node, policy, since_ns) for node in nodes)
     # A failing version must not spread to more nodes, but must not block the other version.
-    failing = [node.version for node in nodes if _is_failing(draft, node, policy, since_ns)]
+    failing_versions = [
+        node.version for node in nodes if _is_failing(draft, node, policy, since_ns)
+    ]
     waiting = []
     for node in nodes:
         if node.current:
@@ -65,7 +70,7 @@ def replace_on_nodes(
             draft.create(first_state, node_id=node.node_id, version=node.version)
             busy += 1
     for node in sorted(waiting, key=_is_serving):
-        blocked = sum(version is node.version for version in failing)
+        blocked = sum(version is node.version for version in failing_versions)
         if not policy.parallelism or busy + blocked < policy.parallelism:
             _replace(draft, node, policy)
             busy += 1
@@ -84,7 +89,7 @@ def _read_node(draft: ServiceDraft, node_id: str, version: Service, since_ns: in
     finished = None
     if tasks and not current and is_current(tasks[-1]) and is_finished(tasks[-1], draft.now_ns):
         is_canary = draft.view.stable is not None and version is draft.service
-        if not is_canary or tasks[-1].ended_ns >= since_ns:  # `resume` tries a new task again
+        if not is_canary or tasks[-1].ended_ns >= since_ns:  # retry after `rollout resume`
             finished = tasks[-1]
     return _NodeTasks(node_id, version, current, outdated, finished)
 

@@ -1,4 +1,7 @@
-"""Replicated services: one slot per replica."""
+"""The orchestrator for replicated services: scale to the desired number of replicas.
+
+Each replica has a numbered *slot*, which holds its current task and its past tasks.
+"""
 
 from __future__ import annotations
 
@@ -65,8 +68,8 @@ def _fill_slots(
 def _sort_for_removal(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) -> list[SlotKey]:
     """Return the slots in the order of removal.
 
-    Slots without a running task come first; then one slot per node in turn, the fullest nodes
-    first. Ties remove the highest slot. In a rollout, slots with a canary come last.
+    Slots without a running task come first. The remaining slots are taken from the nodes with the
+    most tasks, highest slot number first. In a rollout, slots with a canary task come last.
     """
     running: dict[str, list[SlotKey]] = {}
     idle: list[SlotKey] = []

@@ -1,10 +1,12 @@
-"""Restart supervisor: replace ended tasks according to their restart policy, and displaced tasks.
+"""Restart supervisor: replace tasks that have ended, and tasks that have lost their node.
 
-A task is *displaced* when its node is down, drained or removed, and is then replaced regardless of
-its policy. If no other node is eligible, it stays assigned to the down node, where its container
-may still be running. A replacement is created immediately, so that it is scheduled and pulls its
-image. It then waits in READY until `--restart-delay` has elapsed and the old task has stopped. All
-restart counters are stored in the tasks.
+An ended task is replaced according to its restart policy. A task is *displaced* when its node is
+down, drained or removed, and is then replaced regardless of its policy. If no other node is
+eligible, it stays assigned to the down node, where its container may still be running.
+
+A replacement is created immediately in the same slot (replica), so that it is scheduled and pulls
+its image. It then waits in READY until `--restart-delay` has elapsed and the old task has stopped.
+All restart counters are stored in the tasks.
 """
 
 from __future__ import annotations
@@ -254,7 +256,7 @@ def _must_wait(draft: ServiceDraft, task: Task, slot: list[Task]) -> bool:
     if not blockers:
         return False
     if not task.node_id or not all(is_up(draft.nodes.get(other.node_id)) for other in blockers):
-        return True  # it needs a node first, and that node must report the old task's state
+        return True  # no timeout until the task is assigned and the old task's node is up
     deadline_ns = max(_stop_deadline_ns(other, task) for other in blockers)
     if draft.now_ns < deadline_ns:
         draft.wake_at(deadline_ns)

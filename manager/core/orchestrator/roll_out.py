@@ -1,4 +1,7 @@
-"""Create the canary tasks of a replicated service, each in the same slot as a stable task."""
+"""Create the canary tasks for the rollout of a replicated service.
+
+Each canary task shares a slot (the position of one replica) with a stable task.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Deliver a rotated secret or config to rollouts and jobs, which the updater does not handle."""
+"""Replace tasks that use an outdated secret or config, in rollouts and in jobs.
+
+For other services, the rolling updater does this. A *side* of a rollout is either its canary tasks
+or its stable tasks.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,7 @@ from manager.core.orchestrator.restart import is_finished
 
 
 def rotate_rollout_tasks(draft: ServiceDraft) -> None:
-    """Replace tasks with outdated secrets during a rollout, keeping each canary or stable.
+    """Replace tasks that use outdated secrets. Each replacement stays on the same side.
 
     The replacement starts first, so that even an invalid secret interrupts no traffic. The canary
     and the stable tasks are each replaced in batches of `--update-parallelism`.
@@ -48,7 +52,7 @@ def _is_outdated(draft: ServiceDraft, task: Task) -> bool:
 
 
 def _has_given_up(draft: ServiceDraft, newest: Task) -> bool:
-    """Return whether a slot's replacement has ended, and its policy allows no further attempt."""
+    """Return whether the replacement task has ended, and will not be restarted."""
     return not _is_outdated(draft, newest) and is_finished(newest, draft.now_ns)
 
 

@@ -1,8 +1,9 @@
 """Rolling updates and rollbacks: replace outdated tasks, `--update-parallelism` slots at a time.
 
-`--update-order` decides whether the old task stops first or the new task starts first. A slot is
-busy while its new task starts, and then for `--update-delay`. A task that ends within
-`--update-monitor` of its start is a failure, which can trigger `--update-failure-action`.
+A slot is the position of one replica. `--update-order` decides whether the old task stops first or
+the new task starts first. A slot is busy while its new task starts, and then for `--update-delay`.
+A task that ends within `--update-monitor` of its start is a failure, which can trigger
+`--update-failure-action`.
 
 All progress is derived from the tasks. An update therefore continues under a new leader, and a
 second update only changes which slots are dirty. A rollback is an update to the previous spec that
@@ -61,7 +62,12 @@ def update(draft: ServiceDraft) -> None:
 
 
 class _Slot(Struct, frozen=True):
-    """A slot's runnable tasks, up to date (`clean`) or outdated (`dirty`), and its newest task."""
+    """The tasks of one slot.
+
+    clean:  the runnable tasks that match the service's spec.
+    dirty:  the runnable tasks that are outdated.
+    last:   the newest task, which may have ended.
+    """
 
     clean: list[Task]
     dirty: list[Task]
@@ -70,7 +76,14 @@ class _Slot(Struct, frozen=True):
 
 
 class _Progress(Struct, frozen=True):
-    """Counts of busy, delayed and updated slots, the failures, and the end of monitoring."""
+    """The progress of an update.
+
+    busy:              the number of slots whose new task is still starting.
+    delayed:           the number of slots that are within `--update-delay`.
+    failed:            the new tasks that ended within `--update-monitor`.
+    updated:           the number of slots that have a new task.
+    monitor_until_ns:  when the last `--update-monitor` period ends.
+    """
 
     busy: int
     delayed: int
@@ -226,7 +239,7 @@ def _replace_batch(
     progress: _Progress,
     policy: UpdateSettings,
 ) -> None:
-    """Replace as many slots as the policy allows, those without a running task first."""
+    """Update as many slots as the policy allows, starting with slots that have no running task."""
     capacity = policy.parallelism - progress.busy - progress.delayed
     ordered = sorted(dirty, key=lambda key: (_has_running_task(slots[key]), slot_order(key)))
     for key in ordered if not policy.parallelism else ordered[: max(capacity, 0)]:

@@ -22,7 +22,7 @@ def become_follower(state: RaftState, term: int, leader: int) -> None:
 
 
 def tick(state: RaftState) -> bool:
-    """Count one tick on a follower or candidate; return True when an election is due."""
+    """Advance the election timer of a follower or candidate; return True when it expires."""
     state.election_elapsed += 1
     if state.election_elapsed < state.election_timeout or not state.is_promotable():
         return False

@@ -56,25 +56,25 @@ def step(state: RaftState, message: Message) -> None:
         case MessageKind.READ_INDEX:
             reads.handle_read_index(state, message)
         case MessageKind.TRANSFER_LEADER:
-            transfer_leadership(state, message.vote)
+            transfer_leadership(state, message.vote)  # `vote` holds the transferee's id
         case _:
             return
 
 
-def transfer_leadership(state: RaftState, to: int) -> None:
+def transfer_leadership(state: RaftState, transferee: int) -> None:
     """Transfer leadership to a voter once it has caught up; drop proposals until then."""
-    peer = state.tracker.peers.get(to)
-    if peer is None or peer.is_learner or to == state.lead_transferee:
+    peer = state.tracker.peers.get(transferee)
+    if peer is None or peer.is_learner or transferee == state.lead_transferee:
         return
     state.lead_transferee = NONE
-    if to == state.id:
+    if transferee == state.id:
         return
     state.election_elapsed = 0
-    state.lead_transferee = to
+    state.lead_transferee = transferee
     if peer.match == state.log.last_index():
-        _send_timeout_now(state, to)
+        _send_timeout_now(state, transferee)
     else:
-        send_append(state, to)
+        send_append(state, transferee)
 
 
 def on_unreachable(state: RaftState, id_: int) -> None:

@@ -174,7 +174,8 @@ class Message(msgspec.Struct, frozen=True, kw_only=True):
     VOTE, PRE_VOTE  (log_term, index) of the candidate's last entry; context marks a transfer
     HEARTBEAT       commit, never above the receiver's match index; context of a read
     READ_INDEX(_REPLY)  context identifies the read; index is the result
-    STORAGE_APPEND  entries, snapshot and, where term is set, (term, vote, commit) to write;
+    TRANSFER_LEADER  vote is the id of the member that should become the leader
+    STORAGE_APPEND  the entries and snapshot to write, and the hard state if term is set;
                     `responses` are delivered once that is on disk
     STORAGE_APPLY   entries to apply; `responses` are delivered once that is done
     """

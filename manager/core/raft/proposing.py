@@ -61,11 +61,11 @@ def check_change(state: RaftState, change: ConfChange) -> None:
 def append(state: RaftState, proposed: list[Entry]) -> bool:
     """Append entries in this term; return False if too much data is uncommitted."""
     size = payload_size(proposed)
-    total = state.uncommitted_bytes + size
+    uncommitted_bytes = state.uncommitted_bytes + size
     # The first proposal is accepted at any size; otherwise it could never be accepted.
-    if state.uncommitted_bytes and size and total > state.config.max_uncommitted_bytes:
+    if state.uncommitted_bytes and size and uncommitted_bytes > state.config.max_uncommitted_bytes:
         return False
-    state.uncommitted_bytes = total
+    state.uncommitted_bytes = uncommitted_bytes
     first = state.log.last_index() + 1
     entries = [
         Entry(term=state.term, index=index, kind=entry.kind, data=entry.data, key=entry.key)
@@ -113,11 +113,11 @@ def applied_to(state: RaftState, index: int, size_bytes: int) -> None:
 def _drop_invalid_conf_changes(state: RaftState, proposed: tuple[Entry, ...]) -> list[Entry]:
     """Return the entries to append, with invalid conf changes replaced by empty entries."""
     admitted: list[Entry] = []
-    has_change = False
+    has_conf_change = False
     for entry in proposed:
         if entry.kind is EntryKind.CONF_CHANGE and state.config.validates_conf_changes:
-            is_valid = not has_change and _is_valid_conf_change(state, entry)
-            has_change = has_change or is_valid
+            is_valid = not has_conf_change and _is_valid_conf_change(state, entry)
+            has_conf_change = has_conf_change or is_valid
             admitted.append(entry if is_valid else Entry(key=entry.key))
         else:
             admitted.append(entry)

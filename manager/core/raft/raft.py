@@ -84,7 +84,7 @@ class Raft:
         """Propose a command; return its entry's id, or None if it was forwarded to the leader.
 
         `proposals.py` tracks the outcome.
-        Errors:  ProposalDropped, ProposalTooLarge; no log contains the proposal then.
+        Errors:  ProposalDropped, ProposalTooLarge. In both cases, nothing was appended.
         """
         return self._propose(Entry(data=data, key=key))
 
@@ -103,7 +103,7 @@ class Raft:
     def read_index(self, context: bytes) -> None:
         """Request the index that a linearizable read must wait for: see `Ready.read_states`.
 
-        If leadership changes meanwhile, there is no reply: retry after a timeout.
+        The request is lost if the leader changes, so the caller must retry after a timeout.
         Errors:  ProposalDropped when no leader is known.
         """
         state = self._state
@@ -127,7 +127,7 @@ class Raft:
                     to=state.leader,
                     sender=state.id,
                     term=state.term,
-                    vote=to,
+                    vote=to,  # this kind of message carries the transferee in `vote`
                 )
             )
 

@@ -6,7 +6,7 @@ from manager.core.raft.messages import Message
 
 
 class WaitingRead:
-    """A ReadIndex request, the commit index when it arrived, and the heartbeat acks since."""
+    """A ReadIndex request, with the commit index at its arrival and the heartbeat acks received."""
 
     __slots__ = ("acks", "index", "request")
 
@@ -17,9 +17,9 @@ class WaitingRead:
 
 
 class ReadQueue:
-    """Reads in order of request. Heartbeats carry a read's number, and the replies echo it.
+    """Pending reads in arrival order. Heartbeats carry a read's number, and the replies echo it.
 
-    The leader numbers the reads itself: two members may use the same context.
+    The leader assigns these numbers, because two members may send the same request context.
     """
 
     __slots__ = ("_next", "before_first_commit", "waiting")

@@ -29,7 +29,7 @@ class Ready(msgspec.Struct, frozen=True):
     With asynchronous storage, `messages` carry all the work. Two workers process the messages to
     LOCAL_APPEND and LOCAL_APPLY in order, then pass their `responses` to `step` or send them to
     peers. All other messages are sent immediately. There is no `advance`, and `ready` may be called
-    meanwhile.
+    again while the workers are busy.
 
     soft_state, hard_state and snapshot are None when nothing changed.
     """

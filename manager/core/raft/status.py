@@ -1,4 +1,4 @@
-"""Status of a member."""
+"""The status of a Raft member: its role, and the replication progress of its peers."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class PeerStatus(msgspec.Struct, frozen=True):
 
 
 class MemberStatus(msgspec.Struct, frozen=True):
-    """A member's status. `peers` has the progress of all members, and only on the leader."""
+    """The status of a member. `peers` holds each member's progress; it is empty on a follower."""
 
     id: int
     soft_state: SoftState

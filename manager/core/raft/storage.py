@@ -1,4 +1,4 @@
-"""Read access to the stored log."""
+"""The `Storage` interface, through which Raft reads its persisted log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Compare a message's term with the member's, before its content is processed."""
+"""Handle the term of an incoming Raft message, before its content is processed."""
 
 from __future__ import annotations
 

@@ -32,11 +32,11 @@ class ProgressTracker:
         """Switch to a configuration. Existing members keep their progress; others are probed."""
         self.config = config
         self.ids = tuple(sorted(config.all_members()))
-        before = self.peers
+        old_peers = self.peers
         self.peers = {
             # New members count as active: a quorum check could otherwise depose the leader before
             # they had a chance to respond.
-            id_: before.get(id_)
+            id_: old_peers.get(id_)
             or self._new_progress(next_index=max(last_index, 1), is_recently_active=True)
             for id_ in self.ids
         }

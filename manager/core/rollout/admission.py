@@ -1,4 +1,7 @@
-"""Admission checks for rollouts: reject a spec that cuts off the stable tasks, warn of mistakes."""
+"""Admission checks for a canary or blue-green rollout.
+
+Reject a spec that would make the stable tasks unreachable, and warn about likely mistakes.
+"""
 
 from __future__ import annotations
 
@@ -63,9 +66,9 @@ def _check_shared_endpoint(tx: Transaction, stable: ServiceSpec, canary: Service
     Canary and stable tasks share the service's published ports, VIPs and DNS names, which are taken
     from the new spec as soon as the rollout starts.
     """
-    remaining = set(_describe_access_paths(tx, canary))
+    canary_paths = set(_describe_access_paths(tx, canary))
     lost = next(
-        (path for path in _describe_access_paths(tx, stable) if path not in remaining), None
+        (path for path in _describe_access_paths(tx, stable) if path not in canary_paths), None
     )
     if lost is not None:
         raise InvalidSpec(
@@ -75,7 +78,7 @@ def _check_shared_endpoint(tx: Transaction, stable: ServiceSpec, canary: Service
 
 
 def _describe_access_paths(tx: Transaction, spec: ServiceSpec) -> Iterator[str]:
-    """Yield a description of each way by which clients reach all tasks of a service."""
+    """Describe the endpoint mode, and each ingress port, network and alias of a service."""
     endpoint = spec.EndpointSpec or EndpointSpec()
     yield f"the endpoint mode {endpoint.Mode or ResolutionMode.VIP}"
     for port in endpoint.Ports:

@@ -1,6 +1,7 @@
 """Start and end rollouts, changing specs, tasks and traffic atomically in one transaction.
 
-The two *sides* of a rollout are its stable (old) tasks and its canary (new) tasks.
+The two *sides* of a rollout are its stable (old) tasks and its canary (new) tasks. Its *share* is
+the canary weight in percent.
 """
 
 from __future__ import annotations
@@ -32,7 +33,6 @@ from manager.core.store.transaction import Transaction
 from manager.notifications.core.queue import with_notification
 from process.times import to_api_time
 
-S = RolloutState
 _FULL_SHARE = 100
 _STACK_IMAGE_LABEL = "com.docker.stack.image"
 
@@ -44,7 +44,10 @@ def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
 
 
 def stable_service(view: View | Transaction, service: Service, rollout: Rollout) -> Service:
-    """Return a service with its stable task template, but its current replicas and labels."""
+    """Return the service with the task template of the stable revision.
+
+    The number of replicas and the labels remain those of the current spec.
+    """
     return as_revision(service, _get_revision(view, service, rollout.stable))
 
 
@@ -129,11 +132,11 @@ def supersede_rollout(tx: Transaction, service: Service, rollout: Rollout) -> in
     otherwise the old stable revision. Returns 0 if the service was reverted to its stable spec.
     """
     if _has_same_task_spec(service.spec, _get_revision(tx, service, rollout.stable).spec):
-        _end_rollout(tx, service, rollout, S.ABORTED, "the service was changed back")
+        _end_rollout(tx, service, rollout, RolloutState.ABORTED, "the service was changed back")
         _report_rollback_completed(tx, service.id)
         return 0
     has_all_traffic = rollout.share == _FULL_SHARE
-    state = S.COMPLETED if has_all_traffic else S.ABORTED
+    state = RolloutState.COMPLETED if has_all_traffic else RolloutState.ABORTED
     _stop_discarded_tasks(tx, service, rollout, state)
     _save(tx, service, _mark_ended(tx, rollout, state, "another update replaced it"))
     return rollout.canary if has_all_traffic else rollout.stable
@@ -178,7 +181,7 @@ def store_rollout(tx: Transaction, rollout: Rollout) -> None:
     service = tx.services.get(rollout.id)
     before = tx.rollouts.get(rollout.id)
     if service is None or before is None or before.meta != rollout.meta:
-        return  # changed meanwhile: the loop checks it again
+        return  # stale: the rollout has changed since it was read, and will be evaluated again
     if rollout.is_over:
         _end_rollout(tx, service, rollout, rollout.state, rollout.reason)
     else:
@@ -196,7 +199,7 @@ def apply_verdict(tx: Transaction, rollout: Rollout, verdict: Verdict) -> None:
 
 def abort(tx: Transaction, service: Service, rollout: Rollout, reason: str) -> None:
     """Abort a rollout for `docker service rollback`, keeping the stable tasks."""
-    _end_rollout(tx, service, rollout, S.ABORTED, reason)
+    _end_rollout(tx, service, rollout, RolloutState.ABORTED, reason)
     _report_rollback_completed(tx, service.id)
 
 
@@ -213,7 +216,7 @@ def _end_rollout(
 ) -> None:
     """End a rollout. The discarded tasks stop receiving traffic with the same log entry."""
     _stop_discarded_tasks(tx, service, rollout, state)
-    if state is S.ABORTED:
+    if state is RolloutState.ABORTED:
         restored = replace(stable_service(tx, service, rollout), previous_spec=None)
         record_revision(tx, service, restored, "aborted rollout")
         service = restored
@@ -232,10 +235,12 @@ def _stop_discarded_tasks(
     """Stop the stable tasks of a completed rollout, or the canary tasks of an aborted one."""
     canary = as_revision(service, _get_revision(tx, service, rollout.canary))
     canary_tasks, stable_tasks = split_sides(tx, canary)
-    tasks = stable_tasks if state is S.COMPLETED else canary_tasks
+    tasks = stable_tasks if state is RolloutState.COMPLETED else canary_tasks
     if rollout.is_global:
         # The orchestrator replaces the other tasks in batches, so that every node keeps a task.
-        is_immediate = state is S.ABORTED and is_canary_minority(canary_tasks, stable_tasks)
+        is_immediate = state is RolloutState.ABORTED and is_canary_minority(
+            canary_tasks, stable_tasks
+        )
         stable = stable_service(tx, service, rollout)
         tasks = (
             [task for task in canary_tasks if _is_replaceable(tx, stable, task)]
@@ -248,7 +253,7 @@ def _stop_discarded_tasks(
 
 
 def _is_replaceable(tx: Transaction, stable: Service, task: Task) -> bool:
-    """Return whether a global service's task needs a successor, and its node would accept one."""
+    """Return whether a task of a global service is outdated, and its node is not paused."""
     node = tx.nodes.get(task.node_id)
     is_paused = node is not None and node.spec.Availability == NodeAvailability.PAUSE
     return not is_paused and is_dirty(stable, task, node)
@@ -285,15 +290,15 @@ def _to_update_state(rollout: Rollout) -> UpdateState:
 
     The CLI fails only on `paused` and `rollback_paused`, and succeeds on `rollback_completed`.
     """
-    if rollout.state is S.COMPLETED:
+    if rollout.state is RolloutState.COMPLETED:
         return UpdateState.COMPLETED
-    if rollout.state is S.ABORTED:
+    if rollout.state is RolloutState.ABORTED:
         return UpdateState.ROLLBACK_PAUSED
     return UpdateState.PAUSED if is_halted(rollout) else UpdateState.UPDATING
 
 
 def is_latest_update(service: Service, rollout: Rollout) -> bool:
-    """Return whether a rollout belongs to its service's last update, not to an earlier one."""
+    """Return whether a rollout belongs to the most recent update of its service."""
     status = service.update_status
     return not rollout.is_over or (status is not None and status.Message == describe(rollout))
 

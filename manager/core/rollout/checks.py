@@ -145,9 +145,11 @@ def uses_stable(check: Check) -> bool:
     return _STABLE in check.left or _STABLE in check.right
 
 
-def substitute_task_names(query: str, canaries: Collection[Task], stables: Collection[Task]) -> str:
+def substitute_task_names(
+    query: str, canary_tasks: Collection[Task], stable_tasks: Collection[Task]
+) -> str:
     """Substitute `$canary` and `$stable` with regular expressions that match the task names."""
-    for placeholder, tasks in ((_CANARY, canaries), (_STABLE, stables)):
+    for placeholder, tasks in ((_CANARY, canary_tasks), (_STABLE, stable_tasks)):
         if placeholder in query:
             query = query.replace(placeholder, _build_name_pattern(tasks))
     return query

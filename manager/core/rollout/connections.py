@@ -35,10 +35,11 @@ _Counts = Mapping[CountKey, ConnectionCount]
 
 
 class ConnectionReports:
-    """The latest counts that nodes reported to this leader, and the services that they cover.
+    """The latest connection counts that the nodes have reported to this leader.
 
-    `verdicts` holds the latest verdict on each service's rollout, and `totals` the
-    connections of each rollout, by service and canary revision.
+    services:  the ids of the services whose connections are counted.
+    verdicts:  the latest verdict on each rollout, by service id.
+    totals:    the connection totals of each rollout, by service id and canary revision.
     """
 
     def __init__(self) -> None:
@@ -51,7 +52,7 @@ class ConnectionReports:
     def record(self, node_id: str, counts: ConnectionCounts | None) -> None:
         """Replace a node's counts, by task and port.
 
-        None comes from a node that cannot count, such as one with an older release.
+        `counts` is None if the node cannot count connections, for example in an older release.
         """
         if counts is None:
             self.nodes_without_counts.add(node_id)
@@ -82,7 +83,10 @@ class TaskSides(Struct, frozen=True, kw_only=True):
 
 
 class ConnectionTotals:
-    """Connections to canary and stable tasks: in total, and in the current step (`step_*`)."""
+    """The number of connections to the canary and to the stable tasks.
+
+    `canary` and `stable` cover the whole rollout; the `step_*` counters cover the current step.
+    """
 
     def __init__(self) -> None:
         self.canary = self.stable = ConnectionCount()

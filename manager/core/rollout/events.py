@@ -25,8 +25,8 @@ def to_rollout_event(view: View, event: StoreEvent) -> ObjectEvent | None:
         "share": "" if rollout.is_over else str(rollout.share),
         "reason": rollout.reason,
     }
-    present = {key: value for key, value in attributes.items() if value}
-    return ObjectEvent("service", f"rollout_{rollout.state}", rollout.id, present)
+    non_empty = {key: value for key, value in attributes.items() if value}
+    return ObjectEvent("service", f"rollout_{rollout.state}", rollout.id, non_empty)
 
 
 def has_progressed(before: Rollout, after: Rollout) -> bool:
@@ -35,6 +35,6 @@ def has_progressed(before: Rollout, after: Rollout) -> bool:
 
 
 def _progress_key(rollout: Rollout) -> tuple[object, ...]:
-    # While a step starts, a global service's share grows with each node.
+    # Ignore the canary weight while a step starts: in a global service, it rises with each node.
     share = None if rollout.state is RolloutState.STARTING else rollout.share
     return rollout.canary, rollout.state, rollout.step, share, is_halted(rollout)

@@ -26,10 +26,10 @@ def find_failed_tasks(tasks: Collection[Task], since_ns: int) -> list[Task]:
 
 
 def died_with_node(task: Task) -> bool:
-    """Return whether a task ended while its node's daemon was down."""
+    """Return whether a task ended while the daemon on its node was down."""
     return task.status.State is TaskState.FAILED and task.status.Err.endswith(NODE_RESTARTED)
 
 
-def _was_replaced(task: Task, slot: list[Task]) -> bool:
+def _was_replaced(task: Task, slot_tasks: list[Task]) -> bool:
     """Return whether a task was replaced before it ended, as happens when its node is down."""
-    return any(task.meta.created_ns < other.meta.created_ns < task.ended_ns for other in slot)
+    return any(task.meta.created_ns < other.meta.created_ns < task.ended_ns for other in slot_tasks)

@@ -17,38 +17,38 @@ from process.times import to_api_time
 MAX_RESULTS: Final = 10
 
 
-def with_result(tx: Transaction, ended: Rollout) -> Rollout:
+def with_result(tx: Transaction, rollout: Rollout) -> Rollout:
     """Append an ended rollout's result to its history. The leader adds the metrics later."""
     if tx.schema < FIELDS[Rollout]["history"]:
-        return ended
-    revisions = {revision.number: revision for revision in revisions_of(tx, ended.id)}
-    canary = revisions.get(ended.canary)
+        return rollout
+    revisions = {revision.number: revision for revision in revisions_of(tx, rollout.id)}
+    canary = revisions.get(rollout.canary)
     result = RolloutResult(
-        Strategy=get_strategy_name(ended),
-        State=ended.state.value,
-        Reason=ended.reason,
-        Step=ended.step + 1,
-        StepCount=len(ended.steps),
-        StableRevision=ended.stable,
-        NewRevision=ended.canary,
-        StableImage=_image(revisions.get(ended.stable)),
+        Strategy=get_strategy_name(rollout),
+        State=rollout.state.value,
+        Reason=rollout.reason,
+        Step=rollout.step + 1,
+        StepCount=len(rollout.steps),
+        StableRevision=rollout.stable,
+        NewRevision=rollout.canary,
+        StableImage=_image(revisions.get(rollout.stable)),
         NewImage=_image(canary),
-        StartedAt=to_api_time(ended.since_ns if canary is None else canary.meta.created_ns),
-        EndedAt=to_api_time(ended.since_ns),
+        StartedAt=to_api_time(rollout.since_ns if canary is None else canary.meta.created_ns),
+        EndedAt=to_api_time(rollout.since_ns),
     )
-    return replace(ended, history=[*ended.history, result][-MAX_RESULTS:])
+    return replace(rollout, history=[*rollout.history, result][-MAX_RESULTS:])
 
 
 def store_metrics(
-    tx: Transaction, ended: Rollout, sides: list[RolloutSide], checks: list[RolloutCheck]
+    tx: Transaction, rollout: Rollout, sides: list[RolloutSide], checks: list[RolloutCheck]
 ) -> None:
     """Add the final metrics to an ended rollout's result, even if a new rollout has started."""
-    current = tx.rollouts.get(ended.id)
+    current = tx.rollouts.get(rollout.id)
     if current is None:
         return
     history = [
         replace(result, Sides=sides, Checks=checks)
-        if result.NewRevision == ended.canary and not (result.Sides or result.Checks)
+        if result.NewRevision == rollout.canary and not (result.Sides or result.Checks)
         else result
         for result in current.history
     ]
@@ -64,7 +64,7 @@ def find_result(rollout: Rollout) -> RolloutResult | None:
 
 
 def get_strategy_name(rollout: Rollout) -> str:
-    """Return the strategy as the label spells it."""
+    """Return the strategy of a rollout, as written in `skep.rollout.strategy`."""
     return "blue-green" if rollout.is_blue_green else "canary"
 
 

@@ -8,7 +8,7 @@ Each step *holds* a *share* (the canary weight) for its duration. A *gate* is a 
 duration, which waits for manual promotion. The canary tasks keep their traffic at a gate, so they
 are still monitored. While *baking*, the canary has all traffic, and the stable tasks keep running.
 With a smoke test, the first step has no traffic, and holds until the test has completed.
-Pure code: the leader's loop passes in the task counts, and stores the result.
+The functions are pure: the leader's loop passes in the task counts, and stores the result.
 """
 
 from __future__ import annotations
@@ -24,14 +24,15 @@ from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout import reasons
 from manager.core.rollout.policy import FULL_SET, MATCH_SHARE
 
-S = RolloutState
 _FULL_SHARE = 100
 _REQUESTS_POLL_NS = 500_000_000
 
 
 class Verdict(Struct, frozen=True, kw_only=True):
-    """The result of an analysis: why it failed, or why it is inconclusive; both "" for success.
+    """The result of an analysis. It has passed if all fields have their defaults.
 
+    failure: the reason why the analysis failed.
+    inconclusive: the reason why the analysis could not decide, such as missing data.
     is_pending: there is no result yet, and the step continues until there is one.
     is_smoke_test_inconclusive: `inconclusive` refers to the smoke test.
     tolerated: the checks that failed, but are still within `max-failed-checks`.
@@ -49,7 +50,7 @@ class TaskCounts(Struct, frozen=True, kw_only=True):
 
     For a global service, both numbers count nodes.
     failure: describes the first failed canary task; "" for none.
-    requests: the verdict on the step's HTTP requests once it has elapsed; `is_pending` before that.
+    requests: the verdict on the HTTP requests of the step. It is pending until the step ends.
     """
 
     replicas: int
@@ -81,7 +82,9 @@ class InvalidTransition(Conflict):
 
 def desired_canaries(rollout: Rollout, replicas: int) -> int:
     """Return how many canary tasks the rollout needs in its current state."""
-    share = _FULL_SHARE if rollout.state is S.BAKING else rollout.steps[rollout.step].share
+    share = (
+        _FULL_SHARE if rollout.state is RolloutState.BAKING else rollout.steps[rollout.step].share
+    )
     if share >= _FULL_SHARE or rollout.canaries == FULL_SET:
         return replicas
     count = (
@@ -95,18 +98,21 @@ def desired_canaries(rollout: Rollout, replicas: int) -> int:
 
 
 def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
-    """Return the rollout's next state, and when to check again; 0 to wait for a change."""
-    if not is_monitored(rollout) and rollout.state is not S.STARTING:
+    """Return the rollout in its next state, and the time at which to evaluate it again.
+
+    A time of 0 means that only a change of the rollout or its tasks needs a new evaluation.
+    """
+    if not is_monitored(rollout) and rollout.state is not RolloutState.STARTING:
         return rollout, 0
     if counts.failure:
         return _fail(rollout, counts.failure, now_ns), 0
-    if rollout.state is S.PAUSED:
+    if rollout.state is RolloutState.PAUSED:
         return _resume_for_requests(rollout, counts.requests, now_ns)
-    if rollout.state is S.BAKING:
+    if rollout.state is RolloutState.BAKING:
         return _advance_baking(rollout, counts, now_ns)
     if not desired_canaries(rollout, counts.replicas) or reasons.awaits_capacity(rollout):
         return _await_replicas(rollout, counts, now_ns)
-    return (_advance_starting if rollout.state is S.STARTING else _advance_holding)(
+    return (_advance_starting if rollout.state is RolloutState.STARTING else _advance_holding)(
         rollout, counts, now_ns
     )
 
@@ -117,7 +123,7 @@ def _resume_for_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tup
         return rollout, 0
     if verdict.inconclusive or verdict.is_pending:
         return rollout, now_ns + _REQUESTS_POLL_NS
-    return _enter_state(rollout, S.STARTING, now_ns), now_ns
+    return _enter_state(rollout, RolloutState.STARTING, now_ns), now_ns
 
 
 def _auto_resumes(rollout: Rollout) -> bool:
@@ -127,23 +133,28 @@ def _auto_resumes(rollout: Rollout) -> bool:
 def _await_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     """Wait while no canary task can run; otherwise an untested version would pass its steps."""
     if desired_canaries(rollout, counts.replicas):
-        return _enter_state(rollout, S.STARTING, now_ns), now_ns  # the deadline counts from now
+        return _enter_state(
+            rollout, RolloutState.STARTING, now_ns
+        ), now_ns  # the deadline counts from now
     if reasons.awaits_capacity(rollout):
         return rollout, 0
     reason = reasons.NO_NODES if rollout.is_global else reasons.NO_REPLICAS
-    return _enter_state(rollout, S.STARTING, now_ns, reason=reason), 0
+    return _enter_state(rollout, RolloutState.STARTING, now_ns, reason=reason), 0
 
 
 def is_monitored(rollout: Rollout) -> bool:
     """Return whether the rollout is holding, baking, or paused without a failed canary."""
-    if rollout.state is S.PAUSED:
+    if rollout.state is RolloutState.PAUSED:
         return not is_kept_for_inspection(rollout)
-    return rollout.state in (S.HOLDING, S.BAKING)
+    return rollout.state in (RolloutState.HOLDING, RolloutState.BAKING)
 
 
 def may_fail_on_checks(rollout: Rollout) -> bool:
-    """Return whether a failed check counts: if monitored, or starting with traffic."""
-    return is_monitored(rollout) or (rollout.state is S.STARTING and rollout.share > 0)
+    """Return whether a failed check can fail the rollout in its current state.
+
+    This is the case while it is monitored, and while a step starts and the canary has traffic.
+    """
+    return is_monitored(rollout) or (rollout.state is RolloutState.STARTING and rollout.share > 0)
 
 
 def is_kept_for_inspection(rollout: Rollout) -> bool:
@@ -162,7 +173,9 @@ def _advance_starting(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tupl
     if counts.ready >= desired_canaries(rollout, counts.replicas):
         step = rollout.steps[rollout.step]
         reason = reasons.SMOKE_TEST if needs_smoke_test(rollout) and not step.hold_ns else ""
-        holding = _enter_state(rollout, S.HOLDING, now_ns, share=step.share, reason=reason)
+        holding = _enter_state(
+            rollout, RolloutState.HOLDING, now_ns, share=step.share, reason=reason
+        )
         return advance(holding, counts, now_ns)
     due_ns = rollout.since_ns + rollout.deadline_ns
     if now_ns < due_ns:
@@ -173,7 +186,10 @@ def _advance_starting(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tupl
 
 
 def _raise_global_share(rollout: Rollout, counts: TaskCounts) -> Rollout:
-    """Raise a global service's share with each canary node, to not overload the rest."""
+    """Raise the canary weight of a global service as nodes switch to the canary version.
+
+    Otherwise the remaining stable nodes would be overloaded.
+    """
     share = min(_FULL_SHARE * counts.ready // counts.replicas, rollout.steps[rollout.step].share)
     return replace(rollout, share=share) if rollout.is_global and share > rollout.share else rollout
 
@@ -192,12 +208,12 @@ def apply_analysis(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
         rollout = replace(rollout, failed_checks=rollout.failed_checks | counts)
     if not is_monitored(rollout):
         return rollout
-    if rollout.state is S.PAUSED:
+    if rollout.state is RolloutState.PAUSED:
         return _apply_analysis_while_paused(rollout, verdict, now_ns)
     if now_ns < _end_ns(rollout) or verdict.is_pending:
         return rollout
     if verdict.inconclusive and (verdict.is_smoke_test_inconclusive or not _is_at_gate(rollout)):
-        return _enter_state(rollout, S.PAUSED, now_ns, reason=verdict.inconclusive)
+        return _enter_state(rollout, RolloutState.PAUSED, now_ns, reason=verdict.inconclusive)
     return replace(rollout, checked_ns=now_ns)
 
 
@@ -208,7 +224,9 @@ def _apply_analysis_while_paused(rollout: Rollout, verdict: Verdict, now_ns: int
     resumes = _auto_resumes(rollout) and not reasons.lacks_requests(rollout)
     # Restart the step, as `resume` does: the period without data was not evaluated.
     return (
-        _enter_state(rollout, S.STARTING, now_ns) if resumes and verdict == Verdict() else rollout
+        _enter_state(rollout, RolloutState.STARTING, now_ns)
+        if resumes and verdict == Verdict()
+        else rollout
     )
 
 
@@ -219,7 +237,7 @@ def _is_at_gate(rollout: Rollout) -> bool:
 
 def _end_ns(rollout: Rollout) -> int:
     """Return the end of a step, or of the bake time."""
-    if rollout.state is S.BAKING:
+    if rollout.state is RolloutState.BAKING:
         return rollout.since_ns + rollout.bake_ns
     return rollout.since_ns + (rollout.steps[rollout.step].hold_ns or 0)
 
@@ -238,19 +256,19 @@ def _advance_baking(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[
         return waiting
     if _awaits_analysis(rollout):
         return rollout, 0  # until the analysis has a result
-    return _enter_state(rollout, S.COMPLETED, now_ns), 0
+    return _enter_state(rollout, RolloutState.COMPLETED, now_ns), 0
 
 
 def _advance_holding(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     if counts.ready == 0 < desired_canaries(rollout, counts.replicas):
-        return _enter_state(rollout, S.STARTING, now_ns), now_ns  # the step starts again
+        return _enter_state(rollout, RolloutState.STARTING, now_ns), now_ns  # the step starts again
     step = rollout.steps[rollout.step]
     if step.share >= _FULL_SHARE:
-        return _enter_state(rollout, S.BAKING, now_ns), now_ns + rollout.bake_ns
+        return _enter_state(rollout, RolloutState.BAKING, now_ns), now_ns + rollout.bake_ns
     if needs_smoke_test(rollout):
         return _await_smoke_test(rollout, now_ns)
     if step.hold_ns is None:
-        return _enter_state(rollout, S.PAUSED, now_ns, reason=_gate_reason(rollout)), 0
+        return _enter_state(rollout, RolloutState.PAUSED, now_ns, reason=_gate_reason(rollout)), 0
     due_ns = _end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
@@ -265,8 +283,12 @@ def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
     if reasons.lacks_requests(rollout):
         return True
     step = rollout.steps[rollout.step]
-    is_timed = rollout.state is S.HOLDING and step.hold_ns is not None and step.share < _FULL_SHARE
-    return (is_timed or rollout.state is S.BAKING) and now_ns >= _end_ns(rollout)
+    is_timed = (
+        rollout.state is RolloutState.HOLDING
+        and step.hold_ns is not None
+        and step.share < _FULL_SHARE
+    )
+    return (is_timed or rollout.state is RolloutState.BAKING) and now_ns >= _end_ns(rollout)
 
 
 def _await_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Rollout, int] | None:
@@ -277,7 +299,7 @@ def _await_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Ro
         return rollout, now_ns + _REQUESTS_POLL_NS
     if verdict.inconclusive and now_ns >= _end_ns(rollout) + rollout.deadline_ns:
         reason = f"{reasons.TOO_FEW_REQUESTS} {verdict.inconclusive}"
-        return _enter_state(rollout, S.PAUSED, now_ns, reason=reason), 0
+        return _enter_state(rollout, RolloutState.PAUSED, now_ns, reason=reason), 0
     if verdict.inconclusive:
         reason = f"{reasons.REQUESTS} {verdict.inconclusive}"
         waiting = rollout if reason == rollout.reason else replace(rollout, reason=reason)
@@ -305,35 +327,42 @@ def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rol
     state, last = rollout.state, len(rollout.steps) - 1
     match command:
         case RolloutCommand.ABORT if not rollout.is_over:
-            return _enter_state(rollout, S.ABORTED, now_ns, share=0, reason="aborted by hand")
-        case RolloutCommand.PAUSE if state in (S.STARTING, S.HOLDING):
-            return _enter_state(rollout, S.PAUSED, now_ns, reason=reasons.MANUAL_PAUSE)
-        case RolloutCommand.RESUME if state is S.PAUSED:
+            return _enter_state(
+                rollout, RolloutState.ABORTED, now_ns, share=0, reason="aborted by hand"
+            )
+        case RolloutCommand.PAUSE if state in (RolloutState.STARTING, RolloutState.HOLDING):
+            return _enter_state(rollout, RolloutState.PAUSED, now_ns, reason=reasons.MANUAL_PAUSE)
+        case RolloutCommand.RESUME if state is RolloutState.PAUSED:
             return replace(
-                _enter_state(rollout, S.STARTING, now_ns),
+                _enter_state(rollout, RolloutState.STARTING, now_ns),
                 attempt_started_ns=now_ns,
                 failed_checks={},
             )
-        case RolloutCommand.PROMOTE | RolloutCommand.PROMOTE_FULL if state in (S.HOLDING, S.PAUSED):
+        case RolloutCommand.PROMOTE | RolloutCommand.PROMOTE_FULL if state in (
+            RolloutState.HOLDING,
+            RolloutState.PAUSED,
+        ):
             step = last if command is RolloutCommand.PROMOTE_FULL else min(rollout.step + 1, last)
             return replace(_start_step(rollout, step, now_ns), attempt_started_ns=now_ns)
-        case RolloutCommand.COMPLETE if state is S.BAKING or (
-            state is S.PAUSED and rollout.share == _FULL_SHARE
+        case RolloutCommand.COMPLETE if state is RolloutState.BAKING or (
+            state is RolloutState.PAUSED and rollout.share == _FULL_SHARE
         ):
-            return _enter_state(rollout, S.COMPLETED, now_ns)
+            return _enter_state(rollout, RolloutState.COMPLETED, now_ns)
         case RolloutCommand.COMPLETE if reasons.awaits_capacity(rollout):
-            return _enter_state(rollout, S.COMPLETED, now_ns)
+            return _enter_state(rollout, RolloutState.COMPLETED, now_ns)
         case _:
             raise InvalidTransition(command, state)
 
 
 def _start_step(rollout: Rollout, step: int, now_ns: int) -> Rollout:
-    return replace(_enter_state(rollout, S.STARTING, now_ns), step=step, failed_checks={})
+    return replace(
+        _enter_state(rollout, RolloutState.STARTING, now_ns), step=step, failed_checks={}
+    )
 
 
 def _fail(rollout: Rollout, reason: str, now_ns: int) -> Rollout:
     """Shift all traffic back to the stable tasks, and abort, or pause with `on-fail=pause`."""
-    state = S.PAUSED if rollout.pauses_on_failure else S.ABORTED
+    state = RolloutState.PAUSED if rollout.pauses_on_failure else RolloutState.ABORTED
     return _enter_state(rollout, state, now_ns, share=0, reason=reason)
 
 

@@ -35,16 +35,18 @@ def list_rollout_nodes(service: Service, nodes: Iterable[Node]) -> list[Node]:
 
 
 def build_sample_task(service: Service) -> Task:
-    """Return a task as the service would create it, to test nodes against."""
+    """Return an unstored task of the service, for running the scheduler's node filters."""
     return new_task(ServiceView(service=service), "", 0, desired=TaskState.RUNNING)
 
 
-def is_canary_minority(canaries: Collection[Task], stables: Collection[Task]) -> bool:
+def is_canary_minority(canary_tasks: Collection[Task], stable_tasks: Collection[Task]) -> bool:
     """Return whether the canary runs on about half of the nodes or fewer.
 
     The stable tasks can then take all traffic while all canary tasks are stopped at once.
     """
-    canary_count, stable_count = (len(_running_nodes(tasks)) for tasks in (canaries, stables))
+    canary_count, stable_count = (
+        len(_running_nodes(tasks)) for tasks in (canary_tasks, stable_tasks)
+    )
     return stable_count > 0 and canary_count <= stable_count + 1
 
 

@@ -1,4 +1,7 @@
-"""Parse a service's rollout policy (canary or blue-green) from its `skep.rollout.*` labels."""
+"""Parse a service's rollout policy (canary or blue-green) from its `skep.rollout.*` labels.
+
+The *share* of a step is its canary weight: the percentage of traffic for the new version.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +23,7 @@ from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Analysis, Connecti
 from manager.core.rollout.checks import parse_check, validate_check
 
 PREFIX: Final = "skep.rollout."
+# Special numbers of canary tasks: in proportion to the canary weight, and one for each replica.
 MATCH_SHARE, FULL_SET = 0, -1
 MAX_LABEL_LENGTH: Final = 4096
 MAX_CHECKS: Final = 20
@@ -36,6 +40,7 @@ _CONNECTIONS: Final = "max-failed-connections"
 _MAX_FAILED_CHECKS: Final = 1000
 _DEFAULT_LIMIT: Final = ConnectionLimit(5.0, 20)
 _LIMIT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)\s*+%?\s*+(?::\s*+([0-9]{1,9}))?")
+# The syntax that release 0.2.0 accepts, by label.
 _OLD_DURATION: Final = r"(?:[0-9.]++(?:h|ms|us|ns|m|s)|(?!))++"
 _OLD_SYNTAX: Final = {
     "strategy": "rolling|canary|blue-green",
@@ -57,7 +62,7 @@ class Strategy(StrEnum):
 
 
 class RolloutPolicy(Struct, frozen=True, kw_only=True):
-    """The settings from the labels; fields as in `Rollout`."""
+    """The parsed rollout labels. The fields have the same meaning as in `Rollout`."""
 
     strategy: Strategy = Strategy.ROLLING
     steps: tuple[Step, ...] = ()
@@ -137,7 +142,7 @@ def parse_rollout_policy(spec: ServiceSpec) -> RolloutPolicy:
         if name.startswith(PREFIX)
     }
     checks = {key: labels.pop(key) for key in [*labels] if key.startswith(_CHECK_PREFIX)}
-    # Validation refuses unknown labels, but an older release may have stored some.
+    # Validation rejects unknown labels, but an older release may have stored some.
     settings = {key: _PARSERS[key](key, text) for key, text in labels.items() if key in _PARSERS}
     strategy = settings.pop("strategy", Strategy.ROLLING)
     if strategy is Strategy.ROLLING:

@@ -22,7 +22,7 @@ class CheckState(StrEnum):
 
 
 class CheckResult(Struct, frozen=True, kw_only=True):
-    """The latest result of one check, with its metrics as text (`message`) and as `values`.
+    """The latest result of one check. `message` describes the metrics in `values`.
 
     name: unique in a rollout, such as `webhook`, `smoke` or `check.errors`.
     """
@@ -37,10 +37,14 @@ class CheckResultCache:
     """The results of each service's latest rollout, for one term of leadership."""
 
     def __init__(self) -> None:
+        # Maps each service id to the canary revision and the results by check name.
         self._results: dict[str, tuple[int, dict[str, CheckResult]]] = {}
 
     def record(self, rollout: Rollout, result: CheckResult) -> None:
-        """Replace a check's result. Record a failure before you store its verdict."""
+        """Store the latest result of a check.
+
+        The caller must record a failure here before it commits the verdict to the store.
+        """
         revision, results = self._results.get(rollout.id, (0, {}))
         if rollout.canary < revision:
             return  # a late result of a superseded rollout

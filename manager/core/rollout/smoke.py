@@ -37,14 +37,17 @@ def start_smoke_test(tx: Transaction, rollout: Rollout, name: str) -> None:
     """Start the job for this attempt of the rollout."""
     current, job = tx.rollouts.get(rollout.id), _find_job(tx, rollout, name)
     if current is None or current.meta != rollout.meta or job is None or job.job is None:
-        return  # the loop checks it again
+        return  # the rollout or the job has changed, and will be evaluated again
     iteration = job.job.iteration + 1
     tx.services.update(replace(job, job=JobRun(iteration=iteration, started_ns=tx.now_ns)))
     tx.rollouts.update(replace(rollout, smoke=SmokeTest(iteration, rollout.attempt_started_ns)))
 
 
 def has_started(rollout: Rollout) -> bool:
-    """Return whether the job was started in this attempt; resume or promote starts a new one."""
+    """Return whether the smoke test was started in the current attempt of the rollout.
+
+    Resuming or promoting a rollout begins a new attempt.
+    """
     return (
         rollout.smoke is not None and rollout.smoke.attempt_started_ns == rollout.attempt_started_ns
     )

@@ -29,17 +29,20 @@ def compute_target_weights(
         return {task.id: 1 for task in targets}
     canary_tasks, _ = split_sides(view, service)
     canary_ids = {task.id for task in canary_tasks}
-    canaries = sum(task.id in canary_ids for task in targets)
-    stables = len(targets) - canaries
+    canary_count = sum(task.id in canary_ids for task in targets)
+    stable_count = len(targets) - canary_count
     canary_weight, stable_weight = compute_side_weights(
-        share_in_effect(rollout, stables), canaries, stables
+        share_in_effect(rollout, stable_count), canary_count, stable_count
     )
     return {task.id: canary_weight if task.id in canary_ids else stable_weight for task in targets}
 
 
-def share_in_effect(rollout: Rollout, stables: int) -> int:
-    """Return the canary weight; 100 once a canary has replaced a global service's only task."""
-    return _FULL_SHARE if rollout.is_single_node and not stables else rollout.share
+def share_in_effect(rollout: Rollout, stable_count: int) -> int:
+    """Return the effective canary weight in percent.
+
+    It is 100 once the canary has replaced the only task of a global service.
+    """
+    return _FULL_SHARE if rollout.is_single_node and not stable_count else rollout.share
 
 
 def side_ids(service_id: str) -> tuple[str, str]:

@@ -103,7 +103,7 @@ class ClusterView:
             self._by_failure.setdefault(version, {})[info.order] = info
 
     def service_nodes(self, requirements: Requirements, now_ns: int) -> list[ServiceNode]:
-        """Return the nodes that have tasks of the service, or recent failures of it."""
+        """Return the nodes that run tasks of the service, or on which its tasks recently failed."""
         version = (requirements.service_id, requirements.spec_version)
         nodes = self._by_service.get(requirements.service_id, {}) | self._by_failure.get(
             version, {}

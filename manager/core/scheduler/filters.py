@@ -23,7 +23,10 @@ Fits = Callable[[NodeInfo], bool]
 
 
 class Filter:
-    """Base of all filters. `fits` tests a node; `is_enabled` is False if the task needs no test."""
+    """Base class of node filters.
+
+    `fits` tests a node. `is_enabled` is False if the filter does not apply to the task.
+    """
 
     is_static: ClassVar[bool]
     reason: ClassVar[str]
@@ -34,7 +37,7 @@ class Filter:
         self.is_enabled = is_enabled
 
     def explain(self, nodes: int) -> str:
-        """Return the message for this many nodes."""
+        """Return the message that explains why this number of nodes was excluded."""
         return self.reason.format(nodes=f"{nodes} node{'' if nodes == 1 else 's'}")
 
 
@@ -49,7 +52,7 @@ class ReadyFilter(Filter):
 
 
 class VersionFilter(Filter):
-    """The node's release can read everything in the task."""
+    """The node's agent is recent enough to decode all fields of the task."""
 
     is_static = True
     reason = "this task is too new for the Skep version of {nodes}"
@@ -75,7 +78,10 @@ class ResourceFilter(Filter):
 
 
 class PluginFilter(Filter):
-    """The node has the volume and log drivers. A node that reports no log driver has them all."""
+    """The node has the volume and log drivers that the task needs.
+
+    A node that reports no log drivers is assumed to have all of them.
+    """
 
     is_static = True
     reason = "missing plugin on {nodes}"
@@ -116,7 +122,7 @@ class PlatformFilter(Filter):
 
 
 class HostPortFilter(Filter):
-    """No other task uses the host's ports."""
+    """The task's host-mode ports are free on the node."""
 
     is_static = False
     reason = "host-mode port already in use on {nodes}"
@@ -127,7 +133,7 @@ class HostPortFilter(Filter):
 
 
 class MaxReplicasFilter(Filter):
-    """The node has fewer tasks of the service than its maximum."""
+    """The node runs fewer tasks of the service than `--replicas-max-per-node`."""
 
     is_static = False
     reason = "max replicas per node limit exceed"
@@ -140,7 +146,7 @@ class MaxReplicasFilter(Filter):
 
 
 class VolumesFilter(Filter):
-    """Volumes of storage plugins (CSI) are not supported, so no node has any."""
+    """Excludes every node if the task mounts a CSI cluster volume, which is not supported."""
 
     is_static = True
     reason = "cannot fulfill requested CSI volume mounts on {nodes}"

@@ -13,12 +13,17 @@ from heapq import heapify, heappush
 from manager.core.scheduler.constraint import get_node_label
 from manager.core.scheduler.node_info import NodeInfo
 
+_HEAPIFY_RATIO = 8
+
 Path = tuple[str, ...]
-"""Values of the preferred labels."""
+"""A node's values for the spread labels, which form its path through the tree."""
 
 
 class NodePool:
-    """A min-heap of nodes by load. Entries are (active tasks, order, node), and may be stale."""
+    """A min-heap of nodes, ordered by load.
+
+    Each entry is (number of active tasks, `NodeInfo.order`, node). The number may be stale.
+    """
 
     __slots__ = ("_infos", "active", "heap")
 
@@ -35,7 +40,8 @@ class NodePool:
     def put_back(self, infos: Sequence[NodeInfo]) -> None:
         """Return popped nodes to the heap."""
         entries = [(info.active, info.order, info) for info in infos]
-        if len(entries) * 8 > len(self.heap):
+        # For many entries, rebuilding the heap is faster than pushing each entry.
+        if len(entries) * _HEAPIFY_RATIO > len(self.heap):
             self.heap += entries
             heapify(self.heap)
         else:
@@ -44,7 +50,7 @@ class NodePool:
 
     @property
     def load(self) -> float:
-        """Tasks per node."""
+        """The average number of active tasks per node."""
         return self.active / len(self._infos)
 
 
@@ -58,7 +64,7 @@ class PreferenceLevel:
 
     @property
     def load(self) -> float:
-        """Tasks per node; each branch has the same weight."""
+        """The average load of the branches."""
         return sum(branch.load for branch in self.branches.values()) / len(self.branches)
 
 
@@ -80,7 +86,7 @@ class Layout:
         self.root = self._build_tree(groups, 0) if groups else None
 
     def get_path(self, info: NodeInfo) -> Path:
-        """Return a node's values of the preferred labels."""
+        """Return the node's value for each spread label."""
         path = self._paths.get(info.order)
         if path is None:
             path = tuple(get_node_label(info.node, descriptor) for descriptor in self._preferences)
@@ -100,9 +106,9 @@ class Layout:
             (infos,) = groups.values()
             self._pools.append(NodePool(infos))
             return self._pools[-1]
-        parts: dict[str, dict[Path, list[NodeInfo]]] = {}
+        subgroups: dict[str, dict[Path, list[NodeInfo]]] = {}
         for path, infos in sorted(groups.items(), key=lambda item: item[0]):
-            parts.setdefault(path[depth], {})[path] = infos
+            subgroups.setdefault(path[depth], {})[path] = infos
         return PreferenceLevel(
-            {value: self._build_tree(part, depth + 1) for value, part in parts.items()}
+            {value: self._build_tree(subgroup, depth + 1) for value, subgroup in subgroups.items()}
         )

@@ -11,14 +11,14 @@ from manager.core.scheduler.resources import AvailableResources
 
 FAILURE_WINDOW_NS = 5 * 60 * 10**9
 MAX_FAILURES = 5
-"""A node with this many failures of a service within the window is chosen last for it."""
+"""If this many tasks of a service fail on a node within the window, the node is chosen last."""
 
 _MAX_RECORDED_FAILURES = 20
 """Failures remembered per service and node."""
 
 
 class NodeInfo:
-    """The scheduler's record of one node; `order` breaks ties between equal nodes.
+    """The scheduler's record of one node. `order` is its sequence number, used to break ties.
 
     `active` and `by_service` count only the tasks that should run. A task that is shutting down is
     not counted, but holds its resources and ports until it has ended.
@@ -45,7 +45,7 @@ class NodeInfo:
         self.replace(node)
 
     def replace(self, node: Node) -> None:
-        """Update the node; its tasks stay."""
+        """Replace the node object, and recompute its free resources. Its tasks are kept."""
         self.node = node
         self.free = AvailableResources(node.description.Resources)
         self.ports: dict[Port, int] = {}
@@ -63,7 +63,7 @@ class NodeInfo:
         return generic_resources
 
     def has_task(self, task: Task, requirements: Requirements) -> bool:
-        """Return whether the task is already recorded, with the same resources and activity."""
+        """Return whether the task is already recorded, and its record is up to date."""
         record = self._tasks.get(task.id)
         return (
             record is not None

@@ -32,7 +32,7 @@ FILTERS: tuple[Callable[[Requirements], Filter], ...] = (
     MaxReplicasFilter,
     VolumesFilter,
 )
-"""In the order of testing: a node counts under the first filter that excludes it."""
+"""The filters in evaluation order. A node's exclusion is attributed to the first that fails."""
 
 
 class FilterPipeline:
@@ -45,7 +45,7 @@ class FilterPipeline:
         self._dynamic = [node_filter for node_filter in self._filters if not node_filter.is_static]
 
     def filter_static(self, infos: Iterable[NodeInfo]) -> list[NodeInfo]:
-        """Return the nodes that pass all static filters."""
+        """Return the nodes that pass the static filters, which ignore the tasks on a node."""
         return [
             info for info in infos if all(node_filter.fits(info) for node_filter in self._static)
         ]
@@ -64,7 +64,7 @@ class FilterPipeline:
         return all(node_filter.fits(info) for node_filter in self._filters)
 
     def explain(self, infos: Iterable[NodeInfo]) -> str:
-        """Return why no node suits a task: `no suitable node (...)`, the main reason first."""
+        """Return the message `no suitable node (...)`, with the most common reason first."""
         counts = [0] * len(self._filters)
         for info in infos:
             for order, node_filter in enumerate(self._filters):

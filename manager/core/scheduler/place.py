@@ -18,7 +18,7 @@ CONFIRMED_MESSAGE = "scheduler confirmed task can run on preassigned node"
 
 
 class Assignment(Struct, frozen=True, kw_only=True, gc=False):
-    """A task's new node and generic resources; `message` is for `docker service ps`."""
+    """The node and the generic resources chosen for a task. `docker service ps` shows `message`."""
 
     task_id: str
     node_id: str
@@ -43,12 +43,13 @@ def place_tasks(
     service_nodes: Iterable[ServiceNode],
     all_nodes: Iterable[NodeInfo],
 ) -> list[Decision]:
-    """Return a decision for each task, and record the placed ones on their nodes.
+    """Choose a node for each task, and record each assignment on its node.
 
-    `layout` has the nodes that pass the static filters; `service_nodes` are the nodes with tasks or
-    failures of the service.
-    `all_nodes` are all nodes, to explain why a task was not placed.
-    Cost: (tasks + service nodes) x log(nodes).
+    layout:         the nodes that pass the static filters.
+    service_nodes:  the nodes that have tasks or recent failures of the service.
+    all_nodes:      used to explain why a task could not be placed.
+
+    Runs in O((tasks + service nodes) * log(nodes)).
     """
     tree = DecisionTree(requirements, layout, service_nodes)
     decisions: list[Decision] = []

@@ -13,7 +13,10 @@ from manager.core.scheduler.requirements import ServiceVersion, build_requiremen
 
 
 class Recheck:
-    """Checks the decisions of one transaction; each service version and node is checked once."""
+    """Revalidates the decisions of one transaction.
+
+    The result is cached for each pair of spec version and node.
+    """
 
     def __init__(self, get_node: Callable[[str], Node | None] = lambda _: None) -> None:
         """`get_node` returns the node object on which the scheduler based its decisions."""
@@ -32,11 +35,12 @@ class Recheck:
             return False
         if self._get_node(node.id) is node:
             return True
-        key = (task.service_id or task.id, task.spec_version), node.id
+        version = (task.service_id or task.id, task.spec_version)
+        key = (version, node.id)
         fits = self._fits.get(key)
         if fits is None:
             fits = self._fits[key] = bool(
-                self._get_pipeline(key[0], task).filter_static([NodeInfo(node, 0)])
+                self._get_pipeline(version, task).filter_static([NodeInfo(node, 0)])
             )
         return fits
 

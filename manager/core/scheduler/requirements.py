@@ -1,4 +1,4 @@
-"""The requirements on a node shared by all tasks of one service and spec version."""
+"""Scheduling requirements, which all tasks of one service and spec version have in common."""
 
 from __future__ import annotations
 
@@ -30,10 +30,11 @@ _LABEL_PREFIXES = ("node.labels.", "engine.labels.")
 
 
 class Requirements(Struct, frozen=True, kw_only=True):
-    """A task's requirements on a node. `placement_key` covers the static requirements.
+    """The requirements that a node must meet to run a task.
 
-    plugins are (type, name) pairs; preferences are label names, the most important first;
-    wire_version is the minimum agent protocol version that can decode the task.
+    plugins:       the required plugins, as (type, name) pairs.
+    preferences:   the `--placement-pref` spread labels, most important first.
+    wire_version:  the minimum agent protocol version that can decode the task.
     """
 
     service_id: str

@@ -16,7 +16,11 @@ from api.types.tasks import TaskSpec
 
 
 class Reservation(Struct, frozen=True):
-    """A task's reservations. `generic` has (kind, count) pairs, `named` (kind, name) pairs."""
+    """The resources that a task reserves.
+
+    generic:  discrete generic resources, as (kind, count) pairs.
+    named:    named generic resources, as (kind, name) pairs.
+    """
 
     nano_cpus: int = 0
     memory_bytes: int = 0
@@ -95,7 +99,7 @@ class AvailableResources:
         return resources
 
     def reclaim(self, reservation: Reservation, resources: Iterable[GenericResource]) -> None:
-        """Reserve the resources of a task that already has them."""
+        """Reserve resources again for a task whose generic resources are already assigned."""
         self.nano_cpus -= reservation.nano_cpus
         self.memory_bytes -= reservation.memory_bytes
         for resource in resources:

@@ -25,9 +25,10 @@ _MIN_BATCH_SIZE = 512
 """The minimum number of a service's tasks to place before other services have their turn."""
 
 _MAX_REPLACEMENTS = 100
-"""An update usually replaces at most this many tasks at once."""
+"""Larger batches are not searched for replaced tasks: updates rarely replace so many at once."""
 
 _MAX_CACHED_SPECS = 20_000
+_MAX_REASON_LENGTH = 500
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
 
@@ -137,12 +138,17 @@ class Scheduler:
     def _decide_or_report_error(
         self, version: ServiceVersion, decide: Callable[[], list[Decision]]
     ) -> list[Decision]:
-        """Run `decide`. If it raises, keep only this version's tasks pending, with the error."""
+        """Call `decide`. If it raises, report the error on the pending tasks of this version.
+
+        Other services are not affected.
+        """
         try:
             return decide()
         except Exception as error:
             self._pending.mark_unplaceable(version)
-            reason = f"the task cannot be scheduled: {type(error).__name__}: {error}"[:500]
+            reason = f"the task cannot be scheduled: {type(error).__name__}: {error}"[
+                :_MAX_REASON_LENGTH
+            ]
             preassigned = [task.id for task in self._pending.preassigned(version)]
             return [
                 Unplaced(task_id, reason)

@@ -22,7 +22,7 @@ from manager.core.scheduler.requirements import Requirements
 
 
 class ServiceNode(Struct, frozen=True):
-    """A node that has tasks of the service, or enough recent failures of it to be avoided.
+    """A node that runs tasks of the service, or is avoided because its tasks failed there.
 
     `tasks` counts for spreading even if the node is full. It excludes the `leaving` tasks, which
     are about to be replaced.
@@ -35,7 +35,10 @@ class ServiceNode(Struct, frozen=True):
 
 
 class DecisionTree:
-    """Chooses nodes for tasks with equal requirements. `close` restores the shared layout."""
+    """Chooses nodes for tasks that have the same requirements.
+
+    It pops nodes from the heaps of a shared layout. Call `close` to push them back.
+    """
 
     def __init__(
         self, requirements: Requirements, layout: Layout, service_nodes: Iterable[ServiceNode]
@@ -85,7 +88,7 @@ class DecisionTree:
 
 
 class _Branch:
-    """One level of preferences; the branch with the fewest tasks is next."""
+    """One spread preference. The next task goes to the child with the fewest tasks."""
 
     __slots__ = ("_heap", "load", "tasks")
 
@@ -111,7 +114,11 @@ class _Branch:
 
 
 class _Leaf:
-    """The nodes of one pool: nodes without tasks or failures of the service come first, by load."""
+    """The nodes of one pool.
+
+    Nodes that have neither tasks nor failures of the service are chosen first, in order of load.
+    The other nodes are in `_heap`, as (failures, service tasks, all tasks, order, node).
+    """
 
     __slots__ = (
         "_has_dynamic_filters",

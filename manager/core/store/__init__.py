@@ -6,8 +6,8 @@
             propose(command) ─► log ─► apply, on every manager ─► StoreState ─► View
                                                                     └────► events ─► Watchers
 
-A `View` is an immutable state, created in O(1). A change is a function of a `Transaction` and
-runs on the leader. One log entry (a *command*) holds several changes.
+A `View` is an immutable state, created in O(1). A *change* is a function that takes a
+`Transaction`, and runs on the leader. One log entry (a *command*) holds several changes.
 
 Invariants:
 - Objects, and lists and maps inside them, are never changed in place.

@@ -1,6 +1,7 @@
-"""The fields and kinds added after schema 1, which are written only once all managers read them.
+"""The fields and object kinds that were added after schema version 1.
 
-While an older manager is a member, a change that uses them is rejected, never silently stripped.
+They are written only once all managers can read them. While an older manager is a member, a change
+that uses them is rejected, never silently stripped.
 """
 
 from __future__ import annotations

@@ -56,7 +56,7 @@ def apply(state: StoreState, command: Command, index: int, reader: FieldReader) 
 
 
 OldObjects: TypeAlias = dict[tuple[str, str], StoredObject | None]
-"""Former values of changed objects, by kind and id."""
+"""Previous values of changed objects, by kind and id."""
 
 
 def freeze(draft: StoreDraft, old_objects: OldObjects, index: int) -> ApplyResult:
@@ -82,7 +82,7 @@ def _apply_change(
     index: int,
     reader: FieldReader,
 ) -> StoredObject | None:
-    """Apply one change; return the former object."""
+    """Apply one change; return the previous object."""
     old: StoredObject | None = table.get(change.id)
     if (old is None) != (change.action is Action.CREATE):
         raise UnreadableState(

@@ -2,7 +2,8 @@
 
 Only differences are written: from the previous object in an update, and from a blank object in a
 creation. A new task status therefore costs one field, not a whole task. Fields that have equal
-values in many objects (`Table.shared`) are deduplicated, both in a command and in memory.
+values in many objects (`Table.shared`) are deduplicated, both in a command and in memory. All
+other fields are an object's *own* fields, and are encoded inline.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from manager.core.store.tables import TABLES, T, Table
 MAX_CACHED_VALUES: Final = 4096
 """Shared values that a reader caches. Beyond this, equal values may be duplicated."""
 
+_FIELD_OVERHEAD_BYTES: Final = 8
 _ENCODER: Final = Encoder()
 
 
@@ -45,7 +47,7 @@ class FieldCodec:
         self._interners: Mapping[str, Callable[[Any], Any]] = {**interned, **table.interners}
 
     def changes(self, old: StoredObject | None, new: StoredObject) -> dict[str, Any]:
-        """Return the fields that differ from the former object, or from a blank one."""
+        """Return the fields that differ from `old`, or from a blank object if `old` is None."""
         base = self._blank if old is None else old
         values = self.table.values
         return {
@@ -71,7 +73,7 @@ class FieldCodec:
     def build(
         self, old: StoredObject | None, object_id: str, meta: Meta, values: Mapping[str, Any]
     ) -> Any:
-        """Return the former or blank object with these values changed."""
+        """Return a copy of `old`, or of a blank object, with these field values."""
         if not self._attributes.keys().isdisjoint(values):
             values = {self._attributes.get(name, name): value for name, value in values.items()}
         if old is not None:
@@ -120,7 +122,7 @@ class FieldWriter:
             else:
                 data = _ENCODER.encode(value)
                 own[name] = Raw(data)
-                size_bytes += len(name) + len(data) + 8
+                size_bytes += len(name) + len(data) + _FIELD_OVERHEAD_BYTES
         return own, positions, size_bytes
 
     def mark(self) -> tuple[int, int]:

@@ -31,7 +31,11 @@ class Action(IntEnum):
 
 
 class ObjectChange(Struct, frozen=True, array_like=True, gc=False):
-    """One object's change: fields as msgpack, or as positions in the command's shared values."""
+    """The change of one object.
+
+    own:               field values that are encoded inline, as msgpack.
+    shared_positions:  fields whose values are deduplicated, as indexes into `Command.shared`.
+    """
 
     action: Action
     kind: str
@@ -41,7 +45,7 @@ class ObjectChange(Struct, frozen=True, array_like=True, gc=False):
 
 
 Difference: TypeAlias = tuple[Table[Any], StoredObject | None, StoredObject | None]
-"""Table, former object (None for a creation), new object (None for a removal)."""
+"""A table, the old object (None for a creation), and the new object (None for a removal)."""
 
 
 class _Body(Struct, frozen=True, array_like=True):
@@ -54,7 +58,7 @@ class _Body(Struct, frozen=True, array_like=True):
 class Command(Struct, frozen=True):
     """The changes of one entry. It is a no-op unless `sequence` directly follows the state's.
 
-    `schema` is the one that the command was written in.
+    `schema` is the schema version in which the command was written.
     """
 
     schema: int
@@ -76,6 +80,7 @@ _ENVELOPE: Final = Decoder(Envelope)
 _BODY: Final = Decoder(_Body)
 
 _CHANGE_OVERHEAD_BYTES: Final = 64
+_SHARED_FIELD_BYTES: Final = 24
 
 
 class CommandWriter:
@@ -122,7 +127,10 @@ class CommandWriter:
         change, size_bytes = self._encode_change(table, old, new)
         self._changes.append(change)
         self._own_bytes += (
-            size_bytes + 24 * len(change.shared_positions) + len(change.id) + _CHANGE_OVERHEAD_BYTES
+            size_bytes
+            + _SHARED_FIELD_BYTES * len(change.shared_positions)
+            + len(change.id)
+            + _CHANGE_OVERHEAD_BYTES
         )
         return change
 
@@ -141,7 +149,7 @@ class CommandWriter:
         return ObjectChange(action, table.kind, new.id, own, shared_positions), size_bytes
 
     def encode(self, schema: int) -> bytes:
-        """Return the command. A `schema` above that of its content raises the state's schema."""
+        """Encode the command. A `schema` newer than the state's upgrades the state when applied."""
         body = _Body(self._sequence, self._time_ns, self._writer.shared, self._changes)
         return _ENCODER.encode(Envelope(schema, Raw(_ENCODER.encode(body))))
 

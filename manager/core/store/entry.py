@@ -1,6 +1,7 @@
-"""Build one log entry: run changes one after another on a shared draft.
+"""Build one Raft log entry by running changes one after another on a shared draft.
 
-A change that fails, or does not fit into the entry, is rolled back.
+A *change* is a function that reads and writes a `Transaction`. A change that fails, or does not fit
+into the entry, is rolled back.
 """
 
 from __future__ import annotations
@@ -102,7 +103,7 @@ class EntryBuilder:
         return freeze(draft, self._old_objects, index)
 
     def _write(self) -> OldObjects:
-        """Encode the writes of the last change; return the former objects."""
+        """Encode the writes of the last change; return the previous objects."""
         was_empty, limit_bytes = self.is_empty, self._limits.max_bytes
         old_objects: OldObjects = {}
         for table, old, new in self._transaction.changes():

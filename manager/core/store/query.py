@@ -34,7 +34,7 @@ _by_id = attrgetter("id")
 
 
 class RowSource(Protocol[T_co]):
-    """A table's state or draft, as the source of rows."""
+    """The storage that `Rows` reads from: a `TableState` or a `TableDraft`."""
 
     def get(self, object_id: str) -> T_co | None:
         """Return the object, or None."""
@@ -77,7 +77,7 @@ class Rows(Generic[T]):
         return self._source.get(object_id)
 
     def require(self, object_id: str) -> T:
-        """Return the object with this full id. Errors: the kind's NotFound."""
+        """Return the object with this full id, or raise the table's `NotFound` error."""
         item = self._source.get(object_id)
         if item is None:
             raise self._table.not_found(object_id)

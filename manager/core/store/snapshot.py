@@ -30,7 +30,7 @@ _LENGTH_BYTES: Final = 4
 
 
 class Row(Struct, frozen=True, array_like=True, gc=False):
-    """One object: its metadata, its own fields, and the positions of its shared fields."""
+    """One object: its metadata, its inline fields, and indexes into `RowChunk.shared`."""
 
     id: str
     version_index: int

@@ -1,7 +1,8 @@
-"""Transactions: atomic changes of several objects, which read their own writes.
+"""Transactions, which change several objects atomically and can read their own writes.
 
-Changes run on the leader, one after another, on one draft; a failed change is undone. The `changes`
-of each successful one become part of a command.
+A *change* is a function that takes a `Transaction`. The leader runs changes one after another on
+one draft of the state. A failed change is undone. The writes of the successful changes become a
+command, which is one Raft log entry.
 """
 
 from __future__ import annotations
@@ -175,7 +176,7 @@ class Transaction:
         return rows
 
     def changes(self) -> Iterator[Difference]:
-        """Yield each touched object in order: table, former object, new object."""
+        """Yield (table, old object, new object) for each written object, in order."""
         for (_, object_id), (table, old) in self._journal.originals.items():
             new: StoredObject | None = self._draft.table(table).get(object_id)
             if old is not None or new is not None:

@@ -1,4 +1,4 @@
-"""Subscriptions to changes, with a limited history for late subscribers.
+"""Watches on the store: subscriptions to change events, with a limited history for replay.
 
 Publishing takes O(events + matching watchers), not O(events * watchers). Watchers of a whole kind
 share one list of events, and filter it when they read. Watchers of an id or an index key are looked
@@ -23,7 +23,7 @@ PENDING_EVENTS: Final = 50_000
 ANY_ACTION: Final = frozenset(Action)
 
 Key: TypeAlias = tuple[str, str, str]
-"""Kind, index and key; the index of a single object is "id"."""
+"""A routing key: (object kind, index name, key). A watch on one object uses the index "id"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,10 +72,10 @@ class WatchFilter(Generic[T]):
 
 
 class Mailbox:
-    """A watcher's unread events, one list per command. Its size is limited.
+    """A bounded queue of a watcher's unread events, with one list of events per command.
 
     `wake` is called when an empty mailbox receives events. Watchers of whole kinds share the lists,
-    so never change one.
+    so they must not be modified.
     """
 
     def __init__(

@@ -21,7 +21,8 @@ def _check_rollout_http_labels(spec: ServiceSpec) -> None:
     check_criteria_labels(spec)
 
 
-# The loops tolerate invalid values of these labels, which an older release may have stored.
+# Validators by label prefix. An older release may have stored invalid values for these labels, so
+# the code that reads them tolerates such values.
 _CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
     dependencies.LABEL: dependencies.check_dependencies,
     cron_schedule.LABEL: cron_schedule.parse_schedule,
@@ -33,7 +34,9 @@ _CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
 
 
 def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> list[str]:
-    """Validate labels, and return warnings. Labels that are already `stored` only warn.
+    """Validate the labels of a service, and return warnings.
+
+    An invalid label that is unchanged from a `stored` spec causes a warning instead of an error.
 
     Errors:  MistypedLabel, InvalidSpec.
     """

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from api.cluster_errors import InvalidSpec
 from api.types.containers import Mount
 
+# Maps a mount type to its error message, and to whether its source must be an absolute path.
 _SOURCE_RULES = {
     "bind": ("invalid bind mount source, must be an absolute path: {}", True),
     "volume": ("invalid volume mount source, must not be an absolute path: {}", False),
@@ -29,8 +30,8 @@ def _check_mount(mount: Mount) -> None:
     source = mount.Source or ""
     match mount.Type:
         case "bind" | "volume":
-            message, is_path = _SOURCE_RULES[mount.Type]
-            if str(source).startswith("/") is not is_path:
+            message, must_be_absolute = _SOURCE_RULES[mount.Type]
+            if str(source).startswith("/") is not must_be_absolute:
                 raise InvalidSpec(message.format(source))
         case "tmpfs":
             if source:

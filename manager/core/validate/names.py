@@ -1,4 +1,7 @@
-"""Validate names: services and networks need DNS names, secrets and configs file names."""
+"""Validate object names.
+
+Services and networks need valid DNS labels. Secrets and configs need valid file names.
+"""
 
 from __future__ import annotations
 

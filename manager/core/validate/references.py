@@ -21,7 +21,7 @@ def check_references(container: ContainerSpec) -> None:
 
 
 class _Targets:
-    """Target files, with the names of the secrets and configs that use them."""
+    """Detects two references that have the same target file."""
 
     def __init__(self, noun: str) -> None:
         self._noun = noun

@@ -19,7 +19,7 @@ from manager.core.validate.storable import check_storable
 from manager.core.validate.tasks import check_task_spec
 
 REPLICA_LIMIT = 100_000
-"""The maximum number of tasks per service, as measured on a cluster of 5,000 nodes."""
+"""The maximum number of tasks per service. It is the size benchmarked with 5,000 nodes."""
 
 
 def check_service_spec(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) -> list[str]:
@@ -29,7 +29,7 @@ def check_service_spec(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) ->
     Errors:  InvalidArgument, Unimplemented.
     """
     check_dns_name(spec.Name)
-    check_storable(spec)  # before any parser reads it
+    check_storable(spec)  # limit the size before any field is parsed
     context = replace(SAMPLE_CONTEXT, service_name=spec.Name, service_labels=spec.Labels)
     is_stored = any(_get_templated_fields(old) == _get_templated_fields(spec) for old in stored)
     check_task_spec(spec.TaskTemplate, context, Budget(is_stored=is_stored))
@@ -45,7 +45,7 @@ def check_service_spec(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) ->
 
 
 def _mount_warnings(spec: ServiceSpec) -> list[str]:
-    """Warn about bind mounts of Docker's data root. Managers only know the default path."""
+    """Warn about bind mounts of Docker's data root, assuming that it is at its default path."""
     container = spec.TaskTemplate.ContainerSpec
     mounts = container.Mounts if container is not None else []
     hints = (data_root_hint(mount.Source or "") for mount in mounts if mount.Type == "bind")

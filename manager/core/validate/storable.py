@@ -1,4 +1,4 @@
-"""Enforce the replicated log's limits: 64-bit numbers, and sizes of objects."""
+"""Check that a spec fits into the Raft log: its integers have 64 bits, and its size is limited."""
 
 from __future__ import annotations
 

@@ -49,7 +49,9 @@ def _check_ca_config(config: CAConfig) -> None:
 
 
 def check_address_pools(pools: Sequence[str], subnet_size: int) -> None:
-    """Reject pools without room for subnets of this size; size 0 is the default.
+    """Validate `--default-addr-pool`: pools must not overlap, and each must fit a subnet.
+
+    A `subnet_size` of 0 selects the default prefix length.
 
     Errors:  InvalidArgument.
     """
