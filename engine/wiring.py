@@ -44,7 +44,7 @@ from engine.builder.env import BuildEnv
 from engine.builder.snapshots.snapshotter import StepSnapshotter
 from engine.builder.wiring import create_build_env
 from engine.containers.env import ContainersEnv
-from engine.containers.in_use import image_uses
+from engine.containers.in_use import create_image_ref_lister
 from engine.containers.live import LiveContainers
 from engine.containers.restore import restore as restore_containers
 from engine.containers.restore import shutdown as shut_down_containers
@@ -230,7 +230,7 @@ def _create_images_env(
         snapshotter=snapshotter,
         events=events,
         clock=clock,
-        container_image_refs=image_uses(containers),
+        container_image_refs=create_image_ref_lister(containers),
         registry=registry,
         transfers=transfers,
         uploads=uploads,

@@ -24,7 +24,7 @@ from engine.containers.remove import remove
 from engine.containers.start import start
 from engine.containers.stop import stop
 from engine.containers.wait import wait
-from engine.core.containers.health import HealthStatus, probe_of
+from engine.core.containers.health import HealthStatus, build_probe
 from engine.images.credentials import parse_credentials
 from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
@@ -100,7 +100,7 @@ class EngineExecutor:
 
     async def wait_healthy(self, container_id: str) -> bool:
         """Return True once the container is healthy or has exited, False if it is unhealthy."""
-        if probe_of(self._get_record(container_id).config) is None:
+        if build_probe(self._get_record(container_id).config) is None:
             return True
         record = await self._wait_until(
             container_id,
@@ -123,7 +123,7 @@ class EngineExecutor:
         """
         config = self._get_record(container_id).config
         exposed = parse_exposed_tcp_ports(config.ExposedPorts or {})
-        if probe_of(config) is not None or not (ports or exposed):
+        if build_probe(config) is not None or not (ports or exposed):
             return
         with suppress(TimeoutError, OSError):
             async with asyncio.timeout(timeout_s):
@@ -137,7 +137,7 @@ class EngineExecutor:
 
     async def wait_unhealthy(self, container_id: str) -> None:
         """Wait until the container becomes unhealthy."""
-        if probe_of(self._get_record(container_id).config) is None:
+        if build_probe(self._get_record(container_id).config) is None:
             # Without a health check, wait until cancelled.
             await asyncio.get_running_loop().create_future()
         await self._wait_until(

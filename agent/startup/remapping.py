@@ -164,7 +164,7 @@ def _read_id_map(account: _Account, file: Path, kind: str) -> IdMap:
             f'no {kind} ranges found for user "{account.name}" in {file}: add a line '
             f"{account.name}:{_FIRST_SUBORDINATE_ID}:{_RANGE_SIZE}, with unused ids"
         )
-    return IdMap.of_subordinates(ranges)
+    return IdMap.from_subordinate_ranges(ranges)
 
 
 def _read(file: Path) -> str:

@@ -19,7 +19,7 @@ from engine.builder.sources.uploads import BuildUploads
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import host_gateway
 from engine.containers.live import LiveContainers
-from engine.containers.user_namespace import export_id_maps
+from engine.containers.user_namespace import get_export_id_maps
 from engine.core.runtime.id_maps import IdMaps
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
@@ -62,7 +62,7 @@ class BuildEnv:
     @property
     def export_id_maps(self) -> IdMaps | None:
         """The ID maps that translate file owners on disk to owners in an archive."""
-        return export_id_maps(self.containers)
+        return get_export_id_maps(self.containers)
 
     @property
     def host_gateway(self) -> str:

@@ -35,19 +35,21 @@ async def redirect_docker_socket(
     if not own_sockets or not sources:
         return mounts, []
     real_paths = await env.files.resolve_sockets(sources)
-    foreign = (
+    other_engine_sockets = (
         [] if is_task else [path for path, real in real_paths.items() if real not in own_sockets]
     )
-    replaced = {
-        path for path in sources if path not in foreign and real_paths.get(path) not in own_sockets
+    sources_to_replace = {
+        path
+        for path in sources
+        if path not in other_engine_sockets and real_paths.get(path) not in own_sockets
     }
     redirected = [
         with_socket(mount, own_sockets[0])
-        if is_docker_socket(mount) and mount.source in replaced
+        if is_docker_socket(mount) and mount.source in sources_to_replace
         else mount
         for mount in mounts
     ]
-    return redirected, [other_engine_warning(path, own_sockets[0]) for path in foreign]
+    return redirected, [other_engine_warning(path, own_sockets[0]) for path in other_engine_sockets]
 
 
 async def remount_api_sockets(env: ContainersEnv, record: ContainerRecord) -> None:

@@ -22,7 +22,7 @@ from engine.core.containers.container_path import (
     TargetReadOnly,
     absolute_path,
     base_name,
-    stat_header,
+    encode_stat_header,
 )
 from engine.ports.archiver import ExtractRequest, FileInfo
 
@@ -50,7 +50,7 @@ async def path_stat(env: ContainersEnv, ref: str, path: str) -> str:
     absolute = absolute_path(path)
     async with rootfs_view(env, record) as view:
         info = await _translate_missing(env.archiver.stat(view, absolute), path, ref)
-    return _stat_header(absolute, info)
+    return _build_stat_header(absolute, info)
 
 
 async def get_archive(env: ContainersEnv, ref: str, path: str) -> tuple[str, AsyncIterator[bytes]]:
@@ -67,7 +67,7 @@ async def get_archive(env: ContainersEnv, ref: str, path: str) -> tuple[str, Asy
         lambda view: _translate_missing(env.archiver.pack(view, absolute, name), path, ref),
     )
     publish_event(env, record, "archive-path", path=path)
-    return _stat_header(absolute, info), RootfsChunks(chunks, stack)
+    return _build_stat_header(absolute, info), RootfsChunks(chunks, stack)
 
 
 async def put_archive(
@@ -80,14 +80,14 @@ async def put_archive(
     """
     record = env.store.resolve(ref)
     try:
-        await _put(env, record, ref, absolute_path(path), chunks, options)
+        await _extract_archive(env, record, ref, absolute_path(path), chunks, options)
     except SkepError:
         await _drain_body(chunks)
         raise
     publish_event(env, record, "extract-to-dir", path=path)
 
 
-async def _put(
+async def _extract_archive(
     env: ContainersEnv,
     record: ContainerRecord,
     ref: str,
@@ -131,5 +131,7 @@ async def _translate_missing(work: Awaitable[Result], path: str, ref: str) -> Re
         raise NoFileInContainer(path, ref) from error
 
 
-def _stat_header(absolute: str, info: FileInfo) -> str:
-    return stat_header(base_name(absolute), info.size, info.mode, info.mtime_ns, info.link_target)
+def _build_stat_header(absolute: str, info: FileInfo) -> str:
+    return encode_stat_header(
+        base_name(absolute), info.size, info.mode, info.mtime_ns, info.link_target
+    )

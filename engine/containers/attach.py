@@ -93,13 +93,13 @@ async def _serve(
         stream: MonitorStream | None = None
         if query.stream:
             publish_event(env, record, "attach")
-            exited = env.live.of(record.id).exited.subscribe()
+            exited = env.live.get_or_create(record.id).exited.subscribe()
             stack.callback(exited.cancel)
             stream = await _connect(env, record.id, client)
             if stream is None:
                 return
             stack.callback(stream.close)
-            stack.enter_context(env.live.of(record.id).track_reader())
+            stack.enter_context(env.live.get_or_create(record.id).track_reader())
         output = await stack.enter_async_context(
             aclosing(_stream_output(env, record, query, streams, stream))
         )
@@ -120,8 +120,11 @@ async def _serve(
 
 
 async def _wait_until_stopped(env: ContainersEnv, container_id: str) -> None:
-    """Return once the container has no process; a failed start ends a stream without an exit."""
-    live = env.live.of(container_id)
+    """Return once the container has no process.
+
+    This also covers a failed start, which ends the stream without an exit event.
+    """
+    live = env.live.get_or_create(container_id)
     async with live.lock:
         record = env.store.find(container_id)
         if record is None or not record.state.has_process:
@@ -166,7 +169,7 @@ async def _drain(stream: MonitorStream) -> None:
 
 async def _connect(env: ContainersEnv, container_id: str, client: Duplex) -> MonitorStream | None:
     """Connect to the process once it has started; return None if the client disconnects first."""
-    live = env.live.of(container_id)
+    live = env.live.get_or_create(container_id)
     record = env.store.find(container_id)
     if record is not None and record.state.has_process and live.monitored is not None:
         return await env.monitor.attach(live.monitored.directory)
@@ -174,7 +177,7 @@ async def _connect(env: ContainersEnv, container_id: str, client: Duplex) -> Mon
     live.attachers.append(waiter)
     removed = live.removed.subscribe()
     disconnected = asyncio.create_task(client.closed())
-    late_task = asyncio.create_task(_connect_late(env, live, container_id, waiter))
+    after_start_task = asyncio.create_task(_connect_after_start(env, live, container_id, waiter))
     futures: set[asyncio.Future[Any]] = {waiter.stream, removed, disconnected}
     try:
         await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
@@ -185,10 +188,10 @@ async def _connect(env: ContainersEnv, container_id: str, client: Duplex) -> Mon
             live.attachers.remove(waiter)
         removed.cancel()
         disconnected.cancel()
-        late_task.cancel()
+        after_start_task.cancel()
 
 
-async def _connect_late(
+async def _connect_after_start(
     env: ContainersEnv, live: LiveContainer, container_id: str, waiter: _StartWaiter
 ) -> None:
     """Connect a client that attached during a start, too late for `launch` to connect it."""

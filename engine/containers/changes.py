@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.types.containers import FilesystemChange
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.containers.user_namespace import export_id_maps
+from engine.containers.user_namespace import get_export_id_maps
 from engine.ports.archiver import LayerPaths
 
 # Mount points that the engine creates when a container starts. They do not count as changes.
@@ -30,4 +30,4 @@ async def changes(env: ContainersEnv, ref: str) -> list[FilesystemChange] | None
 def layer_paths(env: ContainersEnv, record: ContainerRecord) -> LayerPaths:
     """Return the paths of a container's writable layer and of its image's layers."""
     upper, lowers = env.images.snapshotter.rootfs_paths(record.id, record.chain_ids)
-    return LayerPaths(upper, lowers, _PLACEHOLDERS, export_id_maps(env))
+    return LayerPaths(upper, lowers, _PLACEHOLDERS, get_export_id_maps(env))

@@ -1,4 +1,4 @@
-"""Create an image from a container's changes."""
+"""Create an image from a container's changes, for `docker commit`."""
 
 from __future__ import annotations
 
@@ -42,7 +42,9 @@ class CommitRequest:
 
 
 async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
-    """Commit the container and return the new image's id; with `pause`, freeze it meanwhile.
+    """Commit the container, and return the new image's id.
+
+    With `request.pause`, the container is paused during the commit.
 
     Errors:  NoSuchContainer, NoSuchImage, InvalidArgument (name, changes), Internal (disk).
     """
@@ -58,7 +60,7 @@ async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
         author=request.author,
         comment=request.comment,
     )
-    async with _paused(env, record, should_pause=request.pause):
+    async with _pause_during_commit(env, record, should_pause=request.pause):
         paths = layer_paths(env, record)
         image = await commit_image(
             env.images, spec, lambda file: env.archiver.write_changes(paths, file)
@@ -69,7 +71,7 @@ async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
 
 
 @asynccontextmanager
-async def _paused(
+async def _pause_during_commit(
     env: ContainersEnv, record: ContainerRecord, *, should_pause: bool
 ) -> AsyncIterator[None]:
     if not should_pause or record.state.status is not Status.RUNNING:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from api.errors import Conflict, InvalidArgument
 from api.types.networks import EndpointSettings, NetworkConnectRequest
 from engine.containers.env import ContainersEnv
-from engine.containers.network_changes import record_networks, undo_connection
+from engine.containers.network_changes import roll_back_connect, save_network_change
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
 from engine.core.containers.create_checks import joined_container
@@ -18,7 +18,7 @@ from engine.networks.host_and_none import NoneNetwork
 from process.tasks import run_to_completion
 
 
-class SharesNetwork(InvalidArgument):
+class SharedNetworkNamespace(InvalidArgument):
     """The container uses the network namespace of the host or of another container."""
 
     def __init__(self) -> None:
@@ -28,7 +28,7 @@ class SharesNetwork(InvalidArgument):
         )
 
 
-class BeingRemoved(Conflict):
+class MarkedForRemoval(Conflict):
     """The container is being removed."""
 
     def __init__(self, container_id: str) -> None:
@@ -41,14 +41,14 @@ class BeingRemoved(Conflict):
 async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) -> None:
     """Connect a container: immediately if it is running, otherwise at its next start.
 
-    Errors:  NoSuchNetwork, NoSuchContainer, SharesNetwork, HostNetwork, NoneNetwork, BeingRemoved,
-             and the errors of `engine.networks.connect`.
+    Errors:  NoSuchNetwork, NoSuchContainer, SharedNetworkNamespace, HostNetwork, NoneNetwork,
+             MarkedForRemoval, and the errors of `engine.networks.connect`.
     """
     container = env.store.resolve(request.Container)
     await ensure_network_known(env.networks, container.id, container.name, ref)
     network = env.networks.store.get(ref)
     settings = request.EndpointConfig or EndpointSettings()
-    async with env.live.of(container.id).lock:
+    async with env.live.get_or_create(container.id).lock:
         record = env.store.get(container.id)
         check_networks_can_change(record)
         check_endpoint_settings(env.networks, network, settings)
@@ -56,24 +56,27 @@ async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) 
             raise NoneNetwork
         name = env.networks.store.reference(network)
         requested = {**record.requested_endpoints, name: settings}
-        changed = replace(record, requested_endpoints=requested)
+        updated = replace(record, requested_endpoints=requested)
         if not record.state.has_process:
             endpoints = {**record.endpoints, name: replace(settings, NetworkID=network.id)}
-            await env.store.put(replace(changed, endpoints=endpoints))
+            await env.store.put(replace(updated, endpoints=endpoints))
             return
         sandbox = await plug(env.networks, record.id, network.id, settings)
-        changed = replace(changed, endpoints=sandbox.endpoints, ports=sandbox.ports)
+        updated = replace(updated, endpoints=sandbox.endpoints, ports=sandbox.ports)
         try:
-            await record_networks(env, record, changed)
+            await save_network_change(env, record, updated)
         except BaseException:
-            await run_to_completion(undo_connection(env, record, changed, network.id))
+            await run_to_completion(roll_back_connect(env, record, updated, network.id))
             raise
 
 
 def check_networks_can_change(record: ContainerRecord) -> None:
-    """Reject containers whose networks cannot change. Errors: SharesNetwork, BeingRemoved."""
+    """Reject containers whose networks cannot change.
+
+    Errors:  SharedNetworkNamespace, MarkedForRemoval.
+    """
     if record.state.status in {Status.REMOVING, Status.DEAD}:
-        raise BeingRemoved(record.id)
+        raise MarkedForRemoval(record.id)
     mode = record.host_config.NetworkMode
     if mode == "host" or joined_container(mode) is not None:
-        raise SharesNetwork
+        raise SharedNetworkNamespace

@@ -1,4 +1,4 @@
-"""Create a container."""
+"""Create a container, for `docker create` and `docker run`."""
 
 from __future__ import annotations
 
@@ -59,6 +59,7 @@ log = structlog.get_logger(__name__)
 
 # Maps containerd's shim names to runtime names.
 _SHIMS = {"io.containerd.runc.v2": "runc"}
+_MAX_NAME_ATTEMPTS = 64
 
 
 async def create(
@@ -85,9 +86,9 @@ async def create(
              not for the platform: clients then pull it.
     """
     container_id = new_id()
-    async with AsyncExitStack() as undo:
+    async with AsyncExitStack() as rollback:
         reserved_name = _reserve_name(env, name, container_id)
-        undo.callback(env.store.release_name, reserved_name, container_id)
+        rollback.callback(env.store.release_name, reserved_name, container_id)
         host_platform = env.images.platform
         platforms = [parse_platform(platform, host_platform)] if platform else []
         image = choose_image(env.images, request.Image, *platforms)
@@ -96,7 +97,7 @@ async def create(
             if platforms or matches_platform(image.platform, host_platform)
             else [_platform_warning(image, host_platform)]
         )
-        undo.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
+        rollback.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
         record, warnings = await _build_record(
             env,
             request,
@@ -107,9 +108,9 @@ async def create(
             shallow_read_only=shallow_read_only,
         )
         record = replace(record, mounts=with_hidden_files(record.mounts, files or {}))
-        await _create_resources(env, record, undo)
+        await _create_resources(env, record, rollback)
         env.store.set(record)
-        undo.pop_all()
+        rollback.pop_all()
     publish_event(env, record, "create")
     return ContainerCreateResponse(container_id, [*platform_warnings, *warnings])
 
@@ -127,7 +128,7 @@ def _reserve_name(env: ContainersEnv, name: str, container_id: str) -> str:
         requested = check_name(name)
         env.store.reserve_name(requested, container_id)
         return requested
-    for attempt in range(64):
+    for attempt in range(_MAX_NAME_ATTEMPTS):
         candidate = random_name(secrets.randbelow, attempt)
         try:
             env.store.reserve_name(candidate, container_id)
@@ -148,12 +149,12 @@ async def _build_record(
     shallow_read_only: bool,
 ) -> tuple[ContainerRecord, list[str]]:
     """Build the record from the request, its image and the daemon's settings."""
-    requested = convert(to_builtins(request), ContainerConfig)
+    requested_config = convert(to_builtins(request), ContainerConfig)
     host_config = _with_defaults(env, request.HostConfig or HostConfig())
     if host_config.NetworkMode == "bridge" and requests_only_none(request.NetworkingConfig):
         host_config = replace(host_config, NetworkMode="none")
-    create_checks.check(requested, host_config)
-    config = merge(requested, image.config)
+    create_checks.check(requested_config, host_config)
+    config = merge(requested_config, image.config)
     config = replace(config, WorkingDir=config.WorkingDir and check_cwd(config.WorkingDir))
     create_checks.check(replace(config, Hostname=""), host_config)
     host_config, warnings = check_host_config(env, host_config)
@@ -164,7 +165,7 @@ async def _build_record(
     warnings += [*socket_warnings, *await _prepare_bind_sources(env, mounts)]
     host_config = _resolve_namespace_modes(env, host_config)
     check_links(env, host_config)
-    endpoints = resolve_endpoints(env, requested, host_config, request.NetworkingConfig)
+    endpoints = resolve_endpoints(env, requested_config, host_config, request.NetworkingConfig)
     has_own_network = host_config.NetworkMode != "host"
     if host_config.PortBindings and has_own_network and not may_publish(env.networks, endpoints):
         warnings.append("Published ports are discarded: no network of the container publishes any")
@@ -216,14 +217,14 @@ def _plan_mounts(
 
 
 async def _create_resources(
-    env: ContainersEnv, record: ContainerRecord, undo: AsyncExitStack
+    env: ContainersEnv, record: ContainerRecord, rollback: AsyncExitStack
 ) -> None:
-    undo.push_async_callback(env.store.drop, record.id)
+    rollback.push_async_callback(env.store.drop, record.id)
     await env.store.write(record)
     for mount in record.mounts:
         if mount.volume:
-            await _create_volume(env, record.id, mount, undo)
-    undo.push_async_callback(env.images.snapshotter.remove, record.id)
+            await _create_volume(env, record.id, mount, rollback)
+    rollback.push_async_callback(env.images.snapshotter.remove, record.id)
     await env.images.snapshotter.prepare(record.id, record.chain_ids)
     mounted_layers = [chain_id for mount in record.mounts for chain_id in mount.chain_ids]
     if mounted_layers:
@@ -231,7 +232,7 @@ async def _create_resources(
 
 
 async def _create_volume(
-    env: ContainersEnv, container_id: str, mount: MountRecord, undo: AsyncExitStack
+    env: ContainersEnv, container_id: str, mount: MountRecord, rollback: AsyncExitStack
 ) -> None:
     labels = dict(mount.volume_labels or {})
     if mount.anonymous:
@@ -245,9 +246,9 @@ async def _create_volume(
         labels=labels or None,
     )
     if is_new:
-        undo.push_async_callback(_roll_back_volume, env, mount.volume)
+        rollback.push_async_callback(_roll_back_volume, env, mount.volume)
     acquire(env.volumes, mount.volume, container_id)
-    undo.callback(release, env.volumes, mount.volume, container_id)
+    rollback.callback(release, env.volumes, mount.volume, container_id)
 
 
 async def _roll_back_volume(env: ContainersEnv, name: str) -> None:

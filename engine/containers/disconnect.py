@@ -10,7 +10,7 @@ from api.errors import Internal, NoSuchNetwork
 from api.types.networks import EndpointSettings, NetworkDisconnectRequest
 from engine.containers.connect import check_networks_can_change
 from engine.containers.env import ContainersEnv
-from engine.containers.network_changes import record_networks, sync_record_with_sandbox
+from engine.containers.network_changes import save_network_change, sync_record_with_sandbox
 from engine.networks.disconnect import disconnect as unplug
 from engine.networks.host_and_none import HostNetwork
 from process.tasks import run_to_completion
@@ -27,8 +27,8 @@ async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectReq
     """Disconnect a container: immediately if it is running, otherwise at its next start.
 
     With `Force`, a network that no longer exists is removed from the container's configuration.
-    Errors:  NoSuchNetwork, NoSuchContainer, HostNetwork, SharesNetwork, BeingRemoved, NotOnNetwork,
-             and the errors of `engine.networks.disconnect`.
+    Errors:  NoSuchNetwork, NoSuchContainer, HostNetwork, SharedNetworkNamespace, MarkedForRemoval,
+             NotOnNetwork, and the errors of `engine.networks.disconnect`.
     """
     container = env.store.resolve(request.Container)
     try:
@@ -38,12 +38,12 @@ async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectReq
         if not request.Force or ref not in container.requested_endpoints:
             raise
         name = network_id = ref
-    async with env.live.of(container.id).lock:
+    async with env.live.get_or_create(container.id).lock:
         record = env.store.get(container.id)
         if record.host_config.NetworkMode == name == "host":
             raise HostNetwork
         check_networks_can_change(record)
-        changed = replace(
+        updated = replace(
             record,
             requested_endpoints=_without(record.requested_endpoints, name),
             endpoints=_without(record.endpoints, name),
@@ -51,13 +51,13 @@ async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectReq
         if not record.state.has_process or name not in record.endpoints:
             if name not in record.requested_endpoints:
                 raise NotOnNetwork(record.id, name)
-            await env.store.put(changed)
+            await env.store.put(updated)
             return
-        await record_networks(env, record, changed)
+        await save_network_change(env, record, updated)
         try:
             await unplug(env.networks, record.id, network_id)
         finally:
-            await run_to_completion(sync_record_with_sandbox(env, changed, record))
+            await run_to_completion(sync_record_with_sandbox(env, updated, record))
 
 
 def _without(endpoints: Mapping[str, EndpointSettings], name: str) -> dict[str, EndpointSettings]:

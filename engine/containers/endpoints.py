@@ -62,14 +62,14 @@ def key_by_network_name(
     network whose name is another network's id is listed under its own id. If a network is requested
     both by id and by name, the entry that has settings takes precedence.
     """
-    named: dict[str, EndpointSettings] = {}
+    by_name: dict[str, EndpointSettings] = {}
     store = env.networks.store
     for ref in sorted(requested, key=lambda key: (key != mode, key)):
         network = store.find(ref)
         name = store.reference(network) if network is not None else ref
-        if named.get(name, EndpointSettings()) == EndpointSettings():
-            named[name] = requested[ref]
-    return named
+        if by_name.get(name, EndpointSettings()) == EndpointSettings():
+            by_name[name] = requested[ref]
+    return by_name
 
 
 def _check_endpoint(env: ContainersEnv, name: str, settings: EndpointSettings) -> None:

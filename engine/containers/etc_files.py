@@ -11,8 +11,8 @@ from engine.containers.links import linked_hosts
 from engine.containers.record import ContainerRecord
 from engine.core.containers.create_checks import joined_container
 from engine.core.containers.etc_files import (
-    hosts_file,
-    resolv_conf,
+    build_hosts_file,
+    build_resolv_conf,
     uses_only_systemd_stub,
     with_addresses,
     without_addresses,
@@ -40,9 +40,9 @@ async def write_etc_files(
     await env.files.write(
         record.id,
         {
-            HOSTS: _hosts_text(env, record, sandbox),
+            HOSTS: _render_hosts(env, record, sandbox),
             HOSTNAME: f"{record.config.Hostname}\n",
-            RESOLV_CONF: resolv_conf_text(env, record, sandbox.endpoints if sandbox else {}),
+            RESOLV_CONF: render_resolv_conf(env, record, sandbox.endpoints if sandbox else {}),
         },
     )
 
@@ -54,36 +54,41 @@ async def update_etc_files(
 
     A resolv.conf that was edited inside the container is kept.
     """
-    old, new = _own_addresses(env, before.endpoints), _own_addresses(env, after.endpoints)
+    old_addresses, new_addresses = (
+        _get_hostname_addresses(env, before.endpoints),
+        _get_hostname_addresses(env, after.endpoints),
+    )
     config = after.config
 
     def edit_hosts(text: str) -> str:
-        remaining = without_addresses(text, set(old) - set(new))
-        added = [address for address in new if address not in old]
+        remaining = without_addresses(text, set(old_addresses) - set(new_addresses))
+        added = [address for address in new_addresses if address not in old_addresses]
         return with_addresses(remaining, config.Hostname, config.Domainname, added)
 
     def edit_resolv_conf(text: str) -> str:
-        generated = resolv_conf_text(env, before, before.endpoints)
-        return resolv_conf_text(env, after, after.endpoints) if text == generated else text
+        generated = render_resolv_conf(env, before, before.endpoints)
+        return render_resolv_conf(env, after, after.endpoints) if text == generated else text
 
     await env.files.edit(after.id, HOSTS, edit_hosts)
     await env.files.edit(after.id, RESOLV_CONF, edit_resolv_conf)
 
 
-def _own_addresses(env: ContainersEnv, endpoints: Mapping[str, EndpointSettings]) -> list[str]:
+def _get_hostname_addresses(
+    env: ContainersEnv, endpoints: Mapping[str, EndpointSettings]
+) -> list[str]:
     """Return the addresses that the container's hostname resolves to.
 
     The ingress network carries only published ports: its IPv4 address is only a fallback.
     """
-    own: list[str] = []
-    ingress: list[str] = []
+    addresses: list[str] = []
+    ingress_addresses: list[str] = []
     for endpoint in endpoints.values():
         network = env.networks.store.find(endpoint.NetworkID)
         if network is not None and network.is_ingress:
-            ingress.append(endpoint.IPAddress)
+            ingress_addresses.append(endpoint.IPAddress)
         else:
-            own += endpoint.IPAddress, endpoint.GlobalIPv6Address
-    return [*filter(None, own)] or [*filter(None, ingress)]
+            addresses += endpoint.IPAddress, endpoint.GlobalIPv6Address
+    return [*filter(None, addresses)] or [*filter(None, ingress_addresses)]
 
 
 def etc_paths(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
@@ -96,19 +101,19 @@ def etc_paths(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
     return {f"/etc/{name}": str(directory / name) for name in (RESOLV_CONF, HOSTNAME, HOSTS)}
 
 
-def _hosts_text(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None) -> str:
+def _render_hosts(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None) -> str:
     extra = record.host_config.ExtraHosts or []
     if sandbox is None:
         # With host networking, use the host's /etc/hosts followed by the `--add-host` entries.
-        generated = hosts_file("", "", [], extra, "127.0.0.1")
-        added = generated.splitlines()[len(hosts_file("", "", []).splitlines()) :]
+        generated = build_hosts_file("", "", [], extra, "127.0.0.1")
+        added = generated.splitlines()[len(build_hosts_file("", "", []).splitlines()) :]
         return "\n".join([env.files.host_hosts().rstrip("\n"), *added]) + "\n"
-    addresses = _own_addresses(env, sandbox.endpoints)
+    addresses = _get_hostname_addresses(env, sandbox.endpoints)
     gateways = (endpoint.Gateway for endpoint in sandbox.endpoints.values())
     gateway = host_gateway(env, next(filter(None, gateways), ""))
     config = record.config
     extra_hosts = [*linked_hosts(env, record), *extra]
-    return hosts_file(config.Hostname, config.Domainname, addresses, extra_hosts, gateway)
+    return build_hosts_file(config.Hostname, config.Domainname, addresses, extra_hosts, gateway)
 
 
 def host_gateway(env: ContainersEnv, container_gateway: str = "") -> str:
@@ -126,7 +131,7 @@ def host_gateway(env: ContainersEnv, container_gateway: str = "") -> str:
     )
 
 
-def resolv_conf_text(
+def render_resolv_conf(
     env: ContainersEnv, record: ContainerRecord, endpoints: Mapping[str, EndpointSettings]
 ) -> str:
     """Return /etc/resolv.conf, with the embedded DNS server if the container has one."""
@@ -135,7 +140,7 @@ def resolv_conf_text(
     host_text = env.files.host_resolv_conf()
     if not has_resolver and host_config.NetworkMode != "host" and uses_only_systemd_stub(host_text):
         host_text = env.files.read_text(_SYSTEMD_RESOLV_CONF) or host_text
-    return resolv_conf(
+    return build_resolv_conf(
         host_text,
         host_config.Dns or settings.dns,
         host_config.DnsSearch or settings.dns_search,

@@ -47,17 +47,17 @@ def find_instance(env: ContainersEnv, exec_id: str) -> ExecInstance:
 
 def put_instance(env: ContainersEnv, instance: ExecInstance) -> ExecInstance:
     """Store a new or changed instance, and return it."""
-    env.live.of(instance.container_id).execs[instance.id] = instance
+    env.live.get_or_create(instance.container_id).execs[instance.id] = instance
     return instance
 
 
 def drop_instance(env: ContainersEnv, instance: ExecInstance) -> None:
     """Delete an instance. Idempotent, also after its container's removal."""
     if env.live.find_exec(instance.id) is not None:
-        env.live.of(instance.container_id).execs.pop(instance.id, None)
+        env.live.get_or_create(instance.container_id).execs.pop(instance.id, None)
 
 
-def advance_instance(
+def apply_exec_event(
     env: ContainersEnv,
     exec_id: str,
     event: ExecEvent,

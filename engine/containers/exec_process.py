@@ -7,7 +7,7 @@ import asyncio
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_instance import ExecInstance
 from engine.containers.record import ContainerRecord
-from engine.containers.teardown import runtime_of
+from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import NotRunning
 from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_process
 from engine.core.runtime.users import User, resolve_user
@@ -25,7 +25,7 @@ async def prepare_process(
     Names of users and groups are looked up in the container's current files.
     Errors:  InvalidArgument (user, working directory), NotRunning if the container just exited.
     """
-    if env.live.of(record.id).monitored is None:
+    if env.live.get_or_create(record.id).monitored is None:
         raise NotRunning(record.id)
     request = instance.request
     user = await find_exec_user(env, record, request.User or record.config.User)
@@ -44,7 +44,7 @@ async def prepare_process(
         container_id=record.id,
         exec_id=instance.id,
         directory=directory,
-        runtime=runtime_of(env, record.runtime),
+        runtime=get_runtime(env, record.runtime),
         tty=request.Tty,
         stdin=request.AttachStdin,
     )

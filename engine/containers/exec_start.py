@@ -17,7 +17,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.exec_create import check_exec_possible, publish_exec_event
 from engine.containers.exec_instance import (
     ExecInstance,
-    advance_instance,
+    apply_exec_event,
     drop_instance,
     find_instance,
 )
@@ -59,7 +59,7 @@ async def exec_start(
         raise NoSuchExec(exec_id)
     size = _parse_console_size(request.ConsoleSize or instance.request.ConsoleSize)
     check_exec_possible(record)
-    instance = advance_instance(env, exec_id, ExecEvent.START)
+    instance = apply_exec_event(env, exec_id, ExecEvent.START)
     if request.Detach:
         stream = await _launch(env, instance, size)
         if stream is not None:
@@ -121,20 +121,20 @@ async def _serve(
 async def _launch(
     env: ContainersEnv, instance: ExecInstance, size: tuple[int, int] | None
 ) -> MonitorStream | None:
-    """Start the process, even if the client disconnects meanwhile."""
-    outcome: asyncio.Future[MonitorStream | None] = asyncio.get_running_loop().create_future()
-    env.live.spawn(_run(env, instance, size, outcome), f"exec:{instance.id}")
+    """Start the process in a background task, so that a client disconnect cannot cancel it."""
+    stream_future: asyncio.Future[MonitorStream | None] = asyncio.get_running_loop().create_future()
+    env.live.spawn(_run(env, instance, size, stream_future), f"exec:{instance.id}")
     try:
-        return await asyncio.shield(outcome)
+        return await asyncio.shield(stream_future)
     except asyncio.CancelledError:
-        outcome.add_done_callback(_close_unclaimed)
+        stream_future.add_done_callback(_close_abandoned_stream)
         raise
 
 
-def _close_unclaimed(outcome: asyncio.Future[MonitorStream | None]) -> None:
-    if outcome.cancelled() or outcome.exception() is not None:
+def _close_abandoned_stream(stream_future: asyncio.Future[MonitorStream | None]) -> None:
+    if stream_future.cancelled() or stream_future.exception() is not None:
         return
-    stream = outcome.result()
+    stream = stream_future.result()
     if stream is not None:
         stream.close()
 
@@ -143,16 +143,16 @@ async def _run(
     env: ContainersEnv,
     instance: ExecInstance,
     size: tuple[int, int] | None,
-    outcome: asyncio.Future[MonitorStream | None],
+    stream_future: asyncio.Future[MonitorStream | None],
 ) -> None:
-    """Start the process, report the outcome, wait for its exit, and delete the instance later."""
+    """Start the process, resolve `stream_future`, await the exit, and later delete the exec."""
     try:
-        monitored = await _start(env, instance, size, outcome)
+        monitored = await _start(env, instance, size, stream_future)
     finally:
-        if not outcome.done():
-            outcome.cancel()
+        if not stream_future.done():
+            stream_future.cancel()
     if monitored is not None:
-        await _watch(env, instance, monitored)
+        await _wait_for_exit(env, instance, monitored)
     await env.bundles.remove_exec(instance.container_id, instance.id)
     await env.clock.sleep(_RETENTION_S)
     drop_instance(env, instance)
@@ -162,7 +162,7 @@ async def _start(
     env: ContainersEnv,
     instance: ExecInstance,
     size: tuple[int, int] | None,
-    outcome: asyncio.Future[MonitorStream | None],
+    stream_future: asyncio.Future[MonitorStream | None],
 ) -> MonitoredProcess | None:
     record = env.store.get(instance.container_id)
     publish_exec_event(env, record, instance, f"exec_start: {' '.join(instance.command)}")
@@ -171,33 +171,37 @@ async def _start(
         monitored, stream = await env.monitor.exec(spec)
     except SkepError as error:
         exit_code = error.exit_code if isinstance(error, RuntimeFailed) else _EXIT_NOT_STARTED
-        _finish(env, instance, ExecEvent.FAILED, exit_code)
-        outcome.set_exception(error)
+        _record_exit(env, instance, ExecEvent.FAILED, exit_code)
+        stream_future.set_exception(error)
         log.info("exec.failed", container_id=record.id, exec_id=instance.id, error=error.message)
         return None
-    advance_instance(
+    apply_exec_event(
         env, instance.id, ExecEvent.STARTED, pid=monitored.pid, directory=spec.directory
     )
     instance.started.set()
-    outcome.set_result(stream)
+    stream_future.set_result(stream)
     return monitored
 
 
-async def _watch(env: ContainersEnv, instance: ExecInstance, monitored: MonitoredProcess) -> None:
+async def _wait_for_exit(
+    env: ContainersEnv, instance: ExecInstance, monitored: MonitoredProcess
+) -> None:
     exit_status = await env.monitor.wait(monitored)
     if exit_status.exit_code is None:
         # The monitor has died. Kill the process, since its output and exit code would be lost.
         env.runtime.kill_group(monitored.pid)
     exit_code = _EXIT_KILLED if exit_status.exit_code is None else exit_status.exit_code
-    _finish(env, instance, ExecEvent.EXITED, exit_code)
+    _record_exit(env, instance, ExecEvent.EXITED, exit_code)
     if (record := env.store.find(instance.container_id)) is not None:
         publish_exec_event(env, record, instance, "exec_die", exitCode=str(exit_code))
     log.debug("exec.ended", exec_id=instance.id, exit_code=exit_code)
 
 
-def _finish(env: ContainersEnv, instance: ExecInstance, event: ExecEvent, exit_code: int) -> None:
-    """Record the command's exit, unless the container was removed meanwhile."""
+def _record_exit(
+    env: ContainersEnv, instance: ExecInstance, event: ExecEvent, exit_code: int
+) -> None:
+    """Record the command's exit, unless the container has been removed, and wake waiters."""
     if env.live.find_exec(instance.id) is not None:
-        advance_instance(env, instance.id, event, exit_code=exit_code)
+        apply_exec_event(env, instance.id, event, exit_code=exit_code)
     instance.started.set()
     instance.ended.set()

@@ -23,8 +23,8 @@ from engine.core.containers.health import (
     Probe,
     ProbeResult,
     apply_result,
-    delay_ns,
-    probe_of,
+    build_probe,
+    next_probe_delay_ns,
     timeout_message,
     truncate_output,
 )
@@ -39,9 +39,9 @@ _KILL_TIMEOUT_S = 10.0
 
 def watch_health(env: ContainersEnv, record: ContainerRecord) -> None:
     """Start probing a running container, if it has a health check."""
-    probe = probe_of(record.config)
+    probe = build_probe(record.config)
     if probe is not None:
-        live = env.live.of(record.id)
+        live = env.live.get_or_create(record.id)
         if live.health_task is not None:
             live.health_task.cancel()
         live.health_task = env.live.spawn(
@@ -54,7 +54,7 @@ async def _probe_loop(env: ContainersEnv, container_id: str, started_ns: int, pr
     while (record := _find_if_same_run(env, container_id, started_ns)) is not None:
         health = record.health or HealthState()
         uptime_ns = env.clock.now_ns() - started_ns
-        await env.clock.sleep(delay_ns(health, probe, uptime_ns) / _SECOND_NS)
+        await env.clock.sleep(next_probe_delay_ns(health, probe, uptime_ns) / _SECOND_NS)
         record = _find_if_same_run(env, container_id, started_ns)
         if record is None or record.state.status is not Status.RUNNING:
             continue
@@ -75,15 +75,15 @@ async def _store_result(
     env: ContainersEnv, container_id: str, started_ns: int, probe: Probe, result: ProbeResult
 ) -> None:
     """Store a probe result; a status change is persisted before clients can see it."""
-    async with env.live.of(container_id).lock:
+    async with env.live.get_or_create(container_id).lock:
         record = _find_if_same_run(env, container_id, started_ns)
         if record is None or record.state.status is not Status.RUNNING:
             # Discard the result if the container was paused or has exited.
             return
-        before = record.health or HealthState()
-        health = apply_result(before, probe, result, started_ns)
+        previous = record.health or HealthState()
+        health = apply_result(previous, probe, result, started_ns)
         record = replace(record, health=health)
-        has_changed = health.status is not before.status
+        has_changed = health.status is not previous.status
         if has_changed:
             await _try_write(env, record)
         env.store.set(record)
@@ -149,6 +149,7 @@ async def _collect_output(
     env: ContainersEnv, monitored: MonitoredProcess, stream: MonitorStream | None, output: bytearray
 ) -> int:
     while stream is not None and (chunk := await stream.read()) is not None:
-        output += chunk[1][: _MAX_OUTPUT_BYTES - len(output)]
+        _, payload = chunk
+        output += payload[: _MAX_OUTPUT_BYTES - len(output)]
     exit_status = await env.monitor.wait(monitored)
     return NO_EXIT_CODE if exit_status.exit_code is None else exit_status.exit_code

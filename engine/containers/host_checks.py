@@ -21,42 +21,49 @@ from engine.core.runtime.oci_spec import cgroups_path
 from engine.core.runtime.slices import SliceNotActive, is_slice, slice_path
 
 
-def check_host_config(env: ContainersEnv, host: HostConfig) -> tuple[HostConfig, list[str]]:
+def check_host_config(env: ContainersEnv, host_config: HostConfig) -> tuple[HostConfig, list[str]]:
     """Return the host configuration with its effective limits and masked paths, and warnings.
 
     Errors:  InvalidArgument.
     """
     features, settings = env.kernel.features(), env.settings.current
     if settings.id_maps is not None:
-        check_userns_remap(host)
-    host, warnings = check_limits(host, features)
-    options = parse_security_options(host.SecurityOpt, no_new_privileges=settings.no_new_privileges)
-    if not host.Privileged:
-        host = replace(
-            host,
-            MaskedPaths=masked_paths(host, options, features),
-            ReadonlyPaths=readonly_paths(host, options),
+        check_userns_remap(host_config)
+    host_config, warnings = check_limits(host_config, features)
+    options = parse_security_options(
+        host_config.SecurityOpt, no_new_privileges=settings.no_new_privileges
+    )
+    if not host_config.Privileged:
+        host_config = replace(
+            host_config,
+            MaskedPaths=masked_paths(host_config, options, features),
+            ReadonlyPaths=readonly_paths(host_config, options),
         )
     warnings += profile_warnings(options, features)
     capabilities.resolve(
-        host.CapAdd, host.CapDrop, privileged=host.Privileged, available=features.capabilities
+        host_config.CapAdd,
+        host_config.CapDrop,
+        privileged=host_config.Privileged,
+        available=features.capabilities,
     )
-    if not host.Privileged:
-        capabilities.check_available(host.CapAdd or [], features.capabilities)
-    resolve_cgroups_path(env, host, "x")  # only validates the cgroup parent; the id does not matter
-    parse_port_requests(host.PortBindings or {}, frozenset(), publish_all=False)
-    check_etc_entries(host.ExtraHosts or [], host.Dns or [])
-    if host.NetworkMode == "host" and host.PortBindings:
+    if not host_config.Privileged:
+        capabilities.check_available(host_config.CapAdd or [], features.capabilities)
+    resolve_cgroups_path(
+        env, host_config, "x"
+    )  # only validates the cgroup parent; the id does not matter
+    parse_port_requests(host_config.PortBindings or {}, frozenset(), publish_all=False)
+    check_etc_entries(host_config.ExtraHosts or [], host_config.Dns or [])
+    if host_config.NetworkMode == "host" and host_config.PortBindings:
         warnings.append("Published ports are discarded when using host network mode")
-    return host, warnings
+    return host_config, warnings
 
 
-def resolve_cgroups_path(env: ContainersEnv, host: HostConfig, container_id: str) -> str:
+def resolve_cgroups_path(env: ContainersEnv, host_config: HostConfig, container_id: str) -> str:
     """Return the `cgroupsPath` of a container's OCI spec.
 
     Errors:  InvalidArgument; SliceNotActive: the container would escape the slice's limits.
     """
-    parent = host.CgroupParent or env.settings.current.cgroup_parent
+    parent = host_config.CgroupParent or env.settings.current.cgroup_parent
     systemd = env.kernel.features().has_systemd_cgroups
     path = cgroups_path(parent, container_id, systemd=systemd)
     if not systemd and is_slice(parent) and not env.kernel.is_slice_active(slice_path(parent)):

@@ -9,7 +9,7 @@ from engine.containers.store import ContainerStore
 from engine.images.env import ContainerImageRef
 
 
-def image_uses(store: ContainerStore) -> Callable[[], Sequence[ContainerImageRef]]:
+def create_image_ref_lister(store: ContainerStore) -> Callable[[], Sequence[ContainerImageRef]]:
     """Return a function that lists which containers use which images.
 
     The function caches its result until a container changes.
@@ -17,7 +17,7 @@ def image_uses(store: ContainerStore) -> Callable[[], Sequence[ContainerImageRef
     cached: tuple[ContainerImageRef, ...] = ()
     cached_generation = -1
 
-    def uses() -> tuple[ContainerImageRef, ...]:
+    def list_image_refs() -> tuple[ContainerImageRef, ...]:
         nonlocal cached, cached_generation
         if cached_generation != store.generation:
             cached = tuple(
@@ -28,7 +28,7 @@ def image_uses(store: ContainerStore) -> Callable[[], Sequence[ContainerImageRef
             cached_generation = store.generation
         return cached
 
-    return uses
+    return list_image_refs
 
 
 def _image_ids(record: ContainerRecord) -> set[str]:

@@ -21,10 +21,10 @@ from api.types.containers import (
 from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.containers.render import mount_points, published_ports
+from engine.containers.render import published_ports, render_mount_points
 from engine.core.containers.container_state import LifecycleState, Status
 from engine.core.containers.health import HealthState
-from engine.core.containers.links import links_of
+from engine.core.containers.links import parse_links
 from process.times import to_api_time
 
 _LAUNCH_TIMEOUT_S = 10.0
@@ -41,7 +41,7 @@ async def inspect(env: ContainersEnv, ref: str, *, size: bool = False) -> Contai
         recent.expects_inspect = False
         return recent.response
     record = env.store.resolve(ref)
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     live.expects_inspect = False
     if launching := live.launching:
         # cAdvisor inspects as soon as the cgroup appears, and ignores stopped containers.
@@ -50,8 +50,8 @@ async def inspect(env: ContainersEnv, ref: str, *, size: bool = False) -> Contai
     response = render_container(env, record)
     if not size:
         return response
-    writable, image = await measure_sizes(env, record)
-    return replace(response, SizeRw=writable, SizeRootFs=writable + image)
+    writable_bytes, image_bytes = await measure_sizes(env, record)
+    return replace(response, SizeRw=writable_bytes, SizeRootFs=writable_bytes + image_bytes)
 
 
 def with_legacy_aliases(response: ContainerInspectResponse) -> ContainerInspectResponse:
@@ -86,16 +86,16 @@ def with_legacy_config(
 
 async def measure_sizes(env: ContainersEnv, record: ContainerRecord) -> tuple[int, int]:
     """Return the sizes of the writable layer and of the image, in bytes."""
-    writable = await env.images.snapshotter.usage(record.id)
+    writable_bytes = await env.images.snapshotter.usage(record.id)
     image = env.images.store.find(record.image_id)
-    return writable, image.size if image is not None else 0
+    return writable_bytes, image.size if image is not None else 0
 
 
 def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerInspectResponse:
     """Build the inspect response from in-memory state."""
     directory = env.files.directory(record.id)
     started_once = record.state.started_ns > 0
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     driver_data = env.images.snapshotter.driver_data(record.id, record.chain_ids)
     return ContainerInspectResponse(
         Id=record.id,
@@ -114,7 +114,7 @@ def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerIn
         or None,
         HostConfig=replace(record.host_config, Links=_render_links(env, record)),
         GraphDriver=DriverData("overlay2", {"ID": record.id, **driver_data}),
-        Mounts=mount_points(env, record),
+        Mounts=render_mount_points(env, record),
         Config=record.config,
         NetworkSettings=_render_network_settings(record),
     )
@@ -123,7 +123,7 @@ def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerIn
 def _render_links(env: ContainersEnv, record: ContainerRecord) -> list[str] | None:
     """Return the links in the format of inspect, such as "/db:/web/sql"."""
     links = []
-    for target, alias in links_of(record.host_config):
+    for target, alias in parse_links(record.host_config):
         name = target
         with suppress(SkepError):  # the target may have been removed
             name = env.store.resolve(target).name
@@ -182,7 +182,7 @@ def _render_network_settings(record: ContainerRecord) -> NetworkSettings:
 
 
 def render_endpoints(record: ContainerRecord) -> dict[str, EndpointSettings]:
-    """Return the endpoints; addresses only while the container runs."""
+    """Return the network endpoints. Their addresses are cleared if the container is stopped."""
     if record.state.has_process:
         return record.endpoints
     return {

@@ -1,4 +1,4 @@
-"""Send a signal to a container."""
+"""Send a signal to a container, for `docker kill`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 
 from api.errors import Conflict, Internal
 from engine.containers.env import ContainersEnv
-from engine.containers.stop import cancel_restart, send_signal, stop_signal_of
+from engine.containers.stop import cancel_restart, get_stop_signal, send_signal
 from engine.core.containers.signals import KILL, parse_signal
 
 _KILL_TIMEOUT_S = 10.0
@@ -39,8 +39,8 @@ async def kill(env: ContainersEnv, ref: str, signal: str = "") -> None:
     record = env.store.resolve(ref)
     if not record.state.is_running:
         raise CannotKill(ref, record.id)
-    live = env.live.of(record.id)
-    if signal_number in {KILL, stop_signal_of(record)}:
+    live = env.live.get_or_create(record.id)
+    if signal_number in {KILL, get_stop_signal(record)}:
         live.stop_requested = True
         if await cancel_restart(env, record.id):
             return

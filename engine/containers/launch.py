@@ -20,9 +20,9 @@ from engine.containers.mounts import prepare_mounts
 from engine.containers.oci_spec import MountedRootfs, build_container_spec, prepare_rootfs
 from engine.containers.record import ContainerRecord
 from engine.containers.sandbox import open_network, static_endpoints
-from engine.containers.teardown import runtime_of, teardown
+from engine.containers.teardown import get_runtime, teardown
 from engine.core.containers.container_state import LifecycleEvent, apply_event
-from engine.core.containers.health import HealthState, probe_of
+from engine.core.containers.health import HealthState, build_probe
 from engine.core.errors import RuntimeFailed
 from engine.networks.sandbox import Sandbox
 from engine.ports.runtime import MonitoredProcess, MonitorSpec
@@ -40,13 +40,13 @@ async def launch(env: ContainersEnv, record: ContainerRecord) -> MonitoredProces
     The caller holds the container's lock. A failure is rolled back; the record then has the error
     and an exit code of 126, 127 or 128.
     """
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     if live.teardown is not None:
         await asyncio.shield(live.teardown)
         live.teardown = None
     try:
         sandbox, monitored = await _start_process(env, record, live)
-        record = _as_running(env, record, sandbox, monitored)
+        record = _with_running_state(env, record, sandbox, monitored)
     except BaseException as error:
         await run_to_completion(_roll_back(env, record, error))
         raise
@@ -71,7 +71,7 @@ async def _start_process(
     monitor_spec = MonitorSpec(
         container_id=record.id,
         bundle=bundle,
-        runtime=runtime_of(env, record.runtime),
+        runtime=get_runtime(env, record.runtime),
         log_path=Path(record.log_path) if record.log_path else None,
         tty=config.Tty,
         stdin=config.OpenStdin,
@@ -98,15 +98,18 @@ async def _gather_rootfs_and_network(
 
     If the caller is cancelled, the network setup is cancelled too, and both are still awaited.
     """
-    root, network = asyncio.ensure_future(mount_rootfs), asyncio.ensure_future(set_up_network)
-    both = asyncio.gather(root, network, return_exceptions=True)
+    rootfs_task, network_task = (
+        asyncio.ensure_future(mount_rootfs),
+        asyncio.ensure_future(set_up_network),
+    )
+    both = asyncio.gather(rootfs_task, network_task, return_exceptions=True)
     try:
         await asyncio.shield(both)
     except asyncio.CancelledError:
-        network.cancel()
+        network_task.cancel()
         await run_to_completion(both)
         raise
-    return root.result(), network.result()
+    return rootfs_task.result(), network_task.result()
 
 
 async def _connect_attachers(
@@ -122,7 +125,7 @@ async def _connect_attachers(
             log.info("container.attach_failed", container_id=container_id, reason=str(error))
 
 
-def _as_running(
+def _with_running_state(
     env: ContainersEnv,
     record: ContainerRecord,
     sandbox: Sandbox | None,
@@ -142,7 +145,7 @@ def _as_running(
         record,
         state=state,
         stopped_by_user=False,
-        health=HealthState() if probe_of(record.config) else None,
+        health=HealthState() if build_probe(record.config) else None,
         endpoints=_running_endpoints(env, record, sandbox),
         ports=sandbox.ports if sandbox else {},
         sandbox_key=sandbox.netns_path if sandbox else "",

@@ -9,7 +9,7 @@ from api.ids import short_id
 from api.types.containers import ContainerConfig, HostConfig
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.containers.links import link_environment, links_of
+from engine.core.containers.links import build_link_environment, parse_links
 from engine.networks.dns_names import DEFAULT_BRIDGE
 
 
@@ -22,7 +22,7 @@ class LinkTargetNotRunning(Conflict):
 
 def check_links(env: ContainersEnv, host_config: HostConfig) -> None:
     """Reject links to containers that do not exist. Errors: InvalidArgument."""
-    for target, _ in links_of(host_config):
+    for target, _ in parse_links(host_config):
         try:
             env.store.resolve(target)
         except NoSuchContainer as error:
@@ -43,15 +43,17 @@ def linked_hosts(env: ContainersEnv, record: ContainerRecord) -> list[str]:
     return lines
 
 
-def with_links(env: ContainersEnv, record: ContainerRecord) -> ContainerConfig:
-    """Return the config with the links' environment variables; the container's own override them.
+def with_link_environment(env: ContainersEnv, record: ContainerRecord) -> ContainerConfig:
+    """Return the config with the environment variables of its links added.
+
+    The container's own variables take precedence.
 
     Errors:  NoSuchContainer, LinkTargetNotRunning.
     """
     variables = [
         variable
         for alias, linked, address in _resolve_links(env, record)
-        for variable in link_environment(
+        for variable in build_link_environment(
             record.name, alias, address, linked.config.ExposedPorts or {}, linked.config.Env or []
         )
     ]
@@ -63,7 +65,7 @@ def _resolve_links(
     env: ContainersEnv, record: ContainerRecord
 ) -> list[tuple[str, ContainerRecord, str]]:
     links = []
-    for target, alias in links_of(record.host_config):
+    for target, alias in parse_links(record.host_config):
         linked = env.store.resolve(target)
         endpoint = linked.endpoints.get(DEFAULT_BRIDGE)
         if not linked.state.has_process or endpoint is None or not endpoint.IPAddress:

@@ -22,7 +22,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.inspect import measure_sizes, render_endpoints
 from engine.containers.live import CachedSummary
 from engine.containers.record import ContainerRecord
-from engine.containers.render import effective_network_mode, mount_points, port_rows
+from engine.containers.render import effective_network_mode, render_mount_points, render_ports
 from engine.core.containers.container_filters import (
     ContainerFilters,
     FilterAttributes,
@@ -32,7 +32,7 @@ from engine.core.containers.container_filters import (
     matches,
 )
 from engine.core.containers.container_state import Status
-from engine.core.containers.links import links_of
+from engine.core.containers.links import parse_links
 from engine.core.containers.status_text import status_text
 
 _SECOND_NS = 1_000_000_000
@@ -58,7 +58,7 @@ async def list_containers(
     filters = filters or {}
     check_list_filters(filters)
     selects_stopped = include_stopped or limit > 0 or includes_stopped(filters)
-    records = _select(env, filters, include_stopped=selects_stopped)
+    records = _select_records(env, filters, include_stopped=selects_stopped)
     if limit > 0:
         records = heapq.nlargest(limit, records, key=_created_ns)
     else:
@@ -86,7 +86,7 @@ def _link_names(env: ContainersEnv) -> dict[str, list[str]]:
     """Map container ids to the additional names that links give them, such as "/web/db"."""
     by_id: dict[str, list[str]] = {}
     for owner in env.store.all():
-        for target, alias in links_of(owner.host_config):
+        for target, alias in parse_links(owner.host_config):
             with suppress(SkepError):  # the target may have been removed
                 names = by_id.setdefault(env.store.resolve(target).id, [])
                 names.append(f"/{owner.name}/{alias}")
@@ -113,7 +113,7 @@ def _build_row(
     return replace(row, Status=status, Health=summary)
 
 
-def _select(
+def _select_records(
     env: ContainersEnv, filters: ContainerFilters, *, include_stopped: bool
 ) -> list[ContainerRecord]:
     records = env.store.all()
@@ -152,7 +152,7 @@ def filter_attributes(env: ContainersEnv, record: ContainerRecord) -> FilterAttr
     volumes: set[str] = set()
     for mount in record.mounts:
         volumes.update(name for name in (mount.volume, mount.source, mount.destination) if name)
-    ports = port_rows(record)
+    ports = render_ports(record)
     return FilterAttributes(
         id=record.id,
         name=record.name,
@@ -182,7 +182,7 @@ def _ancestor_image_ids(env: ContainersEnv, record: ContainerRecord) -> set[str]
 
 def _display_image(env: ContainersEnv, record: ContainerRecord) -> str:
     """Return the image reference given at create, or the image id if the tag has moved."""
-    name = _full_name(record.image_ref)
+    name = _normalize_image_ref(record.image_ref)
     index = env.images.store.indexes.get(name)
     is_current = (
         env.images.store.target(name) == record.image_id
@@ -201,7 +201,7 @@ def _resolves_to_own_image(env: ContainersEnv, record: ContainerRecord) -> bool:
 
 
 @lru_cache(maxsize=1024)
-def _full_name(image_ref: str) -> str:
+def _normalize_image_ref(image_ref: str) -> str:
     try:
         return str(parse_normalized(image_ref).with_default_tag())
     except SkepError:
@@ -213,8 +213,8 @@ async def _with_size(
 ) -> ContainerSummary:
     if record.state.status in {Status.REMOVING, Status.DEAD}:
         return row
-    writable, image = await measure_sizes(env, record)
-    return replace(row, SizeRw=writable, SizeRootFs=writable + image)
+    writable_bytes, image_bytes = await measure_sizes(env, record)
+    return replace(row, SizeRw=writable_bytes, SizeRootFs=writable_bytes + image_bytes)
 
 
 def _cached_summary(env: ContainersEnv, record: ContainerRecord, image: str) -> ContainerSummary:
@@ -233,9 +233,9 @@ def _build_summary(env: ContainersEnv, record: ContainerRecord, image: str) -> C
         Names=[f"/{record.name}"],
         Image=image,
         ImageID=record.image_id,
-        Command=_command_text(record),
+        Command=_format_command(record),
         Created=record.created_ns // _SECOND_NS,
-        Ports=port_rows(record),
+        Ports=render_ports(record),
         Labels=record.config.Labels or {},
         State=record.state.status,
         Status="",
@@ -243,10 +243,10 @@ def _build_summary(env: ContainersEnv, record: ContainerRecord, image: str) -> C
             effective_network_mode(record), record.host_config.Annotations or UNSET
         ),
         NetworkSettings=SummaryNetworkSettings(render_endpoints(record)),
-        Mounts=mount_points(env, record),
+        Mounts=render_mount_points(env, record),
     )
 
 
-def _command_text(record: ContainerRecord) -> str:
+def _format_command(record: ContainerRecord) -> str:
     quoted = [f"'{arg}'" if " " in arg else arg for arg in record.args]
     return " ".join([record.path, *quoted])

@@ -1,4 +1,4 @@
-"""State of containers that exists only in the daemon's memory."""
+"""Container state that exists only in the daemon's memory: locks, waiters and background tasks."""
 
 from __future__ import annotations
 
@@ -58,6 +58,7 @@ class LiveContainer:
     delivery:          forwards the log to the server of a remote log driver.
     stop_requested:    the user stopped the container, so the restart policy does not apply.
     skip_auto_remove:  AutoRemove does not apply to this exit (`docker restart`).
+    expects_inspect:   a client has requested the log and will inspect next; see `RecentExit`.
     failures:          consecutive runs with a nonzero exit code.
     restart_attempts:  consecutive restarts by the restart policy, for the back-off.
     readers:           clients that are still reading the process's output.
@@ -76,7 +77,7 @@ class LiveContainer:
     delivery: LogSender | None = None
     stop_requested: bool = False
     skip_auto_remove: bool = False
-    expects_inspect: bool = False  # see `RecentExit`
+    expects_inspect: bool = False
     failures: int = 0
     restart_attempts: int = 0
     readers: set[asyncio.Future[None]] = field(default_factory=set)
@@ -84,7 +85,7 @@ class LiveContainer:
 
     @contextmanager
     def mark_launching(self) -> Iterator[None]:
-        """Keep `launching` pending during the block."""
+        """Set `launching` to a future that completes when the `with` block exits."""
         self.launching = finished = asyncio.get_running_loop().create_future()
         try:
             yield
@@ -94,7 +95,7 @@ class LiveContainer:
 
     @contextmanager
     def track_reader(self) -> Iterator[None]:
-        """Count a client among the readers during the block."""
+        """Register an attached client in `readers` until the `with` block exits."""
         finished: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.readers.add(finished)
         try:
@@ -145,7 +146,7 @@ class LiveContainers:
         self.recent_exits = RecentExits()
         self.is_closing = False
 
-    def of(self, container_id: str) -> LiveContainer:
+    def get_or_create(self, container_id: str) -> LiveContainer:
         """Return a container's in-memory state, creating it at first use."""
         live = self._by_id.get(container_id)
         if live is None:
@@ -165,7 +166,7 @@ class LiveContainers:
         return None
 
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
-        """Run work in the background; log a failure; cancel it when the daemon stops."""
+        """Run `work` in a background task, which is cancelled at shutdown. Failures are logged."""
         task = asyncio.get_running_loop().create_task(_log_failure(work, name), name=name)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

@@ -1,8 +1,8 @@
 """Forward a container's log to the server of a remote log driver (syslog, fluentd, gelf, journald).
 
-The monitor always writes the log to a file. This module tails that file, and saves a checkpoint
-that records how much was sent. A container therefore never blocks on a log server, and a restarted
-daemon resumes at the checkpoint; lines that were in flight may be delivered twice.
+The container's monitor (conmon) always writes the log to a file. This module tails that file, and
+saves a checkpoint that records how much was sent. A container therefore never blocks on a log
+server, and a restarted daemon resumes at the checkpoint. Lines in flight may be delivered twice.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class _Checkpoint(Struct, frozen=True, array_like=True):
 
 async def check_log_server(env: ContainersEnv, record: ContainerRecord) -> None:
     """Refuse to start a container whose log server is unreachable. Errors: ServerUnreachable."""
-    servers = _servers(record)
+    servers = _get_log_servers(record)
     if not servers or servers[0].is_optional:
         return
     try:
@@ -67,9 +67,9 @@ def start_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
 
     Does nothing for drivers without a server. A delivery that is still running is reused.
     """
-    if not _servers(record):
+    if not _get_log_servers(record):
         return
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     if live.delivery is None:
         live.delivery = LogForwarder(env, record)
     else:
@@ -79,13 +79,13 @@ def start_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
 async def finish_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
     """Send the remaining log of a container that is being removed, unless the server is down."""
     start_delivery(env, record)
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     if live.delivery is not None:
         await live.delivery.finish()
         live.delivery = None
 
 
-def _servers(record: ContainerRecord) -> tuple[LogServer, ...]:
+def _get_log_servers(record: ContainerRecord) -> tuple[LogServer, ...]:
     config = record.host_config.LogConfig
     return (
         REMOTE_DRIVERS[config.Type].servers(config.Config or {})
@@ -138,7 +138,7 @@ class LogForwarder:
             cursor.close()
             self._disconnect()
             # From here on, a container start creates a new forwarder.
-            self._env.live.of(self._record.id).delivery = None
+            self._env.live.get_or_create(self._record.id).delivery = None
 
     def _create_encoder(self) -> LineWriter:
         config = self._record.host_config.LogConfig
@@ -159,7 +159,7 @@ class LogForwarder:
 
     async def _send_next(self, cursor: LogCursor, encode: LineWriter) -> bool:
         """Send the next block, or wait for one; return False when the log is complete."""
-        exited = self._env.live.of(self._record.id).exited.subscribe()
+        exited = self._env.live.get_or_create(self._record.id).exited.subscribe()
         grown = self._delivery.watch_growth(self._path)
         try:
             self._may_grow = self._is_running()
@@ -207,7 +207,7 @@ class LogForwarder:
         while self._outbox:
             try:
                 if self._connection is None:
-                    self._connection = await self._delivery.connect(_servers(self._record))
+                    self._connection = await self._delivery.connect(_get_log_servers(self._record))
                 await self._connection.send(self._outbox)
             except Unavailable as error:
                 self._disconnect()

@@ -1,7 +1,7 @@
 """Rotate a running container's log when it reaches its size limit.
 
-The monitor writes the log, also while no daemon runs. The daemon checks the size only after
-a write, at intervals that shrink as the log approaches `max-size`.
+The container's monitor (conmon) writes the log, even while the daemon is down. The daemon checks
+the size only after a write, at intervals that shrink as the log approaches `max-size`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import structlog
 from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.logs.log_options import Rotation, rotation_of
+from engine.core.logs.log_options import Rotation, parse_rotation
 from engine.ports.runtime import MonitoredProcess
 
 log = structlog.get_logger(__name__)
@@ -35,9 +35,9 @@ _RETRY_DELAY_S = 10.0
 def rotate_in_background(
     env: ContainersEnv, container_id: str, monitored: MonitoredProcess
 ) -> Iterator[None]:
-    """Rotate the log during the block; does nothing for a log without limits."""
+    """Run the rotation loop until the `with` block exits, if the log has a size limit."""
     record = env.store.find(container_id)
-    rotation = rotation_of(record.host_config.LogConfig) if record is not None else None
+    rotation = parse_rotation(record.host_config.LogConfig) if record is not None else None
     if record is None or rotation is None or not record.log_path:
         yield
         return
@@ -51,7 +51,7 @@ def rotate_in_background(
 
 async def finish_rotation(env: ContainersEnv, record: ContainerRecord) -> None:
     """Clean up after a rotation that the container's exit interrupted. Errors: Internal."""
-    rotation = rotation_of(record.host_config.LogConfig)
+    rotation = parse_rotation(record.host_config.LogConfig)
     if rotation is not None and record.log_path:
         await env.log_rotator.finish(Path(record.log_path), rotation.max_files)
 

@@ -14,7 +14,7 @@ from api.errors import InvalidArgument, Unsupported
 from engine.containers.env import ContainersEnv
 from engine.containers.log_source import render_tag_or_id
 from engine.containers.record import ContainerRecord
-from engine.core.logs.log_details import log_details
+from engine.core.logs.log_details import format_log_details
 from engine.core.logs.log_options import is_readable
 from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.ports.logs import LogCursor
@@ -44,7 +44,9 @@ async def logs(
         raise InvalidArgument("Bad parameters: you must choose at least one stream")
     check_readable(env, record)
     # Clients inspect the container next, to learn whether the log is multiplexed.
-    (env.live.recent_exits.find(record.id) or env.live.of(record.id)).expects_inspect = True
+    (
+        env.live.recent_exits.find(record.id) or env.live.get_or_create(record.id)
+    ).expects_inspect = True
     if details:
         query = replace(query, details=build_details_prefix(env, record))
     return await open_log(env, record, replace(query, raw=record.config.Tty), follow=follow)
@@ -60,7 +62,7 @@ def build_details_prefix(env: ContainersEnv, record: ContainerRecord) -> bytes:
     """Return the prefix of each line for `details`."""
     config = record.config
     options = record.host_config.LogConfig.Config or {}
-    return log_details(
+    return format_log_details(
         options, config.Labels or {}, config.Env or [], render_tag_or_id(env, record)
     )
 
@@ -86,12 +88,12 @@ async def open_log(
     The files are open on return, so the container may be removed before they are read.
     Pass a `renderer` for this query to observe its position while reading.
     """
-    chunks = _read(env, record, query, renderer, follow=follow)
+    chunks = _stream_log(env, record, query, renderer, follow=follow)
     await anext(chunks, None)
     return chunks
 
 
-async def _read(
+async def _stream_log(
     env: ContainersEnv,
     record: ContainerRecord,
     query: LogQuery,
@@ -103,7 +105,9 @@ async def _read(
     if not record.log_path:
         return
     current = env.store.find(record.id)
-    exited = (env.live.of(record.id).exited if current else ValueNotifier[int]()).subscribe()
+    exited = (
+        env.live.get_or_create(record.id).exited if current else ValueNotifier[int]()
+    ).subscribe()
     is_final = asyncio.Event()
     if not (follow and current is not None and current.state.has_process):
         is_final.set()

@@ -10,8 +10,8 @@ from engine.core.runtime.mount_points import MountRecord
 from engine.volumes.copy_up import copy_up
 from engine.volumes.mount import mount as mount_volume
 
-# A pin is a numbered mount point on the host. Image mounts use the numbers from this offset up;
-# subpaths use the lower numbers.
+# Subpaths and images are mounted at numbered, per-container mount points on the host ("pins").
+# Subpaths use the mount's index as the number, and images use the index plus this offset.
 _IMAGE_PIN_OFFSET = 10_000
 
 
@@ -44,19 +44,21 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
     Errors:  NotFound, InvalidArgument (a subpath that is missing or escapes), Internal.
     """
     sources: dict[str, str] = {}
-    for number, mount in enumerate(record.mounts):
+    for index, mount in enumerate(record.mounts):
         match mount.kind:
             case "bind":
                 sources[mount.destination] = mount.source
             case "volume":
                 base = env.volumes.disk.mountpoint(mount.volume)
-                sources[mount.destination] = await _pin_subpath(env, record.id, number, mount, base)
+                sources[mount.destination] = await _pin_subpath(env, record.id, index, mount, base)
             case "image":
-                view = await env.volumes.pins.create_mount_point(
-                    record.id, _IMAGE_PIN_OFFSET + number
+                image_root = await env.volumes.pins.create_mount_point(
+                    record.id, _IMAGE_PIN_OFFSET + index
                 )
-                await env.images.snapshotter.mount_view(mount.chain_ids, view)
-                sources[mount.destination] = await _pin_subpath(env, record.id, number, mount, view)
+                await env.images.snapshotter.mount_view(mount.chain_ids, image_root)
+                sources[mount.destination] = await _pin_subpath(
+                    env, record.id, index, mount, image_root
+                )
     return sources
 
 
@@ -67,10 +69,10 @@ async def release_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
 
 
 async def _pin_subpath(
-    env: ContainersEnv, container_id: str, number: int, mount: MountRecord, base: Path
+    env: ContainersEnv, container_id: str, index: int, mount: MountRecord, base: Path
 ) -> str:
     if not mount.subpath:
         return str(base)
     is_root = mount.kind == "image"
-    pinned = await env.volumes.pins.pin(container_id, number, base, mount.subpath, is_root=is_root)
+    pinned = await env.volumes.pins.pin(container_id, index, base, mount.subpath, is_root=is_root)
     return str(pinned)

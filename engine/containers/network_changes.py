@@ -20,7 +20,7 @@ from engine.networks.open_sandbox import to_sandbox
 log = structlog.get_logger(__name__)
 
 
-async def record_networks(
+async def save_network_change(
     env: ContainersEnv, before: ContainerRecord, after: ContainerRecord
 ) -> None:
     """Record a running container's changed networks, and write their addresses to its files.
@@ -50,17 +50,17 @@ async def sync_record_with_sandbox(
     if actual.endpoints.keys() == intended.endpoints.keys():
         await env.store.put(replace(intended, endpoints=actual.endpoints, ports=actual.ports))
     else:
-        await record_networks(env, intended, before)
+        await save_network_change(env, intended, before)
 
 
-async def undo_connection(
+async def roll_back_connect(
     env: ContainersEnv, before: ContainerRecord, after: ContainerRecord, network_id: str
 ) -> None:
     """Roll back a connect whose record could not be written, and restore the /etc files."""
     env.store.set(before)
     try:
         await unplug(env.networks, before.id, network_id)
-        await record_networks(env, after, before)
+        await save_network_change(env, after, before)
     except SkepError as error:
         log.warning("network.connection_not_undone", container_id=before.id, reason=error.message)
 

@@ -16,10 +16,10 @@ from api.types.containers import HostConfig
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import etc_paths
 from engine.containers.host_checks import resolve_cgroups_path
-from engine.containers.links import with_links
+from engine.containers.links import with_link_environment
 from engine.containers.mounts import resolve_sources
 from engine.containers.record import ContainerRecord
-from engine.containers.user_namespace import id_maps_of, joined_user_namespace
+from engine.containers.user_namespace import find_joined_user_namespace, get_id_maps
 from engine.core.containers.create_checks import joined_container
 from engine.core.runtime.cdi import DeviceNode, Edits, apply_edits, collect_edits, select_devices
 from engine.core.runtime.kernel_features import Device
@@ -70,7 +70,7 @@ async def build_container_spec(
 
     Errors:  InvalidArgument, NotFound, Conflict (a joined container is not running).
     """
-    mounts = await _spec_mounts(env, record)
+    mounts = await _build_spec_mounts(env, record)
     spec = build_spec(await gather_spec_input(env, record, mounted, sandbox, mounts))
     await _add_requested_devices(env, record, spec)
     return spec
@@ -92,61 +92,69 @@ async def gather_spec_input(
     mounts: list[SpecMount],
 ) -> SpecInput:
     """Return all inputs of a container's spec. Errors: InvalidArgument, Conflict."""
-    host, settings, features = record.host_config, env.settings.current, env.kernel.features()
+    host_config, settings, features = (
+        record.host_config,
+        env.settings.current,
+        env.kernel.features(),
+    )
     return SpecInput(
         container_id=record.id,
-        config=with_links(env, record),
-        host_config=host,
+        config=with_link_environment(env, record),
+        host_config=host_config,
         path=record.path,
         args=record.args,
         rootfs=str(mounted.root),
         user=mounted.user,
-        hostname=_hostname(env, record),
+        hostname=_resolve_hostname(env, record),
         features=features,
-        namespaces=_namespaces(env, record, sandbox),
-        cgroups_path=resolve_cgroups_path(env, host, record.id),
-        own_network=joined_container(host.NetworkMode) is None and sandbox is not None,
+        namespaces=_resolve_namespaces(env, record, sandbox),
+        cgroups_path=resolve_cgroups_path(env, host_config, record.id),
+        own_network=joined_container(host_config.NetworkMode) is None and sandbox is not None,
         mounts=mounts,
         files=etc_paths(env, record),
-        shm_source=_shm_source(env, record),
+        shm_source=_resolve_shm_source(env, record),
         shm_size=settings.default_shm_size,
-        host_devices=await env.kernel.list_devices() if host.Privileged else (),
+        host_devices=await env.kernel.list_devices() if host_config.Privileged else (),
         devices=[
             (mapping, await env.kernel.find_devices(mapping.PathOnHost))
-            for mapping in host.Devices or []
+            for mapping in host_config.Devices or []
         ],
         block_devices=await find_block_devices(env, record.host_config),
-        init_path=_init_path(env, host),
+        init_path=_find_init_path(env, host_config),
         default_ulimits=settings.default_ulimits,
         no_new_privileges=settings.no_new_privileges,
-        seccomp_profile=_seccomp_profile(env),
-        ids=id_maps_of(env, record),
+        seccomp_profile=_load_seccomp_profile(env),
+        ids=get_id_maps(env, record),
     )
 
 
-def _hostname(env: ContainersEnv, record: ContainerRecord) -> str:
+def _resolve_hostname(env: ContainersEnv, record: ContainerRecord) -> str:
     ref = joined_container(record.host_config.NetworkMode)
     if record.config.Hostname or ref is None:
         return record.config.Hostname
     return env.store.resolve(ref).config.Hostname
 
 
-def _namespaces(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None) -> Namespaces:
-    host = record.host_config
+def _resolve_namespaces(
+    env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None
+) -> Namespaces:
+    host_config = record.host_config
     return Namespaces(
         network=HOST if sandbox is None else sandbox.netns_path,
-        pid=_namespace_for_mode(env, host.PidMode, "pid"),
-        ipc=_namespace_for_mode(env, host.IpcMode, "ipc"),
-        uts=HOST if host.UTSMode == "host" else "",
-        cgroup=HOST if host.CgroupnsMode == "host" else "",
-        user=_user_namespace(env, record, sandbox),
+        pid=_namespace_for_mode(env, host_config.PidMode, "pid"),
+        ipc=_namespace_for_mode(env, host_config.IpcMode, "ipc"),
+        uts=HOST if host_config.UTSMode == "host" else "",
+        cgroup=HOST if host_config.CgroupnsMode == "host" else "",
+        user=_resolve_user_namespace(env, record, sandbox),
     )
 
 
-def _user_namespace(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None) -> str:
-    if id_maps_of(env, record) is None:
+def _resolve_user_namespace(
+    env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None
+) -> str:
+    if get_id_maps(env, record) is None:
         return HOST
-    joined = joined_user_namespace(env, record)
+    joined = find_joined_user_namespace(env, record)
     if joined or sandbox is None:
         return joined or HOST
     return sandbox.userns_path
@@ -157,10 +165,10 @@ def _namespace_for_mode(env: ContainersEnv, mode: str, kind: str) -> str:
     ref = joined_container(mode)
     if ref is None:
         return HOST if mode == "host" else ""
-    return f"/proc/{_running_pid(env, ref, kind)}/ns/{kind}"
+    return f"/proc/{_get_joined_pid(env, ref, kind)}/ns/{kind}"
 
 
-def _running_pid(env: ContainersEnv, ref: str, kind: str) -> int:
+def _get_joined_pid(env: ContainersEnv, ref: str, kind: str) -> int:
     other = env.store.resolve(ref)
     if not other.state.has_process:
         raise Conflict(f"cannot join {kind.upper()} of a non running container: {other.id}")
@@ -172,7 +180,7 @@ def _running_pid(env: ContainersEnv, ref: str, kind: str) -> int:
     return other.state.pid
 
 
-def _shm_source(env: ContainersEnv, record: ContainerRecord) -> str:
+def _resolve_shm_source(env: ContainersEnv, record: ContainerRecord) -> str:
     """Return the host directory of a shared /dev/shm, "" for a private one."""
     if record.host_config.IpcMode == "shareable":
         return str(env.files.shm(record.id))
@@ -182,18 +190,19 @@ def _shm_source(env: ContainersEnv, record: ContainerRecord) -> str:
     return str(env.files.shm(env.store.resolve(ref).id))
 
 
-async def _spec_mounts(env: ContainersEnv, record: ContainerRecord) -> list[SpecMount]:
+async def _build_spec_mounts(env: ContainersEnv, record: ContainerRecord) -> list[SpecMount]:
     sources = await resolve_sources(env, record)
     for mount in record.mounts:
         if mount.kind == "bind" and mount.propagation in _SHARED | _SLAVE:
             await _check_propagation(env, mount)
     has_recursive_ro = env.kernel.features().kernel >= _RECURSIVE_READ_ONLY_SINCE
     return [
-        _spec_mount(mount, sources, has_recursive_ro=has_recursive_ro) for mount in record.mounts
+        _build_spec_mount(mount, sources, has_recursive_ro=has_recursive_ro)
+        for mount in record.mounts
     ]
 
 
-def _spec_mount(
+def _build_spec_mount(
     mount: MountRecord, sources: Mapping[str, str], *, has_recursive_ro: bool
 ) -> SpecMount:
     if mount.deep_read_only and not has_recursive_ro:
@@ -228,10 +237,10 @@ async def _check_propagation(env: ContainersEnv, mount: MountRecord) -> None:
         log.warning("container.bind_stays_private", source=mount.source)
 
 
-async def find_block_devices(env: ContainersEnv, host: HostConfig) -> dict[str, Device]:
+async def find_block_devices(env: ContainersEnv, host_config: HostConfig) -> dict[str, Device]:
     """Look up the devices that have block I/O limits, by path. Errors: InvalidArgument."""
     by_path = {}
-    for path in block_device_paths(host):
+    for path in block_device_paths(host_config):
         devices = await env.kernel.find_devices(path)
         if not devices:
             raise InvalidArgument(f"no such block device: {path}")
@@ -239,10 +248,12 @@ async def find_block_devices(env: ContainersEnv, host: HostConfig) -> dict[str, 
     return by_path
 
 
-def _init_path(env: ContainersEnv, host: HostConfig) -> str:
+def _find_init_path(env: ContainersEnv, host_config: HostConfig) -> str:
     """Return the init binary; "" if init is off or the PID namespace is shared."""
-    is_enabled = host.Init if isinstance(host.Init, bool) else env.settings.current.init
-    if host.PidMode or not is_enabled:
+    is_enabled = (
+        host_config.Init if isinstance(host_config.Init, bool) else env.settings.current.init
+    )
+    if host_config.PidMode or not is_enabled:
         return ""
     path = env.settings.current.init_path or env.files.find_init_binary()
     if not path:
@@ -252,7 +263,7 @@ def _init_path(env: ContainersEnv, host: HostConfig) -> str:
     return path
 
 
-def _seccomp_profile(env: ContainersEnv) -> str:
+def _load_seccomp_profile(env: ContainersEnv) -> str:
     configured = env.settings.current.seccomp_profile
     if configured in {"", "builtin", "unconfined"}:
         return "" if configured == "builtin" else configured

@@ -1,4 +1,4 @@
-"""Pause a container's processes."""
+"""Freeze a container's processes, for `docker pause`."""
 
 from __future__ import annotations
 
@@ -6,17 +6,17 @@ from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.teardown import runtime_of
+from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import LifecycleEvent, apply_event
 
 
 async def pause(env: ContainersEnv, ref: str) -> None:
     """Pause a container. Errors: NoSuchContainer, Conflict (not running, paused), RuntimeFailed."""
     record = env.store.resolve(ref)
-    async with env.live.of(record.id).lock:
+    async with env.live.get_or_create(record.id).lock:
         record = env.store.get(record.id)
         state = apply_event(record.state, LifecycleEvent.PAUSE, record.id)
-        await env.runtime.pause(runtime_of(env, record.runtime), record.id)
+        await env.runtime.pause(get_runtime(env, record.runtime), record.id)
         record = replace(record, state=state)
         await env.store.put(record)
         publish_event(env, record, "pause")

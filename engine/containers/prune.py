@@ -1,4 +1,4 @@
-"""Remove all stopped containers."""
+"""Remove all stopped containers, for `docker container prune`."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ async def prune(
     before_ns = min(
         (parse_until(text, now_ns) for text in filters.get("until", ())), default=now_ns
     )
-    removed: list[str] = []
-    freed = 0
+    removed_ids: list[str] = []
+    reclaimed_bytes = 0
     for record in env.store.all():
         labels = record.config.Labels or {}
         if (
@@ -50,8 +50,8 @@ async def prune(
             size = await env.images.snapshotter.usage(record.id)
             await remove(env, record.id)
         except SkepError:
-            continue  # another request has started or removed it meanwhile
-        removed.append(record.id)
-        freed += size
-    env.events.publish("container", "prune", "", {"reclaimed": str(freed)})
-    return ContainersPruned(removed or None, freed)
+            continue  # a concurrent request has started or removed the container
+        removed_ids.append(record.id)
+        reclaimed_bytes += size
+    env.events.publish("container", "prune", "", {"reclaimed": str(reclaimed_bytes)})
+    return ContainersPruned(removed_ids or None, reclaimed_bytes)

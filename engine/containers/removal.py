@@ -22,7 +22,7 @@ from engine.volumes.unmount import unmount as unmount_volume
 
 
 async def auto_remove(env: ContainersEnv, record: ContainerRecord, *, durable: bool = True) -> None:
-    """Remove a container with AutoRemove; its files are deleted in the background.
+    """Remove a container that has AutoRemove (`--rm`); delete its files in the background.
 
     The caller holds the container's lock, and the status must permit removal. After an exit,
     `durable` is False: the record on disk still says "running", which is enough for a restarted
@@ -49,7 +49,7 @@ async def unregister(
         await env.store.write(replace(record, mounts=mounts))
     await _release_volumes(env, record, remove=volumes)
     env.store.hide(record.id)
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     publish_event(env, record, "destroy")
     live.removed.notify(record.state.exit_code)
     return record
@@ -57,7 +57,7 @@ async def unregister(
 
 async def delete_files(env: ContainersEnv, record: ContainerRecord) -> None:
     """Delete an unregistered container's files, and its record last. Errors: Internal."""
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     if live.teardown is not None:
         await asyncio.shield(live.teardown)
     await finish_delivery(env, record)

@@ -1,4 +1,4 @@
-"""Remove a container."""
+"""Remove a container, for `docker rm`."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def remove(
             reason = transition_error(record.state.status, LifecycleEvent.REMOVE, record.id).message
             raise CannotRemove(record.name, reason)
         await terminate(env, record, KILL, _KILL_WAIT_S)
-    async with env.live.of(record.id).lock:
+    async with env.live.get_or_create(record.id).lock:
         current = env.store.find(record.id)
         if current is None:
             return  # AutoRemove has already removed the container

@@ -1,4 +1,4 @@
-"""Rename a container."""
+"""Rename a container, for `docker rename`."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ async def rename(env: ContainersEnv, ref: str, name: str) -> None:
     if not name:
         raise InvalidArgument("Neither old nor new names may be empty")
     name = check_name(name)
-    async with env.live.of(record.id).lock:
+    async with env.live.get_or_create(record.id).lock:
         record = env.store.get(record.id)
-        old = record.name
-        if old == name:
+        old_name = record.name
+        if old_name == name:
             raise InvalidArgument("Renaming a container with the same name as its current name")
         env.store.reserve_name(name, record.id)
         try:
@@ -38,10 +38,10 @@ async def rename(env: ContainersEnv, ref: str, name: str) -> None:
             env.store.set(record)
             env.store.release_name(name, record.id)
             raise
-        env.store.release_name(old, record.id)
+        env.store.release_name(old_name, record.id)
         await _rename_in_cluster(env, env.store.get(record.id))
-    await _update_links(env, old, name)
-    publish_event(env, env.store.get(record.id), "rename", oldName=f"/{old}")
+    await _update_links(env, old_name, name)
+    publish_event(env, env.store.get(record.id), "rename", oldName=f"/{old_name}")
 
 
 async def _rename_in_cluster(env: ContainersEnv, record: ContainerRecord) -> None:
@@ -64,13 +64,13 @@ async def _rename_in_cluster(env: ContainersEnv, record: ContainerRecord) -> Non
         )
 
 
-async def _update_links(env: ContainersEnv, old: str, new: str) -> None:
+async def _update_links(env: ContainersEnv, old_name: str, new_name: str) -> None:
     """Update the links of other containers to the new name."""
     for other in env.store.all():
-        links = with_renamed_target(other.host_config, old, new)
+        links = with_renamed_target(other.host_config, old_name, new_name)
         if links == (other.host_config.Links or []):
             continue
-        async with env.live.of(other.id).lock:
+        async with env.live.get_or_create(other.id).lock:
             if (current := env.store.find(other.id)) is not None:
                 host_config = replace(current.host_config, Links=links)
                 await env.store.put(replace(current, host_config=host_config))

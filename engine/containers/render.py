@@ -1,4 +1,4 @@
-"""Render the parts of a container that inspect and list share."""
+"""Render a container's mounts, ports and network mode, for `docker inspect` and `docker ps`."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from engine.core.runtime.mount_points import MountRecord, clean_path
 from engine.volumes.env import mountpoint
 
 
-def mount_points(env: ContainersEnv, record: ContainerRecord) -> list[MountPoint]:
-    """Return the mounts, without Skep's internal ones and, as in Docker, without --tmpfs."""
+def render_mount_points(env: ContainersEnv, record: ContainerRecord) -> list[MountPoint]:
+    """Return the `Mounts` field. Internal mounts and, as in Docker, `--tmpfs` are omitted."""
     tmpfs = {clean_path(path) for path in record.host_config.Tmpfs or {}}
     return [
-        _mount_point(env, mount)
+        _render_mount_point(env, mount)
         for mount in record.mounts
         if not (mount.hidden or (mount.kind == "tmpfs" and mount.destination in tmpfs))
     ]
 
 
-def _mount_point(env: ContainersEnv, mount: MountRecord) -> MountPoint:
+def _render_mount_point(env: ContainersEnv, mount: MountRecord) -> MountPoint:
     if mount.kind != "volume":
         return MountPoint(
             Type=mount.kind,
@@ -48,22 +48,22 @@ def published_ports(record: ContainerRecord) -> dict[str, list[PortBinding] | No
     return record.ports if record.state.has_process else {}
 
 
-def port_rows(record: ContainerRecord) -> list[Port]:
+def render_ports(record: ContainerRecord) -> list[Port]:
     """Return the published and exposed ports, sorted for the container list."""
     rows: list[Port] = []
     for port, bindings in published_ports(record).items():
         number, _, protocol = port.partition("/")
-        private = int(number)
+        private_port = int(number)
         for binding in bindings or []:
             row = Port(
                 IP=binding.HostIp,
-                PrivatePort=private,
+                PrivatePort=private_port,
                 PublicPort=int(binding.HostPort or 0),
                 Type=protocol,
             )
             rows.append(row)
         if not bindings:
-            rows.append(Port(PrivatePort=private, Type=protocol))
+            rows.append(Port(PrivatePort=private_port, Type=protocol))
     return sorted(rows, key=lambda row: (row.PrivatePort, row.Type, row.PublicPort or 0))
 
 

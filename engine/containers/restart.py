@@ -1,4 +1,4 @@
-"""Restart a container: stop it if it runs, then start it."""
+"""Restart a container, for `docker restart`: stop it if it is running, then start it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ async def restart(
     Errors:  as `stop` and `start`.
     """
     record = env.store.resolve(ref)
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     live.skip_auto_remove = True
     try:
         await stop(env, record.id, timeout_s=timeout_s, signal=signal)

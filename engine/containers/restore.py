@@ -23,7 +23,7 @@ from engine.containers.stop import stop
 from engine.containers.supervise import (
     handle_exit,
     schedule_restart,
-    start_once_available,
+    schedule_start_retry,
     supervise,
 )
 from engine.containers.teardown import teardown
@@ -39,6 +39,7 @@ from engine.volumes.remove import remove as remove_volume
 log = structlog.get_logger(__name__)
 
 _MAX_CONCURRENT_STARTS = 4
+_CLEANUP_TIMEOUT_S = 10.0
 
 
 async def restore(env: ContainersEnv) -> None:
@@ -62,14 +63,15 @@ async def restore(env: ContainersEnv) -> None:
 
 
 async def shutdown(env: ContainersEnv) -> None:
-    """Stop the background work for containers; without live-restore, stop all of them first."""
+    """Cancel all background tasks. Without `live-restore`, first stop the running containers."""
     if not env.settings.current.live_restore:
         env.live.is_closing = True
         timeout_s = env.settings.current.shutdown_timeout_s
         running = [record for record in env.store.all() if record.state.is_running]
         await asyncio.gather(*(_stop(env, record, timeout_s) for record in running))
-    await env.live.drain("erase:", 10.0)
-    await env.live.drain("teardown:", 10.0)
+    # Let the tasks that delete removed containers and release resources finish first.
+    await env.live.drain("erase:", _CLEANUP_TIMEOUT_S)
+    await env.live.drain("teardown:", _CLEANUP_TIMEOUT_S)
     await env.live.cancel_all()
 
 
@@ -91,9 +93,9 @@ async def _stop(env: ContainersEnv, record: ContainerRecord, timeout_s: int) -> 
 
 async def _undo_interrupted_creations(env: ContainersEnv) -> None:
     """Roll back interrupted creates, which left records without a writable layer."""
-    with_layer = env.images.snapshotter.container_ids()
+    ids_with_layer = env.images.snapshotter.container_ids()
     for record in env.store.all():
-        if record.id in with_layer and record.state.status is not Status.REMOVING:
+        if record.id in ids_with_layer and record.state.status is not Status.REMOVING:
             continue
         log.info("container.creation_undone", container_id=record.id)
         for mount in record.mounts:
@@ -118,7 +120,7 @@ def _acquire_volumes(env: ContainersEnv) -> None:
 
 
 def _adopt_monitors(env: ContainersEnv) -> dict[str, MonitoredProcess]:
-    """Return the live monitors of the containers that are recorded as running."""
+    """Return the surviving monitors (conmon) of the containers that are recorded as running."""
     adopted = {}
     for record in env.store.all():
         if record.state.has_process:
@@ -171,7 +173,7 @@ async def _reconcile(
     if monitored is None:
         await _record_missed_exit(env, record)
         return
-    env.live.of(record.id).monitored = monitored
+    env.live.get_or_create(record.id).monitored = monitored
     for mount in record.mounts:
         if mount.volume:
             await mount_volume(env.volumes, mount.volume, record.id, mount.destination)
@@ -184,9 +186,9 @@ async def _record_missed_exit(env: ContainersEnv, record: ContainerRecord) -> No
     exit_status = env.monitor.last_exit(env.bundles.directory(record.id))
     if exit_status is None:
         exit_status = MonitorExit(None, oom_killed=False, finished_ns=env.clock.now_ns())
-    env.live.of(record.id).stop_requested = record.stopped_by_user
+    env.live.get_or_create(record.id).stop_requested = record.stopped_by_user
     try:
-        async with env.live.of(record.id).lock:
+        async with env.live.get_or_create(record.id).lock:
             await handle_exit(env, record, exit_status)
     except Internal as error:
         # The disk is full: clients see the exit anyway, and can remove containers to free space.
@@ -196,7 +198,10 @@ async def _record_missed_exit(env: ContainersEnv, record: ContainerRecord) -> No
 def _apply_restart_policies(env: ContainersEnv) -> None:
     semaphore = asyncio.Semaphore(_MAX_CONCURRENT_STARTS)
     for record in env.store.all():
-        if record.state.status is Status.RESTARTING and env.live.of(record.id).restart_task is None:
+        if (
+            record.state.status is Status.RESTARTING
+            and env.live.get_or_create(record.id).restart_task is None
+        ):
             schedule_restart(env, record)
         elif record.state.status is Status.EXITED and should_restart_at_boot(
             record.host_config.RestartPolicy,
@@ -218,11 +223,11 @@ async def _start(env: ContainersEnv, container_id: str, semaphore: asyncio.Semap
                 "container.boot_start_failed", container_id=container_id, reason=error.message
             )
             if isinstance(error, Unavailable):
-                start_once_available(env, container_id)
+                schedule_start_retry(env, container_id)
 
 
 async def _finish_auto_remove(env: ContainersEnv, container_id: str) -> None:
-    async with env.live.of(container_id).lock:
+    async with env.live.get_or_create(container_id).lock:
         record = env.store.find(container_id)
         if record is not None and record.state.status is Status.EXITED:
             await auto_remove(env, record)

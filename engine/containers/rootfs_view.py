@@ -11,7 +11,7 @@ from api.errors import Conflict
 from engine.containers.env import ContainersEnv
 from engine.containers.mounts import prepare_mounts, release_mounts, resolve_sources
 from engine.containers.record import ContainerRecord
-from engine.containers.user_namespace import export_id_maps, id_maps_of
+from engine.containers.user_namespace import get_export_id_maps, get_id_maps
 from engine.core.containers.container_state import Status
 from engine.ports.archiver import BindMount, Chunks, RootfsView, RunningRootfs, StoppedRootfs
 from engine.volumes.unmount import unmount as unmount_volume
@@ -42,7 +42,7 @@ async def rootfs_view(
 
     Errors:  NoSuchContainer, RootfsGone, Internal.
     """
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     if record.state.has_process:
         yield _running_view(env, record, mounts=mounts)
         return
@@ -65,14 +65,14 @@ async def rootfs_view(
 def _running_view(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> RootfsView:
     root = env.images.snapshotter.root(record.id)
     if not mounts:
-        return StoppedRootfs(root, ids=export_id_maps(env))
+        return StoppedRootfs(root, ids=get_export_id_maps(env))
     destinations = [mount.destination for mount in record.mounts]
     hidden = [
         path
         for path in _KERNEL_MOUNTS
         if not any(target == path or target.startswith(f"{path}/") for target in destinations)
     ]
-    return RunningRootfs(record.state.pid, root, hidden, id_maps_of(env, record))
+    return RunningRootfs(record.state.pid, root, hidden, get_id_maps(env, record))
 
 
 async def _mount_stopped(
@@ -80,7 +80,7 @@ async def _mount_stopped(
 ) -> RootfsView:
     root = await env.images.snapshotter.mount(record.id)
     if not mounts:
-        return StoppedRootfs(root, ids=export_id_maps(env))
+        return StoppedRootfs(root, ids=get_export_id_maps(env))
     await prepare_mounts(env, record, root)
     sources = await resolve_sources(env, record)
     # Hidden mounts are a task's secrets and configs, which are deleted when it ends.
@@ -90,7 +90,7 @@ async def _mount_stopped(
         if mount.destination in sources and not mount.hidden
     ]
     read_only = record.host_config.ReadonlyRootfs
-    return StoppedRootfs(root, binds, read_only=read_only, ids=id_maps_of(env, record))
+    return StoppedRootfs(root, binds, read_only=read_only, ids=get_id_maps(env, record))
 
 
 async def _unmount_stopped(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> None:

@@ -10,7 +10,7 @@ from api.ids import new_id
 from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.containers.user_namespace import id_maps_of, joined_user_namespace
+from engine.containers.user_namespace import find_joined_user_namespace, get_id_maps
 from engine.core.containers.create_checks import joined_container
 from engine.core.containers.etc_files import nameservers
 from engine.networks.dns_names import DEFAULT_BRIDGE
@@ -20,7 +20,7 @@ from engine.ports.network import UserNamespace
 from engine.settings import NO_BRIDGE
 
 
-class JoinsItself(Conflict):
+class CannotJoinOwnNetwork(Conflict):
     """A container cannot join its own network."""
 
     def __init__(self) -> None:
@@ -59,10 +59,14 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
     sandbox = await open_sandbox(env.networks, request)
     if mode == "none":
         return replace(sandbox, endpoints=static_endpoints(env, mode))
-    absent = {
+    skipped_endpoints = {
         name: EndpointSettings() for name in record.requested_endpoints if name not in endpoints
     }
-    return replace(sandbox, endpoints={**absent, **sandbox.endpoints}) if absent else sandbox
+    return (
+        replace(sandbox, endpoints={**skipped_endpoints, **sandbox.endpoints})
+        if skipped_endpoints
+        else sandbox
+    )
 
 
 def _endpoints_to_create(
@@ -71,17 +75,17 @@ def _endpoints_to_create(
     """Return the endpoints to create, without the default bridge if it is disabled."""
     if record.host_config.NetworkMode == "none":
         return {}
-    has_default = env.settings.current.bridge != NO_BRIDGE
+    has_default_bridge = env.settings.current.bridge != NO_BRIDGE
     return {
         name: settings
         for name, settings in record.requested_endpoints.items()
-        if has_default or name != DEFAULT_BRIDGE
+        if has_default_bridge or name != DEFAULT_BRIDGE
     }
 
 
 def _user_namespace(env: ContainersEnv, record: ContainerRecord) -> UserNamespace | None:
-    ids = id_maps_of(env, record)
-    return UserNamespace(ids, joined_user_namespace(env, record)) if ids else None
+    ids = get_id_maps(env, record)
+    return UserNamespace(ids, find_joined_user_namespace(env, record)) if ids else None
 
 
 def static_endpoints(env: ContainersEnv, mode: str) -> dict[str, EndpointSettings]:
@@ -94,7 +98,7 @@ def _joined_netns_path(env: ContainersEnv, record: ContainerRecord, ref: str) ->
     """Return the network namespace path of the container `ref`; "" if it uses the host's."""
     other = env.store.resolve(ref)
     if other.id == record.id:
-        raise JoinsItself
+        raise CannotJoinOwnNetwork
     if not other.state.has_process:
         raise Conflict(f"cannot join network of a non running container: {other.id}")
     return other.sandbox_key

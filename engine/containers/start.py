@@ -1,4 +1,4 @@
-"""Start a container."""
+"""Start a container, for `docker start` and `docker run`."""
 
 from __future__ import annotations
 
@@ -24,9 +24,10 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
              Unavailable.
     """
     record = env.store.resolve(ref)
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     async with live.lock:
         record = env.store.get(record.id)
+        # Raises if the container cannot be started in its current status.
         next_status(record.state.status, LifecycleEvent.START, record.id)
         _reset_restart_state(env, record.id)
         try:
@@ -41,7 +42,7 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
 
 
 def _reset_restart_state(env: ContainersEnv, container_id: str) -> None:
-    live = env.live.of(container_id)
+    live = env.live.get_or_create(container_id)
     if live.restart_task is not None:
         live.restart_task.cancel()
         live.restart_task = None

@@ -1,4 +1,4 @@
-"""Report a container's resource usage: once, or every second until the client disconnects."""
+"""Report a container's resource usage for `docker stats`: once, or as a stream every second."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from engine.core.containers.create_checks import joined_container
 from engine.core.containers.stats import Sample, parse_sample
 from process.times import ZERO_TIME, to_api_time
 
-_PERIOD_S = 1.0
+_INTERVAL_S = 1.0
 # Time between two samples; long enough for the host's CPU time, whose resolution is 10 ms.
 _SAMPLE_GAP_S = 0.5
 
@@ -55,7 +55,7 @@ async def _stream(
         sample = await _take_sample(env, current)
         yield _build_response(current, sample, previous, os_type=os_type)
         previous = sample
-        await env.clock.sleep(_PERIOD_S)
+        await env.clock.sleep(_INTERVAL_S)
         current = env.store.find(record.id)
 
 

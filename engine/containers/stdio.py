@@ -1,4 +1,4 @@
-"""Copy the stdio of a process between its monitor and one client."""
+"""Copy the stdio of a process between its monitor (conmon) and an attached client."""
 
 from __future__ import annotations
 

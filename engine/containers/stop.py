@@ -1,4 +1,4 @@
-"""Stop a container: send its stop signal, then kill it."""
+"""Stop a container, for `docker stop`: send its stop signal, then SIGKILL after a timeout."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from api.errors import Expired, NotModified
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.record import ContainerRecord
-from engine.containers.teardown import runtime_of
+from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import LifecycleEvent, Status, apply_event
 from engine.core.containers.signals import KILL, TERM, parse_signal
 from engine.core.errors import RuntimeFailed
@@ -48,10 +48,10 @@ async def stop(
     Errors:  NoSuchContainer, NotModified (not running), InvalidArgument, StopTimedOut.
     """
     record = env.store.resolve(ref)
-    signal_number = stop_signal_of(record) if not signal else parse_signal(signal)
+    signal_number = get_stop_signal(record) if not signal else parse_signal(signal)
     if not record.state.is_running:
         # Prevent a start that the restart policy may have scheduled.
-        env.live.of(record.id).stop_requested = True
+        env.live.get_or_create(record.id).stop_requested = True
         raise AlreadyStopped(record.id)
     await terminate(
         env, record, signal_number, _stop_timeout_s(env, record) if timeout_s is None else timeout_s
@@ -63,7 +63,7 @@ async def terminate(
     env: ContainersEnv, record: ContainerRecord, signal_number: int, timeout_s: int
 ) -> None:
     """Stop a running container; its restart policy does not apply."""
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     live.stop_requested = True
     exited = live.exited.subscribe()
     try:
@@ -81,25 +81,28 @@ async def terminate(
 
 
 async def send_signal(env: ContainersEnv, container_id: str, signal_number: int) -> None:
-    """Signal the container's process, if any, and publish `kill`; unpause it if it is stopping."""
+    """Signal the container's process, if any, and publish a `kill` event.
+
+    A paused container that is being stopped is resumed, so that it receives the signal.
+    """
     record = env.store.find(container_id)
-    monitored = env.live.of(container_id).monitored
+    monitored = env.live.get_or_create(container_id).monitored
     if record is None or monitored is None or not record.state.has_process:
         return
     env.runtime.signal(monitored.pid, signal_number)
     publish_event(env, record, "kill", signal=str(signal_number))
-    if record.state.status is Status.PAUSED and env.live.of(container_id).stop_requested:
+    if record.state.status is Status.PAUSED and env.live.get_or_create(container_id).stop_requested:
         await _thaw(env, container_id)
 
 
 async def _thaw(env: ContainersEnv, container_id: str) -> None:
     """Resume a paused process so that it receives the signal."""
-    async with env.live.of(container_id).lock:
+    async with env.live.get_or_create(container_id).lock:
         record = env.store.find(container_id)
         if record is None or record.state.status is not Status.PAUSED:
             return
         try:
-            await env.runtime.resume(runtime_of(env, record.runtime), container_id)
+            await env.runtime.resume(get_runtime(env, record.runtime), container_id)
         except RuntimeFailed as error:
             log.info("container.thaw_failed", container_id=container_id, reason=error.message)
             return
@@ -112,7 +115,7 @@ async def cancel_restart(env: ContainersEnv, container_id: str) -> bool:
 
     Return True if the container is now stopped or removed, False if it still has a process.
     """
-    live = env.live.of(container_id)
+    live = env.live.get_or_create(container_id)
     record = env.store.find(container_id)
     if record is None or record.state.status is not Status.RESTARTING:
         return record is None or not record.state.is_running
@@ -129,7 +132,7 @@ async def cancel_restart(env: ContainersEnv, container_id: str) -> bool:
     return True
 
 
-def stop_signal_of(record: ContainerRecord) -> int:
+def get_stop_signal(record: ContainerRecord) -> int:
     """Return the container's stop signal."""
     return parse_signal(record.config.StopSignal) if record.config.StopSignal else TERM
 

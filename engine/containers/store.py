@@ -7,7 +7,7 @@ import msgspec
 from api.errors import AmbiguousPrefix, Conflict, NoSuchContainer
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
-from engine.core.containers.links import links_of, split_link_name
+from engine.core.containers.links import parse_links, split_link_name
 from engine.ports.records import RecordChange, Records
 
 
@@ -86,7 +86,7 @@ class ContainerStore:
     def resolve_link(self, owner: str, alias: str) -> ContainerRecord:
         """Return the container that `owner` links to as `alias`. Errors: NoSuchContainer."""
         record = self._by_id.get(self._names.get(owner, ""))
-        for target, link_alias in links_of(record.host_config) if record is not None else ():
+        for target, link_alias in parse_links(record.host_config) if record is not None else ():
             if link_alias == alias and "/" not in target:
                 return self.resolve(target)
         raise NoSuchContainer(f"{owner}/{alias}")
@@ -109,7 +109,7 @@ class ContainerStore:
         self._by_id[record.id] = record
 
     async def save(self, container_id: str) -> None:
-        """Write a container's current record, unless it was removed meanwhile."""
+        """Persist a container's current record, unless the container has been removed."""
         record = self._by_id.get(container_id)
         if record is not None:
             await self.write(record)

@@ -20,7 +20,7 @@ from engine.containers.log_rotation import rotate_in_background
 from engine.containers.recent_exits import RETENTION_S, RecentExit
 from engine.containers.record import ContainerRecord
 from engine.containers.removal import auto_remove
-from engine.containers.teardown import runtime_of, teardown
+from engine.containers.teardown import get_runtime, teardown
 from engine.core.containers.container_state import LifecycleEvent, Status, apply_event
 from engine.core.containers.health import health_after_exit
 from engine.core.containers.restart import back_off_s, resets_back_off, should_restart
@@ -36,15 +36,17 @@ _UNAVAILABLE_RETRY_S = 2.0
 
 def supervise(env: ContainersEnv, container_id: str, monitored: MonitoredProcess) -> None:
     """Start the background tasks of a running container: exit watch, health checks, logs."""
-    env.live.spawn(_watch(env, container_id, monitored), f"watch:{container_id}")
+    env.live.spawn(_wait_for_exit(env, container_id, monitored), f"watch:{container_id}")
     watch_health(env, env.store.get(container_id))
     start_delivery(env, env.store.get(container_id))
 
 
-async def _watch(env: ContainersEnv, container_id: str, monitored: MonitoredProcess) -> None:
+async def _wait_for_exit(
+    env: ContainersEnv, container_id: str, monitored: MonitoredProcess
+) -> None:
     with rotate_in_background(env, container_id, monitored):
         exit_status = await env.monitor.wait(monitored)
-    async with env.live.of(container_id).lock:
+    async with env.live.get_or_create(container_id).lock:
         record = env.store.find(container_id)
         if record is not None and record.state.has_process:
             await handle_exit(env, record, exit_status)
@@ -58,7 +60,7 @@ async def handle_exit(
     The caller holds the container's lock. A crash before the record is written loses nothing: the
     monitor's exit file stays in the bundle until then.
     """
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     if exit_status.exit_code is None:
         await _kill_unmonitored(env, record)
     record, will_restart = _apply_exit(env, record, exit_status)
@@ -97,7 +99,7 @@ async def _cache_recent_exit(env: ContainersEnv, record: ContainerRecord) -> Non
     if record.log_path:
         with suppress(SkepError, OSError):  # an unreadable log must not prevent the removal
             cursor = await env.logs.open(Path(record.log_path), follow=False)
-    expects_inspect = env.live.of(record.id).expects_inspect
+    expects_inspect = env.live.get_or_create(record.id).expects_inspect
     env.live.recent_exits.add(
         RecentExit(record, render_container(env, record), cursor, expects_inspect)
     )
@@ -106,7 +108,7 @@ async def _cache_recent_exit(env: ContainersEnv, record: ContainerRecord) -> Non
 async def _kill_unmonitored(env: ContainersEnv, record: ContainerRecord) -> None:
     """Kill a container whose monitor has died: its output and exit code would be lost."""
     try:
-        await env.runtime.delete(runtime_of(env, record.runtime), record.id)
+        await env.runtime.delete(get_runtime(env, record.runtime), record.id)
     except SkepError as error:
         log.warning("container.kill_failed", container_id=record.id, reason=error.message)
 
@@ -114,7 +116,7 @@ async def _kill_unmonitored(env: ContainersEnv, record: ContainerRecord) -> None
 def _apply_exit(
     env: ContainersEnv, record: ContainerRecord, exit_status: MonitorExit
 ) -> tuple[ContainerRecord, bool]:
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     exit_code = _EXIT_KILLED if exit_status.exit_code is None else exit_status.exit_code
     if resets_back_off(exit_status.finished_ns - record.state.started_ns):
         live.failures = 0
@@ -146,7 +148,7 @@ def _apply_exit(
 
 def schedule_restart(env: ContainersEnv, record: ContainerRecord) -> None:
     """Schedule the start of a container in the `restarting` state, after its back-off delay."""
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     delay_s = back_off_s(live.restart_attempts)
     live.restart_attempts += 1
     live.restart_task = env.live.spawn(
@@ -154,9 +156,9 @@ def schedule_restart(env: ContainersEnv, record: ContainerRecord) -> None:
     )
 
 
-def start_once_available(env: ContainersEnv, container_id: str) -> None:
+def schedule_start_retry(env: ContainersEnv, container_id: str) -> None:
     """Retry starting an exited container until the managers can assign its IP address."""
-    live = env.live.of(container_id)
+    live = env.live.get_or_create(container_id)
     live.restart_task = env.live.spawn(
         _restart_after(env, container_id, _UNAVAILABLE_RETRY_S, Status.EXITED),
         f"retry:{container_id}",
@@ -164,21 +166,24 @@ def start_once_available(env: ContainersEnv, container_id: str) -> None:
 
 
 async def _restart_after(
-    env: ContainersEnv, container_id: str, delay_s: float, expected: Status = Status.RESTARTING
+    env: ContainersEnv,
+    container_id: str,
+    delay_s: float,
+    expected_status: Status = Status.RESTARTING,
 ) -> None:
     await env.clock.sleep(delay_s)
-    live = env.live.of(container_id)
+    live = env.live.get_or_create(container_id)
     async with live.lock:
         live.restart_task = None
         record = env.store.find(container_id)
-        if record is None or record.state.status is not expected or live.stop_requested:
+        if record is None or record.state.status is not expected_status or live.stop_requested:
             return
         try:
             monitored = await launch(env, record)
         except SkepError as error:
             if isinstance(error, Unavailable):
-                start_once_available(env, container_id)
-            if expected is Status.EXITED:
+                schedule_start_retry(env, container_id)
+            if expected_status is Status.EXITED:
                 return  # the `die` event was already published
             live.exited.notify(env.store.get(container_id).state.exit_code)
             publish_event(env, record, "die", exitCode="128", execDuration="0", error=error.message)

@@ -19,7 +19,7 @@ from engine.volumes.unmount import unmount as unmount_volume
 log = structlog.get_logger(__name__)
 
 
-def runtime_of(env: ContainersEnv, name: str) -> RuntimeBinary:
+def get_runtime(env: ContainersEnv, name: str) -> RuntimeBinary:
     """Return the named runtime, or the default runtime if that name is no longer configured."""
     settings = env.settings.current
     return settings.runtimes.get(name) or settings.runtimes[settings.default_runtime]
@@ -43,7 +43,7 @@ async def teardown(
 async def _release_resources(
     env: ContainersEnv, record: ContainerRecord, exit_recorded: asyncio.Event | None
 ) -> None:
-    runtime = runtime_of(env, record.runtime)
+    runtime = get_runtime(env, record.runtime)
     await _try_step("runtime", record.id, env.runtime.delete(runtime, record.id))
     for mount in record.mounts:
         if mount.volume:

@@ -11,7 +11,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.oci_spec import find_block_devices
 from engine.containers.record import ContainerRecord
-from engine.containers.teardown import runtime_of
+from engine.containers.teardown import get_runtime
 from engine.core.containers import restart
 from engine.core.containers.container_state import Status
 from engine.core.containers.update import apply_update
@@ -37,7 +37,7 @@ async def update(env: ContainersEnv, ref: str, request: ContainerUpdateRequest) 
     """
     record = env.store.resolve(ref)
     restart.check(request.RestartPolicy, auto_remove=False)
-    async with env.live.of(record.id).lock:
+    async with env.live.get_or_create(record.id).lock:
         record = env.store.get(record.id)
         if record.state.status in {Status.REMOVING, Status.DEAD}:
             raise CannotUpdate(record.id)
@@ -63,19 +63,21 @@ async def _apply_limits(
     env: ContainersEnv, record: ContainerRecord, host_config: HostConfig
 ) -> None:
     """Apply the limits to a running container. Errors: Internal, InvalidArgument."""
-    before = await _resources(env, record.host_config)
-    after = await _resources(env, host_config)
+    old_resources = await _build_oci_resources(env, record.host_config)
+    new_resources = await _build_oci_resources(env, host_config)
     # The runtime keeps limits that are omitted, so a removed limit must be reset explicitly.
-    if "pids" in before and "pids" not in after:
-        after["pids"] = {"limit": -1}
-    if after == before:
+    if "pids" in old_resources and "pids" not in new_resources:
+        new_resources["pids"] = {"limit": -1}
+    if new_resources == old_resources:
         return
-    after = with_removed_limits(before, after)
+    new_resources = with_removed_limits(old_resources, new_resources)
     try:
-        await env.runtime.update(runtime_of(env, record.runtime), record.id, after)
+        await env.runtime.update(get_runtime(env, record.runtime), record.id, new_resources)
     except RuntimeFailed as error:
         raise Internal(f"Cannot update container {record.id}: {error.message}") from error
 
 
-async def _resources(env: ContainersEnv, host: HostConfig) -> dict[str, object]:
-    return build_resources(host, env.kernel.features(), await find_block_devices(env, host))
+async def _build_oci_resources(env: ContainersEnv, host_config: HostConfig) -> dict[str, object]:
+    return build_resources(
+        host_config, env.kernel.features(), await find_block_devices(env, host_config)
+    )

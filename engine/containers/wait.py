@@ -1,4 +1,4 @@
-"""Wait for a container's exit or removal."""
+"""Wait for a container's exit or removal, for `docker wait`."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def wait(
     if env.store.find(ref) is None and (recent := env.live.recent_exits.find(ref)):
         return partial(_respond_with, recent.record.state.exit_code)
     record = env.store.resolve(ref)
-    live = env.live.of(record.id)
+    live = env.live.get_or_create(record.id)
     future: asyncio.Future[int]
     if condition == "removed":
         future = live.removed.subscribe()

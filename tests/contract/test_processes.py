@@ -14,7 +14,7 @@ import pytest
 from api.errors import InvalidArgument
 from engine.adapters.runtime import processes
 from engine.adapters.runtime.processes import HostProcesses
-from engine.core.containers.process_table import PLAIN_TITLES, select_processes
+from engine.core.containers.process_table import DEFAULT_TITLES, select_processes
 from tests.integration.node.node import wait_until
 
 
@@ -68,7 +68,7 @@ async def test_without_ps_the_default_columns_are_read_from_proc(
 
     table = select_processes(await HostProcesses().run_ps(["-ef"]), {os.getpid()})
 
-    assert table.titles == list(PLAIN_TITLES)
+    assert table.titles == list(DEFAULT_TITLES)
     assert [row[1] for row in table.rows] == [str(os.getpid())]
     with pytest.raises(InvalidArgument, match="has no ps"):
         await HostProcesses().run_ps(["aux"])

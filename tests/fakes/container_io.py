@@ -131,7 +131,7 @@ class ContainerHarness:
         self.store.set(record)
         self.store.reserve_name(record.name, record.id)
         if record.state.has_process:
-            self.live.of(record.id).monitored = MonitoredProcess(self.bundle, 6, 1, 7)
+            self.live.get_or_create(record.id).monitored = MonitoredProcess(self.bundle, 6, 1, 7)
         return record
 
     def set_status(self, status: Status) -> None:
@@ -142,6 +142,6 @@ class ContainerHarness:
     def exit(self) -> None:
         """Simulate the exit of the container's process."""
         self.set_status(Status.EXITED)
-        live = self.live.of(CONTAINER_ID)
+        live = self.live.get_or_create(CONTAINER_ID)
         live.monitored = None
         live.exited.notify(0)

@@ -10,7 +10,7 @@ from typing import Any, NoReturn, cast
 from api.errors import Internal
 from api.types.containers import ContainerConfig
 from engine.containers.env import ContainersEnv
-from engine.containers.in_use import image_uses
+from engine.containers.in_use import create_image_ref_lister
 from engine.containers.live import LiveContainers
 from engine.containers.store import ContainerStore
 from engine.core.errors import RuntimeFailed
@@ -530,7 +530,7 @@ class Daemon:
                 snapshotter=_Snapshotter(machine),
                 events=self.events,
                 clock=machine.clock,
-                container_image_refs=image_uses(self.store),
+                container_image_refs=create_image_ref_lister(self.store),
                 platform=OciPlatform(os="linux", architecture="amd64"),
             ),
         )

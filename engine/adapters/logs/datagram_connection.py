@@ -32,13 +32,13 @@ class DatagramConnection:
     """Implements `LogConnection` for udp and unixgram; oversized messages are dropped."""
 
     def __init__(
-        self, server: LogServer, connected: socket.socket, executor: ThreadPoolExecutor
+        self, server: LogServer, sock: socket.socket, executor: ThreadPoolExecutor
     ) -> None:
         self._server = server
-        self._socket = connected
+        self._socket = sock
         self._executor = executor
         self._poller = select.poll()
-        self._poller.register(connected, select.POLLOUT)
+        self._poller.register(sock, select.POLLOUT)
 
     @classmethod
     async def connect(cls, server: LogServer, executor: ThreadPoolExecutor) -> DatagramConnection:
@@ -52,7 +52,10 @@ class DatagramConnection:
         return cls(server, _open_socket(family, address), executor)
 
     async def send(self, messages: deque[bytes]) -> None:
-        """Send all messages, removing each from the queue once it is sent. Errors: Unavailable."""
+        """Send all messages, removing each from the queue once it is sent.
+
+        Errors:  Unavailable.
+        """
         loop = asyncio.get_running_loop()
         try:
             while messages:
@@ -88,14 +91,15 @@ class DatagramConnection:
         return False
 
     def _send_oversized(self, message: bytes) -> None:
+        """Pass the message as a sealed memfd if the server is journald; otherwise drop it."""
         if not self._server.accepts_memfd:
             log.warning("log.line_too_long", server=str(self._server), bytes=len(message))
             return
-        file = os.memfd_create("log", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
-        with os.fdopen(file, "wb", buffering=0) as content:
-            content.write(message)
-            fcntl.fcntl(file, fcntl.F_ADD_SEALS, _SEALS)
-            rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [file]))
+        memfd = os.memfd_create("log", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+        with os.fdopen(memfd, "wb", buffering=0) as file:
+            file.write(message)
+            fcntl.fcntl(memfd, fcntl.F_ADD_SEALS, _SEALS)
+            rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [memfd]))
             self._socket.sendmsg([], [rights])
 
     async def _wait_writable(self) -> None:

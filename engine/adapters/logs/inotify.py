@@ -22,7 +22,7 @@ IN_Q_OVERFLOW = 0x4000
 IN_IGNORED = 0x8000
 IN_ONESHOT = 0x80000000
 
-_EVENT = struct.Struct("iIII")
+_EVENT = struct.Struct("iIII")  # struct inotify_event: wd, mask, cookie, len
 _READ_BYTES = 1 << 16
 
 
@@ -38,7 +38,7 @@ class Inotify:
 
     @property
     def is_open(self) -> bool:
-        """Whether the kernel's instance exists."""
+        """Whether the inotify file descriptor is open."""
         return self._fd >= 0
 
     def add_watch(self, path: Path, mask: int) -> int:

@@ -1,4 +1,4 @@
-"""Connections to log servers, and checkpoints of how much of a log was sent."""
+"""Connect to remote log servers, and store checkpoints that record how much of a log was sent."""
 
 from __future__ import annotations
 
@@ -47,11 +47,11 @@ class LogServers:
 
     async def load_checkpoint(self, log: Path) -> bytes:
         """Return the log's saved checkpoint, or b"" if there is none."""
-        return await self._run(_load, _checkpoint_path(log))
+        return await self._run(_read_checkpoint, _checkpoint_path(log))
 
     async def save_checkpoint(self, log: Path, checkpoint: bytes) -> None:
         """Atomically save a checkpoint next to the log. Errors: Internal."""
-        await self._run(_save, _checkpoint_path(log), checkpoint)
+        await self._run(_write_checkpoint, _checkpoint_path(log), checkpoint)
 
     def close(self) -> None:
         """Close the inotify watches and stop the threads."""
@@ -94,14 +94,14 @@ def _checkpoint_path(log: Path) -> Path:
     return log.with_name(f"{log.name}.sent") / "mark"
 
 
-def _load(path: Path) -> bytes:
+def _read_checkpoint(path: Path) -> bytes:
     try:
         return path.read_bytes()
     except FileNotFoundError:
         return b""
 
 
-def _save(path: Path, checkpoint: bytes) -> None:
+def _write_checkpoint(path: Path, checkpoint: bytes) -> None:
     try:
         if path.parent.parent.is_dir():  # the container may have been removed
             path.parent.mkdir(mode=0o700, exist_ok=True)

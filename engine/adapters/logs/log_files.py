@@ -1,7 +1,7 @@
 """Read container log files in large blocks on a thread pool, and follow them across rotations.
 
-A rotation renames `X` to `X.1`, `X.1` to `X.2` and so on; the monitor then opens a new `X`, and
-`X.1` may become `X.1.gz`.
+A rotation renames `X` to `X.1`, `X.1` to `X.2` and so on; the container's monitor (conmon) then
+opens a new `X`, and `X.1` may be compressed to `X.1.gz`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 from engine.adapters.logs.log_segments import Segment, open_segments
 from engine.adapters.logs.log_watch import LogWatch
-from engine.core.logs.log_tail import tail_offset
+from engine.core.logs.log_tail import find_tail_offset
 from engine.ports.logs import FilePosition, LogCursor
 
 READ_BYTES = 1 << 19
@@ -42,7 +42,7 @@ class DiskLogFiles:
         try:
             await cursor.open()
         except BaseException:
-            cursor.close()  # The client may have disconnected meanwhile.
+            cursor.close()  # The client may have disconnected while the files were opened.
             raise
         return cursor
 
@@ -88,11 +88,11 @@ class DiskLogCursor:
 
     @property
     def position(self) -> FilePosition | None:
-        """The position of the next read; None before the first."""
+        """The position of the next read, or None if no file is open."""
         return FilePosition(self._files[0].inode, self._offset) if self._files else None
 
     async def read(self, render: Callable[[bytes], bytes]) -> bytes | None:
-        """Return the next rendered block, None at the current end."""
+        """Read the next block and return the result of `render`; return None at end of file."""
         return await self._run(lambda: self._read(render))
 
     async def wait_for_change(self, timeout_s: float | None) -> None:
@@ -136,8 +136,8 @@ class DiskLogCursor:
             segment = self._files[index]
             segment.decompress(self._path.parent)
             size = os.fstat(segment.fd).st_size
-            read_at = _reader(segment.fd)
-            self._offset, count = tail_offset(read_at, size, lines, is_continued=is_continued)
+            read_at = _create_reader(segment.fd)
+            self._offset, count = find_tail_offset(read_at, size, lines, is_continued=is_continued)
             lines -= count
             is_continued = is_continued or size > 0
             # The first line of a file may continue a line of the previous file.
@@ -175,7 +175,7 @@ class DiskLogCursor:
     def _open_newer(self) -> bool:
         """If the current file was rotated, open the newer files; return whether there are any."""
         current = self._files[0]
-        if _is_at(current, self._path):
+        if _is_same_file(current, self._path):
             return False
         with self._rename_lock:
             segments = open_segments(self._path)
@@ -188,7 +188,7 @@ class DiskLogCursor:
         return len(segments) > current_index + 1
 
 
-def _is_at(segment: Segment, path: Path) -> bool:
+def _is_same_file(segment: Segment, path: Path) -> bool:
     try:
         info = path.stat()
     except FileNotFoundError:
@@ -196,5 +196,5 @@ def _is_at(segment: Segment, path: Path) -> bool:
     return (info.st_dev, info.st_ino) == (segment.device, segment.inode)
 
 
-def _reader(fd: int) -> Callable[[int, int], bytes]:
+def _create_reader(fd: int) -> Callable[[int, int], bytes]:
     return lambda offset, length: os.pread(fd, length, offset)

@@ -41,7 +41,7 @@ class LogGrowth:
             future.add_done_callback(lambda _: timer.cancel())
             return future
         self._waiting[watch] = future
-        future.add_done_callback(lambda done: self._on_future_done(watch, done))
+        future.add_done_callback(lambda completed: self._on_future_done(watch, completed))
         return future
 
     def close(self) -> None:

@@ -18,7 +18,7 @@ from typing import TypeVar
 
 from api.errors import Internal
 from engine.adapters.logs.log_growth import LogGrowth
-from engine.adapters.logs.log_segments import compress, rotated_files
+from engine.adapters.logs.log_segments import compress, list_rotated_files
 
 T = TypeVar("T")
 
@@ -41,23 +41,25 @@ class DiskLogRotator:
 
     async def size(self, path: Path) -> int:
         """Return the size of the current log file in bytes, or 0 if it does not exist."""
-        return await _run(self._fast_executor, lambda: _size(path))
+        return await _run_in_executor(self._fast_executor, lambda: _get_size(path))
 
     async def rotate(self, path: Path) -> None:
         """Shift the numbers of the rotated files, and rename `X` to `X.1`. Errors: Internal."""
-        await _run(self._fast_executor, lambda: self._rotate(path))
+        await _run_in_executor(self._fast_executor, lambda: self._rotate(path))
 
     async def is_reopen_pending(self, path: Path) -> bool:
         """Return whether a log was rotated and its monitor has not yet opened a new file."""
-        return await _run(self._fast_executor, lambda: _is_reopen_pending(path))
+        return await _run_in_executor(self._fast_executor, lambda: _is_reopen_pending(path))
 
     async def prune(self, path: Path, keep: int, *, compress: bool) -> None:
         """Keep only the newest `keep` rotated files, optionally compressed. Errors: Internal."""
-        await _run(self._slow_executor, lambda: self._prune(path, keep, should_compress=compress))
+        await _run_in_executor(
+            self._slow_executor, lambda: self._prune(path, keep, should_compress=compress)
+        )
 
     async def finish(self, path: Path, max_files: int) -> None:
         """Complete a rotation that the monitor's exit interrupted. Errors: Internal."""
-        await _run(self._slow_executor, lambda: self._finish(path, max_files))
+        await _run_in_executor(self._slow_executor, lambda: self._finish(path, max_files))
 
     def close(self) -> None:
         """Close the inotify watches and stop the threads."""
@@ -70,7 +72,7 @@ class DiskLogRotator:
             os.close(
                 os.open(_temporary_path(path), os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, _LOG_MODE)
             )
-            rotated = rotated_files(path)
+            rotated = list_rotated_files(path)
             first_free = next(n for n in range(1, len(rotated) + 2) if n not in rotated)
             for number in range(first_free - 1, 0, -1):
                 rotated[number].rename(_numbered_path(path, rotated[number], number + 1))
@@ -79,7 +81,7 @@ class DiskLogRotator:
     def _prune(self, path: Path, keep: int, *, should_compress: bool) -> None:
         if path.exists():
             _temporary_path(path).unlink(missing_ok=True)
-        remaining = self._drop_oldest(path, keep)
+        remaining = self._delete_oldest(path, keep)
         for file in remaining if should_compress else ():
             if file.suffix != ".gz":
                 compress(file, self._rename_lock)
@@ -91,19 +93,19 @@ class DiskLogRotator:
                 _temporary_path(path).rename(path)
         for unfinished in path.parent.glob(f"{path.name}*.tmp"):
             unfinished.unlink(missing_ok=True)
-        self._drop_oldest(path, max_files - path.exists())
+        self._delete_oldest(path, max_files - path.exists())
 
-    def _drop_oldest(self, path: Path, keep: int) -> list[Path]:
+    def _delete_oldest(self, path: Path, keep: int) -> list[Path]:
         """Delete all but the newest `keep` rotated files, and return those that remain."""
         with self._rename_lock:
-            rotated = rotated_files(path)
+            rotated = list_rotated_files(path)
             ordered = [rotated[number] for number in sorted(rotated)]
             for file in ordered[keep:]:
                 file.unlink(missing_ok=True)
         return ordered[:keep]
 
 
-async def _run(executor: ThreadPoolExecutor, work: Callable[[], T]) -> T:
+async def _run_in_executor(executor: ThreadPoolExecutor, work: Callable[[], T]) -> T:
     try:
         return await asyncio.get_running_loop().run_in_executor(executor, work)
     except OSError as error:
@@ -123,7 +125,7 @@ def _numbered_path(path: Path, rotated: Path, number: int) -> Path:
     return path.with_name(f"{path.name}.{number}{suffix}")
 
 
-def _size(path: Path) -> int:
+def _get_size(path: Path) -> int:
     with contextlib.suppress(FileNotFoundError):
         return path.stat().st_size
     return 0

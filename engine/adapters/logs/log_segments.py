@@ -1,7 +1,7 @@
 """The files of one log: the current `X`, and the rotated `X.1`, `X.2.gz` and so on.
 
-A compressed file has in its gzip header (FNAME) the inode of the original file, so that a reader
-with that file open can find its position in the sequence.
+A compressed file stores the inode number of the original file in the FNAME field of its gzip
+header. A reader that still has the original open uses it to find its position in the sequence.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ log = structlog.get_logger(__name__)
 
 _FNAME_FLAG = 0x08
 _HEADER_BYTES = 10
-_CHUNK = 1 << 20
+_CHUNK_BYTES = 1 << 20
 _GZIP_LEVEL = 1  # logs compress well even at the fastest level
 
 
@@ -46,22 +46,28 @@ class Segment:
         """Decompress into an anonymous file, ignoring a corrupt tail. Errors: OSError."""
         if not self.is_compressed:
             return
-        plain = os.open(directory, os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600)
+        plain_fd = os.open(directory, os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600)
         try:
-            with os.fdopen(os.dup(self.fd), "rb") as packed, gzip.open(packed) as unpacked:
-                while chunk := unpacked.read(_CHUNK):
-                    _write_all(plain, chunk)
+            with (
+                os.fdopen(os.dup(self.fd), "rb") as compressed,
+                gzip.open(compressed) as decompressed,
+            ):
+                while chunk := decompressed.read(_CHUNK_BYTES):
+                    _write_all(plain_fd, chunk)
         except (EOFError, gzip.BadGzipFile, zlib.error) as error:
             log.warning("log.damaged", directory=str(directory), reason=str(error))
         except BaseException:
-            os.close(plain)
+            os.close(plain_fd)
             raise
         os.close(self.fd)
-        self.fd, self.is_compressed = plain, False
+        self.fd, self.is_compressed = plain_fd, False
 
 
-def rotated_files(path: Path) -> dict[int, Path]:
-    """Return the rotated files by number, 1 being the newest; uncompressed ones take priority."""
+def list_rotated_files(path: Path) -> dict[int, Path]:
+    """Return the rotated files by number, where 1 is the newest.
+
+    If a number has both a compressed and an uncompressed file, the uncompressed file is used.
+    """
     by_number: dict[int, Path] = {}
     with contextlib.suppress(FileNotFoundError), os.scandir(path.parent) as entries:
         for entry in entries:
@@ -76,13 +82,13 @@ def rotated_files(path: Path) -> dict[int, Path]:
 
 def open_segments(path: Path) -> list[Segment]:
     """Open all files of a log, oldest first."""
-    rotated = rotated_files(path)
-    opened: list[Segment] = []
+    rotated = list_rotated_files(path)
+    segments: list[Segment] = []
     for file in [*(rotated[number] for number in sorted(rotated, reverse=True)), path]:
         segment = open_segment(file)
         if segment is not None:
-            opened.append(segment)
-    return opened
+            segments.append(segment)
+    return segments
 
 
 def open_segment(path: Path) -> Segment | None:
@@ -99,20 +105,20 @@ def open_segment(path: Path) -> Segment | None:
         os.close(fd)
         return None
     is_compressed = path.suffix == ".gz"
-    inode = _original_inode(fd) if is_compressed else info.st_ino
+    inode = _read_original_inode(fd) if is_compressed else info.st_ino
     return Segment(fd, info.st_dev, inode, is_compressed)
 
 
 def compress(path: Path, rename_lock: threading.Lock) -> None:
     """Replace a rotated file by `path`.gz. Errors: OSError."""
-    unfinished = path.with_name(f"{path.name}.gz.tmp")
+    temporary = path.with_name(f"{path.name}.gz.tmp")
     try:
-        _write_gzip(path, unfinished)
+        _write_gzip(path, temporary)
     except OSError:
-        unfinished.unlink(missing_ok=True)  # the disk may be full, so free the space
+        temporary.unlink(missing_ok=True)  # the disk may be full, so free the space
         raise
     with rename_lock:
-        unfinished.rename(path.with_name(f"{path.name}.gz"))
+        temporary.rename(path.with_name(f"{path.name}.gz"))
         path.unlink()
 
 
@@ -120,12 +126,15 @@ def _write_gzip(path: Path, target: Path) -> None:
     with path.open("rb") as plain, target.open("wb") as out:
         info = os.fstat(plain.fileno())
         os.fchmod(out.fileno(), 0o640)
-        with gzip.GzipFile(str(info.st_ino), "wb", _GZIP_LEVEL, out, int(info.st_mtime)) as packed:
-            while chunk := plain.read(_CHUNK):
-                packed.write(chunk)
+        with gzip.GzipFile(
+            str(info.st_ino), "wb", _GZIP_LEVEL, out, int(info.st_mtime)
+        ) as compressed:
+            while chunk := plain.read(_CHUNK_BYTES):
+                compressed.write(chunk)
 
 
-def _original_inode(fd: int) -> int:
+def _read_original_inode(fd: int) -> int:
+    """Return the inode number in a gzip header's FNAME field, or 0 if there is none."""
     head = os.pread(fd, 64, 0)
     if len(head) < _HEADER_BYTES or not head[3] & _FNAME_FLAG:
         return 0

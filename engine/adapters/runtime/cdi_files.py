@@ -49,5 +49,5 @@ def _read(file: Path) -> CdiSpec | None:
 
 
 def _read_limited(file: Path) -> bytes:
-    with file.open("rb") as opened:
-        return opened.read(_MAX_BYTES)
+    with file.open("rb") as stream:
+        return stream.read(_MAX_BYTES)

@@ -11,7 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 MOUNT = Path("/sys/fs/cgroup")
-# Migrations stay fast for at least 10 ms; a runtime migrates 10 to 25 ms after its start.
+# Time between the two warm-up migrations. Each keeps later migrations fast for at least 10 ms, and
+# the runtime migrates its process 10 to 25 ms after it starts.
 _WARMUP_GAP_S = 0.008
 
 
@@ -42,14 +43,14 @@ class MigrationWarmup:
 def _migrate_self_twice() -> None:
     # If the host does not permit this, starts are only slower.
     with contextlib.suppress(OSError):
-        procs_file = _own_procs_file()
+        procs_file = _find_own_procs_file()
         own_pid = str(os.getpid())
         procs_file.write_text(own_pid)
         time.sleep(_WARMUP_GAP_S)
         procs_file.write_text(own_pid)
 
 
-def _own_procs_file() -> Path:
+def _find_own_procs_file() -> Path:
     """Return the cgroup.procs file of one of this process's cgroups. Errors: OSError."""
     for line in Path("/proc/self/cgroup").read_text().splitlines():
         _, controllers, path = line.split(":", 2)
@@ -64,7 +65,7 @@ def is_unified(mount: Path = MOUNT) -> bool:
     return (mount / "cgroup.controllers").exists()
 
 
-def hierarchies(mount: Path = MOUNT) -> Iterator[Path]:
+def list_hierarchies(mount: Path = MOUNT) -> Iterator[Path]:
     """Yield the cgroup v2 hierarchy, or each v1 hierarchy once."""
     if is_unified(mount):
         yield mount
@@ -91,7 +92,7 @@ def memory_cgroup(pid: int) -> str:
 
 
 def has_oom_kill(directory: str) -> bool:
-    """Return whether the kernel killed a process of this cgroup because memory ran out."""
+    """Return whether the OOM killer has killed a process of this cgroup."""
     for name in ("memory.oom_control", "memory.events"):
         try:
             lines = Path(directory, name).read_text().splitlines()

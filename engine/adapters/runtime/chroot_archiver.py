@@ -49,7 +49,7 @@ from process.tasks import run_to_completion
 
 Result = TypeVar("Result")
 
-_CHUNK = 1 << 20
+_CHUNK_BYTES = 1 << 20
 # Copies within these limits take milliseconds, and need no worker process.
 _MAX_THREAD_BYTES = 512 << 10
 _MAX_THREAD_ENTRIES = 500
@@ -68,25 +68,25 @@ class ChrootArchiver:
 
     async def stat(self, view: RootfsView, path: str) -> FileInfo:
         """Stat an absolute path, without following a final symlink."""
-        opened, info = await self._run_in_rootfs(view, path, lambda: _lstat(path))
-        opened.close()
+        handle, info = await self._run_in_rootfs(view, path, lambda: _lstat(path))
+        handle.close()
         return info
 
     async def pack(self, view: RootfsView, path: str, name: str) -> tuple[FileInfo, Chunks]:
         """Return a path's stat result, and a tar of it whose entries start with `name`."""
-        opened, (info, content) = await self._run_in_rootfs(
+        handle, (info, content) = await self._run_in_rootfs(
             view, path, lambda: (_lstat(path), _pack_small(path, name, view.ids))
         )
         if content is None:
-            args = _ids_argument(view.ids), str(opened.root), path, name
-            return info, await _stream_worker(opened, "pack", *args)
-        opened.close()
+            args = _format_id_maps(view.ids), str(handle.root), path, name
+            return info, await _stream_worker(handle, "pack", *args)
+        handle.close()
         return info, _MemoryChunks(content)
 
     async def pack_rootfs(self, view: RootfsView) -> Chunks:
         """Return a tar of the whole rootfs."""
-        opened, _ = await self._run_in_rootfs(view, "/", lambda: None)
-        return await _stream_worker(opened, "tree", _ids_argument(view.ids), str(opened.root))
+        handle, _ = await self._run_in_rootfs(view, "/", lambda: None)
+        return await _stream_worker(handle, "tree", _format_id_maps(view.ids), str(handle.root))
 
     async def extract(
         self, view: RootfsView, request: ExtractRequest, chunks: AsyncIterator[bytes]
@@ -105,10 +105,10 @@ class ChrootArchiver:
             and detect_compression(head) == ""
             and not needs_user_namespace
         ):
-            opened, error = await self._run_in_rootfs(
+            handle, error = await self._run_in_rootfs(
                 view, request.path, lambda: _extract_small(request, head, view.ids)
             )
-            opened.close()
+            handle.close()
         else:
             error = await self._extract_large(view, request, _prepend(head, chunks))
         if error is not None:
@@ -117,27 +117,27 @@ class ChrootArchiver:
     async def _extract_large(
         self, view: RootfsView, request: ExtractRequest, chunks: AsyncIterator[bytes]
     ) -> str | None:
-        opened, _ = await self._run_in_rootfs(view, request.path, lambda: None)
+        handle, _ = await self._run_in_rootfs(view, request.path, lambda: None)
         try:
             owner = "{}:{}".format(*request.owner) if request.owner else ""
-            namespace = "" if opened.user is None else f"{NAMESPACE_PREFIX}{opened.user}"
+            namespace = "" if handle.user is None else f"{NAMESPACE_PREFIX}{handle.user}"
             process = await _start_worker(
-                opened, "place", namespace or _ids_argument(view.ids), str(opened.root),
+                handle, "place", namespace or _format_id_maps(view.ids), str(handle.root),
                 request.path, "1" if request.no_overwrite_dir_non_dir else "0", owner, self._zstd,
                 stdin=PIPE,
             )  # fmt: skip
             try:
-                await _feed(process, chunks)
+                await _write_stdin(process, chunks)
                 return await _wait_for_error(process)
             except BaseException:
                 await run_to_completion(_kill(process))
                 raise
         finally:
-            opened.close()
+            handle.close()
 
     async def changes(self, layers: LayerPaths) -> list[FileChange]:
         """Return the changes of the writable layer against the lower layers, parents first."""
-        chunks = await _stream_worker(None, "changes", *_layer_arguments(layers))
+        chunks = await _stream_worker(None, "changes", *_format_layer_arguments(layers))
         try:
             async with asyncio.timeout(_CHANGES_TIMEOUT_S):
                 output = b"".join([chunk async for chunk in chunks])
@@ -150,11 +150,15 @@ class ChrootArchiver:
 
     async def write_changes(self, layers: LayerPaths, file: int) -> None:
         """Write the differences into an open file, as a layer (OCI image spec, layer.md)."""
-        is_done = await in_own_thread(lambda: _write_small_layer(layers, file))
-        if is_done:
+        is_written = await in_own_thread(lambda: _write_small_layer(layers, file))
+        if is_written:
             return
         process = await _start_worker(
-            None, "layer", _ids_argument(layers.ids), *_layer_arguments(layers), stdout=file
+            None,
+            "layer",
+            _format_id_maps(layers.ids),
+            *_format_layer_arguments(layers),
+            stdout=file,
         )
         try:
             error = await _wait_for_error(process)
@@ -175,11 +179,11 @@ class ChrootArchiver:
         await self._create_mount_points(view)
 
         def run() -> tuple[OpenView, Result]:
-            opened = open_view(view)
+            handle = open_view(view)
             try:
-                return opened, work()
+                return handle, work()
             except BaseException:
-                opened.close()
+                handle.close()
                 raise
 
         try:
@@ -188,7 +192,7 @@ class ChrootArchiver:
             raise _translate_os_error(error, path) from error
 
     async def _create_mount_points(self, view: RootfsView) -> None:
-        """Create the mount points, as a start would, in a container that never started."""
+        """Create the missing mount points of a stopped container, which may never have run."""
         if isinstance(view, StoppedRootfs):
             for bind in view.binds:
                 is_file = await asyncio.to_thread(os.path.isfile, bind.source)
@@ -227,7 +231,7 @@ class _WorkerOutput:
 
     async def __anext__(self) -> bytes:
         assert self._process.stdout is not None
-        chunk = await self._process.stdout.read(_CHUNK)
+        chunk = await self._process.stdout.read(_CHUNK_BYTES)
         if chunk:
             return chunk
         error = await _wait_for_error(self._process)
@@ -259,17 +263,17 @@ async def _start_worker(
     view: OpenView | None, *args: str, stdin: int = DEVNULL, stdout: int = PIPE
 ) -> Process:
     descriptors = (view.root, view.user) if view is not None else ()
-    passed = [descriptor for descriptor in descriptors if descriptor is not None]
+    pass_fds = [descriptor for descriptor in descriptors if descriptor is not None]
     try:
         return await asyncio.create_subprocess_exec(
             *worker_command("archive", *args),
-            stdin=stdin, stdout=stdout, stderr=PIPE, pass_fds=passed, limit=2 * _CHUNK,
+            stdin=stdin, stdout=stdout, stderr=PIPE, pass_fds=pass_fds, limit=2 * _CHUNK_BYTES,
         )  # fmt: skip
     except OSError as error:
         raise Internal(f"cannot start the archive worker: {error}") from error
 
 
-async def _feed(process: Process, chunks: AsyncIterator[bytes]) -> None:
+async def _write_stdin(process: Process, chunks: AsyncIterator[bytes]) -> None:
     """Send the tar to the worker; if it exits early, its stderr has the reason."""
     assert process.stdin is not None
     buffer: list[bytes] = []
@@ -312,7 +316,10 @@ def _lstat(path: str) -> FileInfo:
 
 
 def _pack_small(path: str, name: str, ids: IdMaps | None) -> bytes | None:
-    """Return the tar of a path; None if it is too large, or if the worker must report an error."""
+    """Return the tar of a path, built in memory.
+
+    Return None if it is too large or an error occurs. The caller then runs the worker process.
+    """
     output = MemoryOutput(_MAX_THREAD_BYTES)
     try:
         Packer(output, ids).add_path(path, os.fsencode(name))
@@ -322,30 +329,32 @@ def _pack_small(path: str, name: str, ids: IdMaps | None) -> bytes | None:
 
 
 def _write_small_layer(layers: LayerPaths, file: int) -> bool:
-    """Write the tar of a layer; False if it is too large, or the worker must report an error.
+    """Write the tar of a small layer.
+
+    Return False if it is too large or an error occurs. The caller then runs the worker process.
 
     Call it in a separate thread: it chroots into the layer, like the worker.
     """
-    opened: list[int] = []
+    directory_fds: list[int] = []
     try:
         unshare_working_directory()
         for path in (layers.upper, *layers.lowers):
-            opened.append(os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC))
-        chroot_into(opened[0])
+            directory_fds.append(os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC))
+        chroot_into(directory_fds[0])
         scanner = ChangeScanner(
             frozenset(map(os.fsencode, layers.placeholders)), _MAX_THREAD_ENTRIES
         )
-        scanner.scan(opened[0], opened[1:])
+        scanner.scan(directory_fds[0], directory_fds[1:])
         output = MemoryOutput(_MAX_THREAD_BYTES)
-        pack_changes(Packer(output, layers.ids), opened[0], scanner)
+        pack_changes(Packer(output, layers.ids), directory_fds[0], scanner)
         content = output.content()
     except (SizeLimitExceeded, OSError):
         return False
     finally:
-        for descriptor in opened:
+        for descriptor in directory_fds:
             os.close(descriptor)
-    with open(file, "wb", closefd=False) as written:
-        written.write(content)
+    with open(file, "wb", closefd=False) as layer_file:
+        layer_file.write(content)
     return True
 
 
@@ -382,11 +391,11 @@ async def _prepend(head: bytes, chunks: AsyncIterator[bytes]) -> AsyncIterator[b
         yield chunk
 
 
-def _ids_argument(ids: IdMaps | None) -> str:
+def _format_id_maps(ids: IdMaps | None) -> str:
     return ids.text() if ids else ""
 
 
-def _layer_arguments(layers: LayerPaths) -> list[str]:
+def _format_layer_arguments(layers: LayerPaths) -> list[str]:
     return ["\n".join(layers.placeholders), str(layers.upper), *map(str, layers.lowers)]
 
 

@@ -32,16 +32,16 @@ from engine.adapters.runtime.late_output import LateOutput, open_output_pipes
 from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
 from engine.adapters.runtime.runtime_command import (
     find_binary,
+    get_runtime_name,
     global_arguments,
-    name_of,
     state_root,
 )
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.runtime_errors import (
-    exit_code_of,
+    exit_code_for_error,
     format_create_error,
     format_exec_error,
-    last_error,
+    parse_last_error,
 )
 from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorExit, MonitorSpec
 from engine.settings import LiveSettings, RuntimeBinary
@@ -52,18 +52,22 @@ log = structlog.get_logger(__name__)
 _CREATE_TIMEOUT_S = 120.0
 _IDENTITY_FILE = "monitor.json"
 _RUNTIME_LOG = "runtime.log"
-_MAX_TMPDIR_LENGTH = 80
+_MAX_TMPDIR_LENGTH = 80  # conmon creates its console socket there, and socket paths are short
 _MAX_TTY_DIMENSION = 1000
+# Message types on conmon's control fifo.
+_CTL_RESIZE, _CTL_REOPEN_LOG = 1, 2
 
 
-class _Report(msgspec.Struct):
+class _SyncMessage(msgspec.Struct):
     """A message on conmon's sync pipe: `data` is the pid, or negative on failure."""
 
     data: int
     message: str = ""
 
 
-class _Identity(msgspec.Struct):
+class _MonitorIdentity(msgspec.Struct):
+    """The content of monitor.json, with which a restarted daemon finds the monitor again."""
+
     monitor_pid: int
     monitor_start: int
     pid: int
@@ -71,7 +75,7 @@ class _Identity(msgspec.Struct):
 
 
 @dataclass(slots=True)
-class _Spawned:
+class _SpawnedMonitor:
     pid: int
     sync_pipe: int  # read end; conmon reports the pid or an error
     attach_pipe: int = -1  # read end; conmon reports that the attach socket is ready
@@ -90,22 +94,22 @@ class Conmon:
         """Create a container; see `Monitor.create`."""
         target = f"k8s-file:{spec.log_path}" if spec.log_path else "none"
         arguments = [
-            *self._arguments(spec.runtime, spec.container_id, spec.bundle),
+            *self._build_arguments(spec.runtime, spec.container_id, spec.bundle),
             *("-n", spec.container_id, "-l", target),
             *_stdio_flags(tty=spec.tty, stdin=spec.stdin, leave_stdin_open=spec.leave_stdin_open),
         ]
         spawned = self._spawn(arguments, spec.bundle, is_exec=False)
         try:
-            report = await self._read_report(spawned)
+            sync_message = await self._read_sync_message(spawned)
         finally:
             os.close(spawned.sync_pipe)
-        _check_create(spec, report)
-        return _save_identity(spec.bundle, spawned.pid, report.data)
+        _check_create(spec, sync_message)
+        return _save_identity(spec.bundle, spawned.pid, sync_message.data)
 
     async def exec(self, spec: ExecSpec) -> tuple[MonitoredProcess, ConmonStream]:
         """Run a process in a container; see `Monitor.exec`."""
         arguments = [
-            *self._arguments(spec.runtime, spec.container_id, spec.directory),
+            *self._build_arguments(spec.runtime, spec.container_id, spec.directory),
             *("-l", "none", "-e", "--exec-attach"),
             *("--exec-process-spec", str(spec.directory / "process.json")),
             *_stdio_flags(tty=spec.tty, stdin=spec.stdin, leave_stdin_open=False),
@@ -119,16 +123,16 @@ class Conmon:
                     pipes = open_output_pipes(spawned.pid, inherited, stdin=spec.stdin)
                     stream.set_late_output(LateOutput(pipes))
                 os.write(spawned.start_pipe, b"\0")
-                report = await self._read_report(spawned)
-                _check_exec(spec, report)
+                sync_message = await self._read_sync_message(spawned)
+                _check_exec(spec, sync_message)
             except BaseException:
                 stream.close()
                 raise
         finally:
             for descriptor in (spawned.sync_pipe, spawned.attach_pipe, spawned.start_pipe):
                 os.close(descriptor)
-        stream.watch_process(report.data)
-        return _save_identity(spec.directory, spawned.pid, report.data), stream
+        stream.watch_process(sync_message.data)
+        return _save_identity(spec.directory, spawned.pid, sync_message.data), stream
 
     async def attach(self, directory: Path) -> ConmonStream:
         """Connect to a created or running process. Errors: Internal if its monitor is gone."""
@@ -145,12 +149,12 @@ class Conmon:
         the clamped size first, and then the exact size.
         """
         clamped = min(height, _MAX_TTY_DIMENSION), min(width, _MAX_TTY_DIMENSION)
-        for size in dict.fromkeys([clamped, (height, width)]):
-            _send_command(directory, f"1 {size[0]} {size[1]}\n")
+        for rows, columns in dict.fromkeys([clamped, (height, width)]):
+            _send_command(directory, f"{_CTL_RESIZE} {rows} {columns}\n")
 
     def reopen_log(self, directory: Path) -> None:
         """Make the monitor reopen its log file."""
-        _send_command(directory, "2 0 0\n")
+        _send_command(directory, f"{_CTL_REOPEN_LOG} 0 0\n")
 
     def has_unread_commands(self, directory: Path) -> bool:
         """Return whether the control fifo has unread commands; False if the monitor is gone."""
@@ -209,7 +213,9 @@ class Conmon:
         log.warning("monitor.lost", directory=str(monitored.directory), pid=monitored.pid)
         return MonitorExit(None, _was_oom_killed(monitored.directory), time.time_ns())
 
-    def _arguments(self, runtime: RuntimeBinary, container_id: str, directory: Path) -> list[str]:
+    def _build_arguments(
+        self, runtime: RuntimeBinary, container_id: str, directory: Path
+    ) -> list[str]:
         exec_root = self._settings.current.exec_root
         state_root(exec_root, runtime).mkdir(mode=0o700, parents=True, exist_ok=True)
         arguments = [
@@ -224,11 +230,11 @@ class Conmon:
             arguments += ["--runtime-arg", argument]
         return arguments
 
-    def _spawn(self, arguments: list[str], directory: Path, *, is_exec: bool) -> _Spawned:
+    def _spawn(self, arguments: list[str], directory: Path, *, is_exec: bool) -> _SpawnedMonitor:
         """Start a monitor in `directory`, where it creates the file `oom` after an OOM kill."""
         self._warmup.prepare()
         sync_pipe, sync_pipe_child = os.pipe()
-        spawned = _Spawned(0, sync_pipe)
+        spawned = _SpawnedMonitor(0, sync_pipe)
         environment = {"PATH": os.environ.get("PATH", os.defpath)}
         environment["_OCI_SYNCPIPE"] = str(sync_pipe_child)
         exec_root = str(self._settings.current.exec_root)
@@ -244,7 +250,7 @@ class Conmon:
             environment["_OCI_STARTPIPE"] = str(start_pipe_child)
             child_fds += [attach_pipe_child, start_pipe_child]
         try:
-            spawned.pid = _start(arguments, directory, environment, child_fds)
+            spawned.pid = _start_detached(arguments, directory, environment, child_fds)
         except OSError as error:
             for descriptor in (sync_pipe, spawned.attach_pipe, spawned.start_pipe):
                 if descriptor >= 0:
@@ -255,8 +261,8 @@ class Conmon:
                 os.close(descriptor)
         return spawned
 
-    async def _read_report(self, spawned: _Spawned) -> _Report:
-        """Read the monitor's report; if it is a failure, kill and reap the monitor."""
+    async def _read_sync_message(self, spawned: _SpawnedMonitor) -> _SyncMessage:
+        """Read the first message on the sync pipe; after a failure, kill and reap the monitor."""
         if cgroup := self._settings.current.monitor_cgroup:
             try:
                 await finish_in_thread(move_to_cgroup, cgroup, spawned.pid)
@@ -265,27 +271,29 @@ class Conmon:
         try:
             async with asyncio.timeout(_CREATE_TIMEOUT_S):
                 line = await _read_line(spawned.sync_pipe)
-            report = msgspec.json.decode(line, type=_Report) if line else _Report(-1)
+            sync_message = (
+                msgspec.json.decode(line, type=_SyncMessage) if line else _SyncMessage(-1)
+            )
         except (TimeoutError, asyncio.CancelledError, msgspec.MsgspecError) as error:
-            await run_to_completion(_kill(spawned.pid))
+            await run_to_completion(_kill_monitor(spawned.pid))
             if isinstance(error, asyncio.CancelledError):
                 raise
             raise Internal(
                 "the monitor did not report whether the container was created"
             ) from error
-        if report.data <= 0:
-            await run_to_completion(_kill(spawned.pid))
-        return report
+        if sync_message.data <= 0:
+            await run_to_completion(_kill_monitor(spawned.pid))
+        return sync_message
 
 
-async def _attach_before_exec(directory: Path, spawned: _Spawned) -> ConmonStream:
+async def _attach_before_exec(directory: Path, spawned: _SpawnedMonitor) -> ConmonStream:
     """Connect to an exec's monitor before it runs anything; after a failure, kill the monitor."""
     try:
         async with asyncio.timeout(_CREATE_TIMEOUT_S):
             await _read_line(spawned.attach_pipe)
         return await connect(directory)
     except BaseException as error:
-        await run_to_completion(_kill(spawned.pid))
+        await run_to_completion(_kill_monitor(spawned.pid))
         if isinstance(error, TimeoutError):
             raise Internal("the monitor did not start in time") from error
         raise
@@ -296,7 +304,7 @@ def _stdio_flags(*, tty: bool, stdin: bool, leave_stdin_open: bool) -> list[str]
     return [flag for flag, is_set in flags if is_set]
 
 
-def _start(
+def _start_detached(
     arguments: list[str], directory: Path, environment: dict[str, str], descriptors: list[int]
 ) -> int:
     """Start a program in its own session, with these descriptors; return its pid."""
@@ -339,7 +347,7 @@ async def _read_line(descriptor: int) -> bytes:
         loop.remove_reader(descriptor)
 
 
-async def _kill(pid: int) -> None:
+async def _kill_monitor(pid: int) -> None:
     """Kill and reap a failed monitor, and the runtime that it waits for."""
     try:
         descriptor = os.pidfd_open(pid)
@@ -353,45 +361,46 @@ async def _kill(pid: int) -> None:
         os.close(descriptor)
 
 
-def _runtime_error(directory: Path, report: _Report) -> str:
+def _read_runtime_error(directory: Path, sync_message: _SyncMessage) -> str:
     try:
         logged = (directory / _RUNTIME_LOG).read_bytes()
     except OSError:
         logged = b""
-    return last_error(logged, report.message)
+    return parse_last_error(logged, sync_message.message)
 
 
-def _check_create(spec: MonitorSpec, report: _Report) -> None:
-    if report.data <= 0:
-        reason = _runtime_error(spec.bundle, report)
+def _check_create(spec: MonitorSpec, sync_message: _SyncMessage) -> None:
+    if sync_message.data <= 0:
+        reason = _read_runtime_error(spec.bundle, sync_message)
         raise RuntimeFailed(
-            format_create_error(reason, name_of(spec.runtime)), exit_code_of(reason)
+            format_create_error(reason, get_runtime_name(spec.runtime)), exit_code_for_error(reason)
         )
 
 
-def _check_exec(spec: ExecSpec, report: _Report) -> None:
-    if report.data <= 0:
-        reason = _runtime_error(spec.directory, report)
+def _check_exec(spec: ExecSpec, sync_message: _SyncMessage) -> None:
+    if sync_message.data <= 0:
+        reason = _read_runtime_error(spec.directory, sync_message)
         raise RuntimeFailed(
-            format_exec_error(reason, name_of(spec.runtime)), _exec_exit_code(reason)
+            format_exec_error(reason, get_runtime_name(spec.runtime)), _exec_exit_code(reason)
         )
 
 
 def _exec_exit_code(reason: str) -> int:
-    code = exit_code_of(reason)
+    """Return 127 if the command was not found, and 126 for any other failure."""
+    code = exit_code_for_error(reason)
     return 126 if code == 128 else code
 
 
 def _save_identity(directory: Path, monitor_pid: int, pid: int) -> MonitoredProcess:
-    started = pidfd.start_time(monitor_pid) or 0
-    identity = _Identity(monitor_pid, started, pid, memory_cgroup(pid))
+    start_time = pidfd.start_time(monitor_pid) or 0
+    identity = _MonitorIdentity(monitor_pid, start_time, pid, memory_cgroup(pid))
     (directory / _IDENTITY_FILE).write_bytes(msgspec.json.encode(identity))
-    return MonitoredProcess(directory, monitor_pid, started, pid)
+    return MonitoredProcess(directory, monitor_pid, start_time, pid)
 
 
-def _read_identity(directory: Path) -> _Identity | None:
+def _read_identity(directory: Path) -> _MonitorIdentity | None:
     try:
-        return msgspec.json.decode((directory / _IDENTITY_FILE).read_bytes(), type=_Identity)
+        return msgspec.json.decode((directory / _IDENTITY_FILE).read_bytes(), type=_MonitorIdentity)
     except (OSError, msgspec.MsgspecError):
         return None
 

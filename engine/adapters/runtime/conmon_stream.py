@@ -25,6 +25,7 @@ _STDIN_PACKET_BYTES = 32768
 _MAX_BYTES_PER_WAKEUP = 256 * 1024
 _READ_AHEAD_BYTES = 1 << 20
 _POLL_S = 0.5
+_MAX_PACKETS_PER_CHUNK = 32
 _CONNECT_TIMEOUT_S = 10.0
 # The default socket buffer holds too few 8 KiB packets.
 _SOCKET_BUFFER_BYTES = 1 << 20
@@ -119,9 +120,9 @@ class ConmonStream:
             if packet is None:
                 break
             if not packet:
-                self._finish()
+                self._on_eof()
                 break
-            self._store(packet)
+            self._buffer_packet(packet)
             received += len(packet)
         if self._buffered_bytes >= _READ_AHEAD_BYTES and not self._at_eof:
             self._pause()
@@ -145,18 +146,22 @@ class ConmonStream:
         except OSError:
             return b""
 
-    def _store(self, packet: bytes) -> None:
-        stream = packet[0] - 1
+    def _buffer_packet(self, packet: bytes) -> None:
+        stream = packet[0] - 1  # the API numbers stdout 1 and stderr 2
         payload = packet[1:]
         if not payload:
             return
         self._buffered_bytes += len(payload)
-        if self._chunks and self._chunks[-1][0] == stream and len(self._chunks[-1][1]) < 32:
+        if (
+            self._chunks
+            and self._chunks[-1][0] == stream
+            and len(self._chunks[-1][1]) < _MAX_PACKETS_PER_CHUNK
+        ):
             self._chunks[-1][1].append(payload)
         else:
             self._chunks.append((stream, [payload]))
 
-    def _finish(self) -> None:
+    def _on_eof(self) -> None:
         self._at_eof = True
         self._loop.remove_reader(self._socket.fileno())
 
@@ -178,9 +183,9 @@ class ConmonStream:
         if packet is None:
             return
         if packet:
-            self._store(packet)
+            self._buffer_packet(packet)
         else:
-            self._finish()
+            self._on_eof()
         self._wake()
 
     def _resume(self) -> None:
@@ -209,9 +214,9 @@ class ConmonStream:
 
 
 async def connect(directory: Path) -> ConmonStream:
-    """Connect to the monitor of a directory.
+    """Connect to the attach socket in a monitor's directory.
 
-    Errors:  Internal if it is gone or does not respond.
+    Errors:  Internal if the monitor has exited or does not respond.
     """
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     connection.settimeout(0)
@@ -228,15 +233,15 @@ async def connect(directory: Path) -> ConmonStream:
 
 
 async def _connect(connection: socket.socket, directory: Path) -> None:
-    # A socket's path has at most 108 bytes, and the directory's may be longer: use its descriptor.
-    opened = os.open(directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+    # A socket path is limited to 108 bytes, so refer to the directory by a file descriptor.
+    directory_fd = os.open(directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         while True:
             try:
-                connection.connect(f"/proc/self/fd/{opened}/attach")
+                connection.connect(f"/proc/self/fd/{directory_fd}/attach")
             except BlockingIOError:
                 await asyncio.sleep(0.005)
             else:
                 return
     finally:
-        os.close(opened)
+        os.close(directory_fd)

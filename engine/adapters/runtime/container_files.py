@@ -45,7 +45,7 @@ class DiskContainerFiles:
         hosts: Path = Path("/etc/hosts"),
         owner: tuple[int, int] = (0, 0),
     ) -> None:
-        """Files that containers may change belong to `owner`, the host ids of their root user."""
+        """`owner` is the host uid and gid of the containers' root user, who owns the files."""
         self._owner = owner
         self._root = data_root / "containers"
         self._resolv_conf = resolv_conf
@@ -74,7 +74,7 @@ class DiskContainerFiles:
         return self.shm(container_id)
 
     async def close_shm(self, container_id: str) -> None:
-        """Undo `open_shm`, if mounted."""
+        """Unmount the tmpfs of `open_shm`, if it is mounted."""
         path = self.shm(container_id)
         if await asyncio.to_thread(os.path.ismount, path):
             await finish_in_thread(detach, path)
@@ -84,7 +84,7 @@ class DiskContainerFiles:
         return self.directory(container_id) / "shm"
 
     async def list_ids(self) -> set[str]:
-        """Return the containers that have a directory; foreign directories are logged."""
+        """Return the ids of the containers that have a directory; log other directories."""
         return await asyncio.to_thread(_list_ids, self._root)
 
     async def missing_paths(self, paths: Sequence[str]) -> list[str]:
@@ -132,7 +132,7 @@ class DiskContainerFiles:
         return next((path for path in paths if path), "")
 
     def hostname(self) -> str:
-        """Return the host's name."""
+        """Return the host's hostname."""
         return socket.gethostname()
 
 
@@ -141,13 +141,13 @@ def _list_ids(root: Path) -> set[str]:
         names = set(os.listdir(root))
     except FileNotFoundError:
         return set()
-    ours = {name for name in names if _is_ours(root / name)}
-    for foreign in sorted(names - ours):
+    container_ids = {name for name in names if _is_skep_directory(root / name)}
+    for foreign in sorted(names - container_ids):
         log.warning("container.unknown_files_kept", path=str(root / foreign))
-    return ours
+    return container_ids
 
 
-def _is_ours(directory: Path) -> bool:
+def _is_skep_directory(directory: Path) -> bool:
     if not _ID.fullmatch(directory.name) or not directory.is_dir():
         return False
     own_log = f"{directory.name}.log"
@@ -204,11 +204,11 @@ def _edit(path: Path, change: Callable[[str], str]) -> None:
     try:
         descriptor = os.open(path, os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC)
         with os.fdopen(descriptor, "r+", errors="surrogateescape") as file:
-            before = file.read(_MAX_EDIT_BYTES)
-            after = change(before)
-            if after != before and len(before) < _MAX_EDIT_BYTES:
+            old_text = file.read(_MAX_EDIT_BYTES)
+            new_text = change(old_text)
+            if new_text != old_text and len(old_text) < _MAX_EDIT_BYTES:
                 file.seek(0)
-                file.write(after)
+                file.write(new_text)
                 file.truncate()
     except OSError as error:
         raise Internal(f"cannot change the container's file {path}: {error}") from error

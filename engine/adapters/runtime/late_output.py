@@ -1,6 +1,6 @@
 """Read the output that an exec's children write after the exec has exited.
 
-A monitor exits with its command and closes the pipes that it reads, so the last lines of
+The monitor (conmon) closes the output pipes when the command exits, so the last lines of
 `exec > >(tee log)` would be lost. The daemon therefore keeps the same pipes open, and reads them
 for a short time afterwards. The time is limited because a child may never close them.
 """
@@ -36,32 +36,32 @@ class LateOutput:
             self._deadline_s = self._loop.time() + TIMEOUT_S
         while self._pipes:
             remaining_s = self._deadline_s - self._loop.time()
-            for number, descriptor in list(self._pipes.items()):
+            for stream_id, descriptor in list(self._pipes.items()):
                 data = _read(descriptor)
                 if data == b"" or remaining_s <= 0:
-                    self._drop(number)
+                    self._close_pipe(stream_id)
                 if data:
-                    return number, data
+                    return stream_id, data
             if self._pipes:
                 await self._wait_readable(remaining_s)
         return None
 
     def close(self) -> None:
         """Close the pipes. Idempotent."""
-        for number in list(self._pipes):
-            self._drop(number)
+        for stream_id in list(self._pipes):
+            self._close_pipe(stream_id)
 
-    def _drop(self, number: int) -> None:
-        descriptor = self._pipes.pop(number)
+    def _close_pipe(self, stream_id: int) -> None:
+        descriptor = self._pipes.pop(stream_id)
         self._loop.remove_reader(descriptor)
         os.close(descriptor)
 
     async def _wait_readable(self, timeout_s: float) -> None:
-        arrival: asyncio.Future[None] = self._loop.create_future()
+        readable: asyncio.Future[None] = self._loop.create_future()
         for descriptor in self._pipes.values():
-            self._loop.add_reader(descriptor, resolve_future, arrival)
+            self._loop.add_reader(descriptor, resolve_future, readable)
         try:
-            await asyncio.wait({arrival}, timeout=timeout_s)
+            await asyncio.wait({readable}, timeout=timeout_s)
         finally:
             for descriptor in self._pipes.values():
                 self._loop.remove_reader(descriptor)
@@ -77,7 +77,7 @@ def open_output_pipes(monitor_pid: int, daemon_pipes: Collection[int], *, stdin:
     inherited = {os.fstat(descriptor).st_ino for descriptor in daemon_pipes}
     device = os.fstat(next(iter(daemon_pipes))).st_dev
     pipes: dict[int, str] = {}
-    for path in _descriptors(monitor_pid):
+    for path in _list_fd_paths(monitor_pid):
         # The monitor may concurrently close the command's ends of the pipes.
         with suppress(FileNotFoundError):
             info = os.stat(path)
@@ -87,28 +87,28 @@ def open_output_pipes(monitor_pid: int, daemon_pipes: Collection[int], *, stdin:
                 and info.st_ino not in inherited
             ):
                 pipes.setdefault(info.st_ino, path)
-    return _open(list(pipes.values())[stdin:]) if len(pipes) == 2 + stdin else []
+    return _open_pipes(list(pipes.values())[stdin:]) if len(pipes) == 2 + stdin else []
 
 
-def _descriptors(pid: int) -> list[str]:
+def _list_fd_paths(pid: int) -> list[str]:
     """Return the paths of a process's descriptors in order; [] if it is gone."""
     directory = f"/proc/{pid}/fd"
     try:
-        return [f"{directory}/{number}" for number in sorted(map(int, os.listdir(directory)))]
+        return [f"{directory}/{fd}" for fd in sorted(map(int, os.listdir(directory)))]
     except FileNotFoundError:
         return []
 
 
-def _open(paths: list[str]) -> list[int]:
-    opened: list[int] = []
+def _open_pipes(paths: list[str]) -> list[int]:
+    descriptors: list[int] = []
     try:
         for path in paths:
-            opened.append(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC))
+            descriptors.append(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC))
     except OSError:
-        for descriptor in opened:
+        for descriptor in descriptors:
             os.close(descriptor)
         return []
-    return opened
+    return descriptors
 
 
 def _read(descriptor: int) -> bytes | None:

@@ -76,7 +76,7 @@ def _open_namespace(pid: int, kind: str) -> int:
 
 
 def _enter_running(view: RunningRootfs) -> None:
-    """Copy a container's mounts into a private namespace, without the hidden ones.
+    """Copy a container's mounts into a private namespace, except those in `view.hidden`.
 
     Mounts from a user namespace are locked in the copy and cannot be unmounted. A hidden mount is
     then overmounted with the directory that the rootfs has at that path.
@@ -128,13 +128,13 @@ def _clone_mount(root: Path, path: str) -> int | None:
 def _enter_stopped(view: StoppedRootfs) -> None:
     """Add the mounts to a stopped container's rootfs, and detach the host's mounts."""
     unshare_mounts()
-    if not os.path.ismount(view.root):  # a plain directory: only a mount can become the root
+    if not os.path.ismount(view.root):  # pivot_root(2) requires a mount point
         _mount(str(view.root), str(view.root), linux.MS_BIND)
     os.chdir(view.root)
     root = os.open(".", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         for bind in view.binds:
-            _bind(root, bind)
+            _bind_mount(root, bind)
     finally:
         os.close(root)
     if view.read_only:
@@ -144,7 +144,7 @@ def _enter_stopped(view: StoppedRootfs) -> None:
     os.chdir("/")
 
 
-def _bind(root: int, bind: BindMount) -> None:
+def _bind_mount(root: int, bind: BindMount) -> None:
     """Add one bind mount; skip it if its source or its destination is gone."""
     remounts = [linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY] if bind.read_only else []
     for flags in (linux.MS_BIND | linux.MS_REC, *remounts):

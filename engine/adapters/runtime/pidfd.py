@@ -1,4 +1,4 @@
-"""pidfds: wait for a process to exit without a thread, and safely against pid reuse."""
+"""Wait for a process to exit with a pidfd, which needs no thread and is safe against pid reuse."""
 
 from __future__ import annotations
 
@@ -13,17 +13,18 @@ def start_time(pid: int) -> int | None:
 
     This is field 22 of /proc/PID/stat. A zombie counts as nonexistent.
     """
-    fields = _stat(pid)
+    fields = _read_stat_fields(pid)
     return int(fields[19]) if fields else None
 
 
 def parent(pid: int) -> int | None:
     """Return the pid of a process's parent; None if there is no process."""
-    fields = _stat(pid)
+    fields = _read_stat_fields(pid)
     return int(fields[1]) if fields else None
 
 
-def _stat(pid: int) -> list[bytes]:
+def _read_stat_fields(pid: int) -> list[bytes]:
+    """Return the fields of /proc/PID/stat from the third (state) on; [] if the process exited."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             content = file.read()
@@ -34,13 +35,13 @@ def _stat(pid: int) -> list[bytes]:
     return [] if fields[0] in {b"Z", b"X"} else fields
 
 
-def open_process(pid: int, started: int) -> int | None:
+def open_process(pid: int, expected_start_time: int) -> int | None:
     """Open a pidfd for the process with this pid and start time; None if it no longer exists."""
     try:
         pidfd = os.pidfd_open(pid)
     except OSError:
         return None
-    if start_time(pid) != started and not has_exited(pidfd):
+    if start_time(pid) != expected_start_time and not has_exited(pidfd):
         os.close(pidfd)
         return None
     return pidfd

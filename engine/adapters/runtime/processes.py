@@ -13,7 +13,7 @@ from pathlib import Path
 import structlog
 
 from api.errors import Expired, InvalidArgument
-from engine.core.containers.process_table import PLAIN_TITLES
+from engine.core.containers.process_table import DEFAULT_TITLES
 
 log = structlog.get_logger(__name__)
 
@@ -33,7 +33,7 @@ class HostProcesses:
         return await asyncio.to_thread(_list_pids, pid)
 
     async def run_ps(self, arguments: Sequence[str]) -> str:
-        """Return the output of `ps`; without `ps` on the host, the default columns only."""
+        """Return the output of `ps`. If `ps` is not installed, emulate `ps -ef` from /proc."""
         try:
             return await _run_ps(arguments)
         except FileNotFoundError:
@@ -79,7 +79,7 @@ def _list_pids(pid: int) -> frozenset[int]:
     pids: set[int] = set()
     for directory, _, names in os.walk(cgroup):
         if "cgroup.procs" in names:
-            # a cgroup may be deleted meanwhile, or be threaded (EOPNOTSUPP)
+            # The read fails if the cgroup was just deleted, or is threaded (EOPNOTSUPP).
             with contextlib.suppress(OSError):
                 text = Path(directory, "cgroup.procs").read_text(encoding="ascii")
                 pids.update(int(line) for line in text.split())
@@ -106,25 +106,27 @@ def _list_from_procfs() -> str:
     """Return the columns of `ps -ef`, read from /proc."""
     now_s = time.time()
     uptime_s = float((_PROC / "uptime").read_text(encoding="ascii").split()[0])
-    rows = [" ".join(PLAIN_TITLES)]
+    rows = [" ".join(DEFAULT_TITLES)]
     for entry in _PROC.iterdir():
         if entry.name.isdecimal():
-            # a process may exit meanwhile
+            # The process may exit while its files are read.
             with contextlib.suppress(OSError):
-                rows.append(" ".join(_procfs_row(entry, now_s - uptime_s)))
+                rows.append(" ".join(_read_ps_row(entry, now_s - uptime_s)))
     return "\n".join(rows)
 
 
-def _procfs_row(process: Path, booted_s: float) -> Iterator[str]:
+def _read_ps_row(process: Path, booted_s: float) -> Iterator[str]:
+    """Yield the columns UID, PID, PPID, C, STIME, TTY, TIME and CMD of a /proc/PID directory."""
     stat = (process / "stat").read_text(encoding="utf-8", errors="replace")
     name = stat[stat.index("(") + 1 : stat.rindex(")")]
     fields = stat[stat.rindex(")") + 2 :].split()
     cmdline = (process / "cmdline").read_bytes().rstrip(b"\0").replace(b"\0", b" ")
-    cpu_s = (int(fields[11]) + int(fields[12])) // _TICKS_PER_S
-    started = time.localtime(booted_s + int(fields[19]) / _TICKS_PER_S)
-    yield _user_name(process.stat().st_uid)
+    ppid, utime, stime, starttime = fields[1], fields[11], fields[12], fields[19]
+    cpu_s = (int(utime) + int(stime)) // _TICKS_PER_S
+    started = time.localtime(booted_s + int(starttime) / _TICKS_PER_S)
+    yield _lookup_user_name(process.stat().st_uid)
     yield process.name
-    yield fields[1]
+    yield ppid
     yield "0"
     yield time.strftime("%H:%M", started)
     yield "?"
@@ -137,7 +139,7 @@ def _mask_control_characters(text: str) -> str:
     return "".join(character if character.isprintable() else "?" for character in text)
 
 
-def _user_name(uid: int) -> str:
+def _lookup_user_name(uid: int) -> str:
     try:
         return pwd.getpwuid(uid).pw_name
     except KeyError:

@@ -13,7 +13,7 @@ from api.errors import Internal, InvalidArgument
 from engine.adapters.openat2 import open_in_root
 from process.tasks import finish_in_thread
 
-_ABSENT = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EACCES, errno.ENXIO})
+_NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EACCES, errno.ENXIO})
 _DIRECTORY = os.O_PATH | os.O_DIRECTORY
 _MODE = 0o755
 
@@ -41,15 +41,15 @@ def _read(root: Path, path: str, limit: int) -> bytes:
     root_fd = os.open(root, _DIRECTORY | os.O_CLOEXEC)
     try:
         # Non-blocking: if the path is a pipe, we must not wait for its writer.
-        opened = open_in_root(root_fd, path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
+        fd = open_in_root(root_fd, path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
     except OSError as error:
-        if error.errno in _ABSENT:
+        if error.errno in _NOT_FOUND_ERRNOS:
             return b""
         raise Internal(f"cannot read {path} of the container: {error.strerror}") from error
     finally:
         os.close(root_fd)
-    with os.fdopen(opened, "rb") as file:
-        if not stat.S_ISREG(os.fstat(opened).st_mode):
+    with os.fdopen(fd, "rb") as file:
+        if not stat.S_ISREG(os.fstat(fd).st_mode):
             return b""
         return file.read(limit)
 
@@ -71,11 +71,11 @@ def _make_mount_point(root: Path, path: str, owner: tuple[int, int], *, is_file:
         parent = _open_or_create_all(root_fd, posixpath.dirname(path), owner)
         try:
             flags = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
-            created = os.open(posixpath.basename(path), flags, 0o644, dir_fd=parent)
+            fd = os.open(posixpath.basename(path), flags, 0o644, dir_fd=parent)
             try:
-                os.fchown(created, *owner)
+                os.fchown(fd, *owner)
             finally:
-                os.close(created)
+                os.close(fd)
         except FileExistsError:
             return
         finally:
@@ -106,28 +106,28 @@ def _open_or_create_all(root_fd: int, path: str, owner: tuple[int, int]) -> int:
 
 
 def _open_or_create(
-    root_fd: int, current: int, prefix: str, name: str, owner: tuple[int, int]
+    root_fd: int, parent_fd: int, prefix: str, name: str, owner: tuple[int, int]
 ) -> int:
     try:
         return open_in_root(root_fd, prefix, _DIRECTORY)
     except FileNotFoundError:
         try:
-            os.mkdir(name, _MODE, dir_fd=current)
+            os.mkdir(name, _MODE, dir_fd=parent_fd)
         except FileExistsError:
             # A dangling link: create its target, inside the root.
-            return _create_link_target(root_fd, current, prefix, name, owner)
-        created = os.open(
-            name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=current
+            return _create_link_target(root_fd, parent_fd, prefix, name, owner)
+        fd = os.open(
+            name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent_fd
         )
-        os.fchown(created, *owner)
-        os.fchmod(created, _MODE)
-        return created
+        os.fchown(fd, *owner)
+        os.fchmod(fd, _MODE)
+        return fd
 
 
 def _create_link_target(
-    root_fd: int, current: int, prefix: str, name: str, owner: tuple[int, int]
+    root_fd: int, parent_fd: int, prefix: str, name: str, owner: tuple[int, int]
 ) -> int:
-    target = os.readlink(name, dir_fd=current)
+    target = os.readlink(name, dir_fd=parent_fd)
     if not target.startswith("/"):
         target = posixpath.join(posixpath.dirname(prefix), target)
     if posixpath.normpath(target) == prefix:

@@ -23,13 +23,13 @@ from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.freezer import set_frozen
 from engine.adapters.runtime.runtime_command import (
     find_binary,
+    get_runtime_name,
     global_arguments,
-    name_of,
     state_root,
 )
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.block_limits import cgroup_writes
-from engine.core.runtime.runtime_errors import exit_code_of, last_error
+from engine.core.runtime.runtime_errors import exit_code_for_error, parse_last_error
 from engine.settings import LiveSettings, RuntimeBinary
 from process.tasks import finish_in_thread
 
@@ -65,7 +65,7 @@ class Runc:
     async def start(self, runtime: RuntimeBinary, container_id: str) -> None:
         """Start the process of a created container. Errors: RuntimeFailed."""
         directory = self._directory(runtime, container_id)
-        if name_of(runtime) == "runc":
+        if get_runtime_name(runtime) == "runc":
             state = _read_state(directory)
             has_hooks = state is not None and state.has_hooks("poststart")
             if not has_hooks and await _read_exec_fifo(directory / "exec.fifo"):
@@ -77,7 +77,9 @@ class Runc:
         directory = self._directory(runtime, container_id)
         if not directory.exists():
             return
-        if name_of(runtime) == "runc" and await finish_in_thread(_delete_directly, directory):
+        if get_runtime_name(runtime) == "runc" and await finish_in_thread(
+            _delete_directly, directory
+        ):
             return
         await self._run(runtime, "delete", "--force", container_id)
 
@@ -118,7 +120,7 @@ class Runc:
         return await asyncio.to_thread(_list_ids, self._settings.current.exec_root / "runtime")
 
     async def _set_frozen(self, runtime: RuntimeBinary, container_id: str, *, frozen: bool) -> bool:
-        if name_of(runtime) != "runc":
+        if get_runtime_name(runtime) != "runc":
             return False
         state = _read_state(self._directory(runtime, container_id))
         if state is None:
@@ -143,16 +145,16 @@ class Runc:
             async with asyncio.timeout(_TIMEOUT_S):
                 _, error_output = await process.communicate()
         except TimeoutError as error:
-            raise Internal(f"{name_of(runtime)} {command[0]} timed out") from error
+            raise Internal(f"{get_runtime_name(runtime)} {command[0]} timed out") from error
         finally:
             if process.returncode is None:
                 with contextlib.suppress(ProcessLookupError):
                     process.send_signal(signal.SIGKILL)
                 await process.wait()
         if process.returncode:
-            message = last_error(error_output, error_output.decode(errors="replace").strip())
+            message = parse_last_error(error_output, error_output.decode(errors="replace").strip())
             raise RuntimeFailed(
-                f"OCI runtime {command[0]} failed: {message}: unknown", exit_code_of(message)
+                f"OCI runtime {command[0]} failed: {message}: unknown", exit_code_for_error(message)
             )
 
 
@@ -235,10 +237,14 @@ def _remove_cgroups(paths: Mapping[str, str]) -> bool:
 
 
 def _list_ids(root: Path) -> set[str]:
-    return {state.name for runtime in _children(root) for state in _children(runtime)}
+    return {
+        state.name
+        for runtime in _list_subdirectories(root)
+        for state in _list_subdirectories(runtime)
+    }
 
 
-def _children(directory: Path) -> list[Path]:
+def _list_subdirectories(directory: Path) -> list[Path]:
     try:
         return [entry for entry in directory.iterdir() if entry.is_dir()]
     except FileNotFoundError:

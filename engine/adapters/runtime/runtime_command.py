@@ -19,14 +19,14 @@ def find_binary(path: str) -> str:
     return str(Path(resolved).absolute())
 
 
-def name_of(runtime: RuntimeBinary) -> str:
+def get_runtime_name(runtime: RuntimeBinary) -> str:
     """Return the runtime's short name (runc)."""
     return Path(runtime.path).name
 
 
 def state_root(exec_root: Path, runtime: RuntimeBinary) -> Path:
-    """Return the directory with a runtime's state of all its containers."""
-    return exec_root / "runtime" / name_of(runtime)
+    """Return the runtime's `--root` directory, which holds the state of its containers."""
+    return exec_root / "runtime" / get_runtime_name(runtime)
 
 
 def global_arguments(exec_root: Path, runtime: RuntimeBinary, log: Path | None) -> list[str]:

@@ -42,6 +42,7 @@ class KernelStatsFiles:
     """Implements `StatsFiles`."""
 
     def __init__(self) -> None:
+        # Maps a container id to its pid and the paths of its counter files.
         self._paths_by_id: dict[str, tuple[int, dict[str, Path]]] = {}
 
     async def read(self, containers: Sequence[StatsTarget]) -> dict[str, Counters]:
@@ -52,15 +53,15 @@ class KernelStatsFiles:
         cpu_stat = _read_text("/proc/stat") or ""
         by_id = {}
         for target in containers:
-            counters = self._counters(target, cpu_stat)
+            counters = self._read_counters(target, cpu_stat)
             if counters is None:
                 self._paths_by_id.pop(target.container_id, None)
             else:
                 by_id[target.container_id] = counters
         return by_id
 
-    def _counters(self, target: StatsTarget, cpu_stat: str) -> Counters | None:
-        paths = self._paths(target)
+    def _read_counters(self, target: StatsTarget, cpu_stat: str) -> Counters | None:
+        paths = self._find_paths(target)
         net_dev = _read_text(f"/proc/{target.pid}/net/dev")
         if not paths or net_dev is None:
             return None
@@ -75,7 +76,7 @@ class KernelStatsFiles:
             cpu_stat=cpu_stat,
         )
 
-    def _paths(self, target: StatsTarget) -> dict[str, Path]:
+    def _find_paths(self, target: StatsTarget) -> dict[str, Path]:
         """Return the files by name, cached for the life of the process."""
         cached = self._paths_by_id.get(target.container_id)
         if cached is None or cached[0] != target.pid:
@@ -86,13 +87,13 @@ class KernelStatsFiles:
         return cached[1]
 
 
-def cgroup_files(membership: str, container_id: str) -> dict[str, Path]:
+def cgroup_files(proc_cgroup_text: str, container_id: str) -> dict[str, Path]:
     """Return the paths of counter files, from the text of /proc/PID/cgroup.
 
     If the process moved to a child of the container's cgroup, the container's cgroup is used.
     """
     cgroups: dict[str, str] = {}
-    for line in membership.splitlines():
+    for line in proc_cgroup_text.splitlines():
         _, controllers, path = line.split(":", 2)
         for controller in controllers.split(","):
             cgroups[controller] = _truncate_after_id(path, container_id)

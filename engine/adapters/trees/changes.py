@@ -8,6 +8,7 @@ Whiteouts are character devices 0/0; opaque directories have trusted.overlay.opa
 
 from __future__ import annotations
 
+import errno
 import os
 import stat
 
@@ -37,7 +38,7 @@ class ChangeScanner:
     def scan(self, upper: int, lowers: list[int], path: bytes = b"", depth: int = 0) -> bool:
         """Compare one directory; return whether entries were added or deleted in it."""
         if depth > _MAX_DEPTH:
-            raise OSError(40, "directories nest too deep", path[:200])
+            raise OSError(errno.ELOOP, "directories nest too deep", path[:200])
         has_new_entries = False
         entries = list_entries(upper)
         self._scanned += len(entries)
@@ -45,16 +46,16 @@ class ChangeScanner:
             raise SizeLimitExceeded
         for filename, info in entries:
             child_path = path + b"/" + os.fsencode(filename)
-            existing = _find_in_lowers(lowers, filename)
+            lower_info = _find_in_lowers(lowers, filename)
             if is_whiteout(info):
-                if existing is not None:
+                if lower_info is not None:
                     self._append(child_path, DELETED)
                     has_new_entries = True
             elif stat.S_ISDIR(info.st_mode):
                 has_new_entries |= self._scan_directory(
-                    upper, lowers, filename, child_path, existing, depth
+                    upper, lowers, filename, child_path, lower_info, depth
                 )
-            elif existing is not None:
+            elif lower_info is not None:
                 self._append(child_path, MODIFIED)
             elif not self._is_placeholder(child_path, info):
                 self._append(child_path, ADDED)
@@ -67,26 +68,26 @@ class ChangeScanner:
         lowers: list[int],
         filename: str,
         path: bytes,
-        existing: os.stat_result | None,
+        lower_info: os.stat_result | None,
         depth: int,
     ) -> bool:
-        opened = open_if_present(filename, DIRECTORY, upper)
-        if opened is None:
+        directory_fd = open_if_present(filename, DIRECTORY, upper)
+        if directory_fd is None:
             return False
         lower_children: list[int] = []
         try:
-            info = os.fstat(opened)
+            info = os.fstat(directory_fd)
             index = len(self.changes)
-            if not is_opaque(opened):
+            if not is_opaque(directory_fd):
                 lower_children = _open_in_lowers(lowers, filename)
-            elif existing is not None:
+            elif lower_info is not None:
                 self.opaque.add(path)
-            has_new_entries = self.scan(opened, lower_children, path, depth + 1)
+            has_new_entries = self.scan(directory_fd, lower_children, path, depth + 1)
             has_changed_descendants = len(self.changes) > index
-            if existing is not None:
-                is_modified = _differs(info, existing) or path in self.opaque
+            if lower_info is not None:
+                is_modified = _has_different_mode_or_owner(info, lower_info) or path in self.opaque
                 is_modified |= (
-                    info.st_mtime_ns != existing.st_mtime_ns
+                    info.st_mtime_ns != lower_info.st_mtime_ns
                     and not self._contains_placeholder(path)
                 )
                 if has_new_entries or is_modified:
@@ -99,7 +100,7 @@ class ChangeScanner:
             self._insert(index, path, ADDED)
             return True
         finally:
-            os.close(opened)
+            os.close(directory_fd)
             for descriptor in lower_children:
                 os.close(descriptor)
 
@@ -131,16 +132,16 @@ def pack_changes(packer: Packer, upper: int, scanner: ChangeScanner, path: bytes
                 path[1:] + (b"/" if path else b"") + b".wh." + os.fsencode(filename), info
             )
         elif stat.S_ISDIR(info.st_mode):
-            opened = open_if_present(filename, DIRECTORY, upper)
-            if opened is None:
+            directory_fd = open_if_present(filename, DIRECTORY, upper)
+            if directory_fd is None:
                 continue
             try:
-                packer.add_directory(opened, name + b"/")
+                packer.add_directory(directory_fd, name + b"/")
                 if child_path in scanner.opaque:
                     packer.add_whiteout(name + b"/.wh..wh..opq", info)
-                pack_changes(packer, opened, scanner, child_path)
+                pack_changes(packer, directory_fd, scanner, child_path)
             finally:
-                os.close(opened)
+                os.close(directory_fd)
         else:
             packer.add_leaf(upper, filename, name, info)
 
@@ -171,7 +172,7 @@ def _find_in_lowers(lowers: list[int], filename: str) -> os.stat_result | None:
 
 def _open_in_lowers(lowers: list[int], filename: str) -> list[int]:
     """Open a directory in all visible layers, top first."""
-    opened: list[int] = []
+    descriptors: list[int] = []
     for lower in lowers:
         try:
             info = os.stat(filename, dir_fd=lower, follow_symlinks=False)
@@ -182,15 +183,15 @@ def _open_in_lowers(lowers: list[int], filename: str) -> list[int]:
         )
         if directory is None:
             break
-        opened.append(directory)
+        descriptors.append(directory)
         if is_opaque(directory):
             break
-    return opened
+    return descriptors
 
 
-def _differs(first: os.stat_result, other: os.stat_result) -> bool:
+def _has_different_mode_or_owner(first: os.stat_result, second: os.stat_result) -> bool:
     return (first.st_mode, first.st_uid, first.st_gid) != (
-        other.st_mode,
-        other.st_uid,
-        other.st_gid,
+        second.st_mode,
+        second.st_uid,
+        second.st_gid,
     )

@@ -38,21 +38,21 @@ def extract(
         os.chdir(directory)
     except NotADirectoryError:
         raise tar.TarError("extraction point is not a directory") from None
-    target = applier.LayerApplier(source, over_lower=False, ids=ids)
+    layer_applier = applier.LayerApplier(source, over_lower=False, ids=ids)
     for entry in tar.entries(source):
         path = applier.clean_path(entry.name)
         if path == b".":
             continue
         if no_overwrite_dir_non_dir:
-            _check_kind(path, entry)
+            _check_overwrite(path, entry)
         if owner is not None:
             entry.uid, entry.gid = owner
-        target.create_entry(path, entry)
-    target.finish()
+        layer_applier.create_entry(path, entry)
+    layer_applier.finish()
     source.drain()
 
 
-def _check_kind(path: bytes, entry: TarEntry) -> None:
+def _check_overwrite(path: bytes, entry: TarEntry) -> None:
     try:
         is_directory = stat.S_ISDIR(os.lstat(path).st_mode)
     except OSError as error:

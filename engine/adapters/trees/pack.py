@@ -1,6 +1,6 @@
 """Write a directory tree as a tar, using directory descriptors and never following symlinks.
 
-Entries that vanish or change their type meanwhile are skipped: the container may be running.
+The container may be running, so entries that disappear or change type during the walk are skipped.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ class Packer:
         info = os.lstat(path)
         is_directory = stat.S_ISDIR(info.st_mode)
         parent_path, _, filename = path.rpartition("/")
-        opened = os.open(path if is_directory else parent_path or "/", _DIRECTORY_FOLLOW)
+        fd = os.open(path if is_directory else parent_path or "/", _DIRECTORY_FOLLOW)
         try:
             if is_directory:
-                self.add_tree(opened, name if name.endswith(b"/") else name + b"/")
+                self.add_tree(fd, name if name.endswith(b"/") else name + b"/")
             else:
-                self.add_leaf(opened, filename, name, info)
+                self.add_leaf(fd, filename, name, info)
         finally:
-            os.close(opened)
+            os.close(fd)
 
     def add_tree(self, directory: int, name: bytes, depth: int = 0) -> None:
         """Write a directory recursively; `name` ends with "/", or is "" to omit its own entry."""
@@ -67,8 +67,8 @@ class Packer:
 
     def add_directory(self, directory: int, name: bytes) -> None:
         """Write the entry of an open directory."""
-        member = self._member(name, tarwriter.DIRECTORY, os.fstat(directory))
-        member.xattrs = self._xattrs(directory)
+        member = self._create_member(name, tarwriter.DIRECTORY, os.fstat(directory))
+        member.xattrs = self._get_xattrs(directory)
         self._output.add(member)
 
     def add_leaf(self, parent: int, filename: str, name: bytes, info: os.stat_result) -> None:
@@ -77,11 +77,11 @@ class Packer:
         if kind == stat.S_IFSOCK:
             return
         if info.st_nlink > 1:
-            identity = (info.st_dev, info.st_ino)
-            first = self._links.setdefault(identity, name)
-            if first is not name:
-                member = self._member(name, tarwriter.HARD_LINK, info)
-                member.link = first
+            inode = (info.st_dev, info.st_ino)
+            first_name = self._links.setdefault(inode, name)
+            if first_name is not name:
+                member = self._create_member(name, tarwriter.HARD_LINK, info)
+                member.link = first_name
                 self._output.add(member)
                 return
         if kind == stat.S_IFREG:
@@ -91,47 +91,47 @@ class Packer:
 
     def add_whiteout(self, name: bytes, info: os.stat_result) -> None:
         """Write an empty file that marks an entry of a lower layer as deleted."""
-        member = self._member(name, tarwriter.REGULAR, info)
+        member = self._create_member(name, tarwriter.REGULAR, info)
         member.mode = 0
         self._output.add(member)
 
     def _add_file(self, parent: int, filename: str, name: bytes) -> None:
-        opened = open_if_present(filename, _READ, parent)
-        if opened is None:
+        fd = open_if_present(filename, _READ, parent)
+        if fd is None:
             return
         try:
-            info = os.fstat(opened)
+            info = os.fstat(fd)
             if stat.S_ISREG(info.st_mode):
-                member = self._member(name, tarwriter.REGULAR, info)
+                member = self._create_member(name, tarwriter.REGULAR, info)
                 member.size = info.st_size
-                member.xattrs = self._xattrs(opened)
-                self._output.add_file(member, opened)
+                member.xattrs = self._get_xattrs(fd)
+                self._output.add_file(member, fd)
         finally:
-            os.close(opened)
+            os.close(fd)
 
     def _add_special(self, parent: int, filename: str, name: bytes, info: os.stat_result) -> None:
         if stat.S_ISLNK(info.st_mode):
-            member = self._member(name, tarwriter.SYMLINK, info)
+            member = self._create_member(name, tarwriter.SYMLINK, info)
             try:
                 member.link = os.fsencode(os.readlink(filename, dir_fd=parent))
             except OSError:
                 return
         elif stat.S_ISFIFO(info.st_mode):
-            member = self._member(name, tarwriter.FIFO, info)
+            member = self._create_member(name, tarwriter.FIFO, info)
         else:
             is_char = stat.S_ISCHR(info.st_mode)
             kind = tarwriter.CHAR if is_char else tarwriter.BLOCK_DEVICE
-            member = self._member(name, kind, info)
+            member = self._create_member(name, kind, info)
             member.device = os.major(info.st_rdev), os.minor(info.st_rdev)
         self._output.add(member)
 
-    def _member(self, name: bytes, kind: bytes, info: os.stat_result) -> TarMember:
+    def _create_member(self, name: bytes, kind: bytes, info: os.stat_result) -> TarMember:
         member = TarMember(name, kind, info)
         if self._ids is not None:
             member.uid, member.gid = self._ids.to_container(member.uid, member.gid)
         return member
 
-    def _xattrs(self, descriptor: int) -> dict[str, bytes]:
+    def _get_xattrs(self, descriptor: int) -> dict[str, bytes]:
         xattrs = _read_xattrs(descriptor)
         if self._ids is not None and _CAPABILITY in xattrs:
             xattrs[_CAPABILITY] = capability_to_container(xattrs[_CAPABILITY], self._ids.root[0])

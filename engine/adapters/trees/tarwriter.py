@@ -17,7 +17,7 @@ _BLANK_CHECKSUM = b" " * 8
 _MAX_ID = 0o7777777
 _MAX_SIZE = 0o77777777777
 _NAME_BYTES = 100
-_BUFFER = 256 << 10
+_BUFFER_BYTES = 256 << 10
 
 
 class TarMember:
@@ -45,33 +45,33 @@ def encode_header(member: TarMember) -> bytes:
     records = b""
     name, link = member.name, member.link
     if len(name) > _NAME_BYTES:
-        records += _pax_record(b"path", name)
+        records += _encode_pax_record(b"path", name)
     if len(link) > _NAME_BYTES:
-        records += _pax_record(b"linkpath", link)
-    records += _overflow_records(member)
+        records += _encode_pax_record(b"linkpath", link)
+    records += _encode_overflow_records(member)
     for key, value in member.xattrs.items():
-        records += _pax_record(b"SCHILY.xattr." + os.fsencode(key), value)
-    packed = _pack(member, name, link)
+        records += _encode_pax_record(b"SCHILY.xattr." + os.fsencode(key), value)
+    header = _pack_header(member, name, link)
     if not records:
-        return packed
-    extension = _pack_extension(len(records))
-    return extension + records + bytes(-len(records) % BLOCK) + packed
+        return header
+    pax_header = _pack_pax_header(len(records))
+    return pax_header + records + bytes(-len(records) % BLOCK) + header
 
 
-def _overflow_records(member: TarMember) -> bytes:
+def _encode_overflow_records(member: TarMember) -> bytes:
     records = b""
     if member.uid > _MAX_ID:
-        records += _pax_record(b"uid", b"%d" % member.uid)
+        records += _encode_pax_record(b"uid", b"%d" % member.uid)
     if member.gid > _MAX_ID:
-        records += _pax_record(b"gid", b"%d" % member.gid)
+        records += _encode_pax_record(b"gid", b"%d" % member.gid)
     if member.size > _MAX_SIZE:
-        records += _pax_record(b"size", b"%d" % member.size)
+        records += _encode_pax_record(b"size", b"%d" % member.size)
     if not 0 <= member.mtime_s <= _MAX_SIZE:
-        records += _pax_record(b"mtime", b"%d" % member.mtime_s)
+        records += _encode_pax_record(b"mtime", b"%d" % member.mtime_s)
     return records
 
 
-def _pack(member: TarMember, name: bytes, link: bytes) -> bytes:
+def _pack_header(member: TarMember, name: bytes, link: bytes) -> bytes:
     major, minor = member.device
     return _with_checksum(
         _HEADER.pack(
@@ -94,7 +94,7 @@ def _pack(member: TarMember, name: bytes, link: bytes) -> bytes:
     )
 
 
-def _pack_extension(size: int) -> bytes:
+def _pack_pax_header(size: int) -> bytes:
     return _with_checksum(
         _HEADER.pack(
             b"PaxHeaders.0/more", b"%07o" % 0o644, b"%07o" % 0, b"%07o" % 0, b"%011o" % size,
@@ -104,15 +104,16 @@ def _pack_extension(size: int) -> bytes:
     )  # fmt: skip
 
 
-def _with_checksum(packed: bytes) -> bytes:
-    return packed[:148] + b"%06o\0 " % sum(packed) + packed[156:]
+def _with_checksum(header: bytes) -> bytes:
+    """Fill in the checksum field, which is bytes 148 to 155 of a header."""
+    return header[:148] + b"%06o\0 " % sum(header) + header[156:]
 
 
-def _pax_record(key: bytes, value: bytes) -> bytes:
+def _encode_pax_record(key: bytes, value: bytes) -> bytes:
     """Return a PAX record, which begins with its own length in decimal."""
-    bare = len(key) + len(value) + 3
-    length = bare + len(str(bare))
-    length = bare + len(str(length))
+    body_length = len(key) + len(value) + 3
+    length = body_length + len(str(body_length))
+    length = body_length + len(str(length))
     return b"%d %s=%s\n" % (length, key, value)
 
 
@@ -130,17 +131,17 @@ class TarOutput:
     def add(self, member: TarMember) -> None:
         """Write a member without content, or the header of one whose content follows."""
         self._buffer += encode_header(member)
-        if len(self._buffer) >= _BUFFER:
+        if len(self._buffer) >= _BUFFER_BYTES:
             self.flush()
 
     def add_file(self, member: TarMember, descriptor: int) -> None:
         """Write a member with the content of an open file: always `member.size` bytes.
 
-        If the file changes size meanwhile, its content is padded with zeros or truncated.
+        If the file changes size during the copy, its content is padded with zeros or truncated.
         """
         self.add(member)
         size = member.size
-        if size <= _BUFFER:
+        if size <= _BUFFER_BYTES:
             content = os.read(descriptor, size) if size else b""
             while len(content) < size and (more := os.read(descriptor, size - len(content))):
                 content += more
@@ -149,7 +150,7 @@ class TarOutput:
             self.flush()
             self._send(descriptor, size)
             self._buffer += bytes(-size % BLOCK)
-        if len(self._buffer) >= _BUFFER:
+        if len(self._buffer) >= _BUFFER_BYTES:
             self.flush()
 
     def finish(self) -> None:
@@ -193,7 +194,7 @@ class TarOutput:
 
 
 class MemoryOutput(TarOutput):
-    """Collects a small tar in memory; `SizeLimitExceeded` beyond the limit."""
+    """Builds a tar in memory, and raises `SizeLimitExceeded` if it exceeds `limit` bytes."""
 
     def __init__(self, limit: int) -> None:
         super().__init__(-1)

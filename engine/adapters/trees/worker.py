@@ -91,13 +91,13 @@ def _extract(ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd
     from engine.adapters.unpacking import source  # noqa: PLC0415 per operation
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
-    head = b""
+    head = b""  # the longest compression magic number (xz) has 6 bytes
     while len(head) < 6 and (more := os.read(0, source.CHUNK)):
         head += more
     source.load_decompressor(source.detect_compression(head), zstd)
     resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
     if ids.startswith(NAMESPACE_PREFIX):
-        _become_root_of(int(ids.removeprefix(NAMESPACE_PREFIX)))
+        _enter_user_namespace(int(ids.removeprefix(NAMESPACE_PREFIX)))
         ids = ""
     chroot_into(int(root))
     rest = iter((head,))
@@ -112,7 +112,7 @@ def _extract(ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd
     )
 
 
-def _become_root_of(namespace: int) -> None:
+def _enter_user_namespace(namespace: int) -> None:
     """Enter a user namespace, and drop all capabilities that its own root lacks."""
     from process import linux  # noqa: PLC0415 the other operations do not need ctypes
 
@@ -129,7 +129,7 @@ def _list_changes(placeholders: str, upper: str, *lowers: str) -> None:
     from engine.adapters.trees.changes import ChangeScanner  # noqa: PLC0415 per operation
 
     scanner = ChangeScanner(_parse_placeholders(placeholders))
-    scanner.scan(*_open_all(upper, lowers))
+    scanner.scan(*_open_layers_and_chroot(upper, lowers))
     text = b"".join(b"%d%s\0" % (kind, path) for path, kind in scanner.changes)
     view = memoryview(text)
     while view:
@@ -143,7 +143,7 @@ def _pack_layer(ids: str, placeholders: str, upper: str, *lowers: str) -> None:
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     scanner = changes.ChangeScanner(_parse_placeholders(placeholders))
-    upper_fd, lower_fds = _open_all(upper, lowers)
+    upper_fd, lower_fds = _open_layers_and_chroot(upper, lowers)
     scanner.scan(upper_fd, lower_fds)
     output = TarOutput(1)
     changes.pack_changes(Packer(output, IdMaps.from_text(ids)), upper_fd, scanner)
@@ -154,11 +154,11 @@ def _parse_placeholders(text: str) -> frozenset[bytes]:
     return frozenset(os.fsencode(text).split(b"\n"))
 
 
-def _open_all(upper: str, lowers: tuple[str, ...]) -> tuple[int, list[int]]:
+def _open_layers_and_chroot(upper: str, lowers: tuple[str, ...]) -> tuple[int, list[int]]:
     flags = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
-    opened = [os.open(path, flags) for path in (upper, *lowers)]
-    chroot_into(opened[0])
-    return opened[0], opened[1:]
+    descriptors = [os.open(path, flags) for path in (upper, *lowers)]
+    chroot_into(descriptors[0])
+    return descriptors[0], descriptors[1:]
 
 
 def chroot_into(root: int) -> None:

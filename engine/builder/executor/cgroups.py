@@ -10,7 +10,7 @@ from pathlib import Path
 import structlog
 
 from api.errors import Internal
-from engine.adapters.runtime.cgroup import MOUNT, hierarchies, is_unified
+from engine.adapters.runtime.cgroup import MOUNT, is_unified, list_hierarchies
 from engine.builder.executor.cgroup_limits import SWAP_FILES, CgroupLimits, render_limit_files
 from process.tasks import finish_in_thread
 
@@ -78,7 +78,7 @@ def _remove(marker: Path) -> None:
     if not marker.is_symlink():
         return
     try:
-        for hierarchy in hierarchies():
+        for hierarchy in list_hierarchies():
             for directory, _, _ in os.walk(hierarchy / marker.readlink(), topdown=False):
                 with suppress(FileNotFoundError):  # the runtime may still be cleaning up
                     os.rmdir(directory)

@@ -26,7 +26,7 @@ from engine.builder.plan.steps import RunCommand
 from engine.builder.snapshots.mount_points import MountStub
 from engine.containers.oci_spec import MountedRootfs, find_user
 from engine.containers.record import ContainerRecord
-from engine.containers.teardown import runtime_of
+from engine.containers.teardown import get_runtime
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.oci_mounts import SpecMount
 from engine.core.runtime.users import User
@@ -123,7 +123,7 @@ async def _run_container(
     request = RunRequest(
         container_id=container.id,
         bundle=bundle,
-        runtime=runtime_of(env.containers, container.runtime),
+        runtime=get_runtime(env.containers, container.runtime),
         files=render_etc_files(env.containers, container, sandbox),
     )
     try:

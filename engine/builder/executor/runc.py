@@ -21,12 +21,12 @@ from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.cgroup import MigrationWarmup
 from engine.adapters.runtime.runtime_command import (
     find_binary,
+    get_runtime_name,
     global_arguments,
-    name_of,
     state_root,
 )
 from engine.core.errors import RuntimeFailed
-from engine.core.runtime.runtime_errors import exit_code_of, last_error
+from engine.core.runtime.runtime_errors import exit_code_for_error, parse_last_error
 from engine.settings import LiveSettings, RuntimeBinary
 from process.tasks import run_to_completion
 
@@ -82,7 +82,7 @@ class ForegroundRunner:
                 pipe.close()
             os.close(process.pidfd)
         if code < 0:
-            raise Internal(f"{name_of(request.runtime)} was killed by signal {-code}")
+            raise Internal(f"{get_runtime_name(request.runtime)} was killed by signal {-code}")
         if code != 0:
             _raise_if_runtime_failed(request)
         return code
@@ -133,7 +133,9 @@ class ForegroundRunner:
         except OSError as error:
             for fd in read_ends:
                 os.close(fd)
-            raise Internal(f"cannot start {name_of(request.runtime)}: {error.strerror}") from error
+            raise Internal(
+                f"cannot start {get_runtime_name(request.runtime)}: {error.strerror}"
+            ) from error
         finally:
             for fd in write_ends:
                 os.close(fd)
@@ -235,6 +237,6 @@ def _raise_if_runtime_failed(request: RunRequest) -> None:
         runtime_log = (request.bundle / _LOG_FILE).read_bytes()
     except OSError:
         return
-    message = last_error(runtime_log, "")
+    message = parse_last_error(runtime_log, "")
     if b'"level":"error"' in runtime_log:
-        raise RuntimeFailed(message, exit_code_of(message))
+        raise RuntimeFailed(message, exit_code_for_error(message))

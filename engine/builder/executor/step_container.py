@@ -17,12 +17,12 @@ from api.types.networks import EndpointSettings
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import RunCommand
 from engine.containers.env import ContainersEnv
-from engine.containers.etc_files import resolv_conf_text
+from engine.containers.etc_files import render_resolv_conf
 from engine.containers.host_checks import check_host_config, default_cgroupns_mode
 from engine.containers.oci_spec import MountedRootfs, gather_spec_input
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import LifecycleState
-from engine.core.containers.etc_files import hosts_file
+from engine.core.containers.etc_files import build_hosts_file
 from engine.core.runtime.oci_mounts import SpecMount
 from engine.core.runtime.oci_spec import build_spec
 from engine.networks.sandbox import Sandbox
@@ -127,14 +127,14 @@ def render_etc_files(
     endpoints = sandbox.endpoints if sandbox else {}
     gateway = next((endpoint.Gateway for endpoint in endpoints.values() if endpoint.Gateway), "")
     return {
-        "hosts": hosts_file(
+        "hosts": build_hosts_file(
             container.config.Hostname,
             "",
             [_LOOPBACK],
             host_config.ExtraHosts or [],
             gateway or _LOOPBACK,
         ),
-        "resolv.conf": resolv_conf_text(env, container, endpoints),
+        "resolv.conf": render_resolv_conf(env, container, endpoints),
     }
 
 

@@ -15,7 +15,7 @@ from engine.core.containers.container_state import Status
 
 ContainerFilters = Mapping[str, Collection[str]]
 
-_ORDER_KEYS = frozenset({"before", "since"})
+_TIME_KEYS = frozenset({"before", "since"})
 _PORT_KEYS = frozenset({"expose", "publish"})
 _PRUNE_KEYS = frozenset({"until", "label", "label!"})
 _STATUSES = frozenset(Status)
@@ -55,7 +55,7 @@ class ResolvedFilters:
 
 def check_list_filters(filters: ContainerFilters) -> None:
     """Validate the filters of GET /containers/json. Errors: InvalidFilter, InvalidArgument."""
-    _check_keys(filters, _ORDER_KEYS | _PORT_KEYS | _PREDICATES.keys())
+    _check_keys(filters, _TIME_KEYS | _PORT_KEYS | _PREDICATES.keys())
     for value in filters.get("status", ()):
         if value not in _STATUSES:
             raise InvalidArgument(
@@ -123,7 +123,7 @@ def _matches_id(container_id: str, values: Collection[str]) -> bool:
 
 
 def _has_prefix(ids: Collection[str], prefixes: Collection[str]) -> bool:
-    return any(prefix and full.startswith(prefix) for full in ids for prefix in prefixes)
+    return any(prefix and full_id.startswith(prefix) for full_id in ids for prefix in prefixes)
 
 
 def _parse_is_task(values: Collection[str]) -> bool | None:
@@ -151,8 +151,12 @@ def _has_port(ports: Collection[str], filters: Collection[str]) -> bool:
     ranges = [_parse_port_range(text) for text in filters]
     for port in ports:
         number, _, protocol = port.partition("/")
-        for low, high, kind in ranges:
-            if kind == (protocol or "tcp") and number.isdecimal() and low <= int(number) <= high:
+        for low, high, filter_protocol in ranges:
+            if (
+                filter_protocol == (protocol or "tcp")
+                and number.isdecimal()
+                and low <= int(number) <= high
+            ):
                 return True
     return False
 

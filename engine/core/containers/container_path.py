@@ -1,4 +1,4 @@
-"""Container paths under the rules of `docker cp`, and the API's path stat header."""
+"""Normalize the container paths of `docker cp`, and encode X-Docker-Container-Path-Stat."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def base_name(path: str) -> str:
     return path.rstrip("/").rpartition("/")[2] or "/"
 
 
-def go_mode(mode: int) -> int:
+def to_go_file_mode(mode: int) -> int:
     """Return st_mode as Go's os.FileMode, which the API uses."""
     bits = mode & 0o777 | _KINDS.get(stat.S_IFMT(mode), 0)
     for posix_bit, go_bit in _SPECIAL:
@@ -102,7 +102,7 @@ def go_mode(mode: int) -> int:
     return bits
 
 
-def stat_header(name: str, size: int, mode: int, mtime_ns: int, link_target: str) -> str:
+def encode_stat_header(name: str, size: int, mode: int, mtime_ns: int, link_target: str) -> str:
     """Return the header's value: base64 of JSON. `mode` is st_mode."""
-    path_stat = PathStat(name, size, go_mode(mode), f"{format_utc(mtime_ns)}Z", link_target)
+    path_stat = PathStat(name, size, to_go_file_mode(mode), f"{format_utc(mtime_ns)}Z", link_target)
     return base64.b64encode(msgspec.json.encode(path_stat)).decode()

@@ -70,7 +70,7 @@ class LifecycleState(Struct, frozen=True, kw_only=True):
 
     @property
     def has_process(self) -> bool:
-        """Return whether a process exists now, paused or not."""
+        """Whether the container has a process, which may be paused."""
         return self.status in {Status.RUNNING, Status.PAUSED}
 
 

@@ -12,6 +12,7 @@ from engine.core.containers.signals import parse_signal
 from engine.core.logs.log_options import check_log_config
 
 _MAX_HOSTNAME_BYTES = 64  # sethostname(2)
+_MIN_HEALTH_DURATION_NS = 1_000_000
 # Bounded because every entry is parsed on the event loop.
 _MOUNT_LIMIT = 2000
 _EXTRA_HOST_LIMIT = 10_000
@@ -115,14 +116,14 @@ def _check_hostname(config: ContainerConfig) -> None:
 
 
 def _check_health(config: ContainerConfig) -> None:
-    check = config.Healthcheck
-    if not check:
+    healthcheck = config.Healthcheck
+    if not healthcheck:
         return
     for name in ("Interval", "Timeout", "StartPeriod", "StartInterval"):
-        value = getattr(check, name) or 0
-        if value and value < 1_000_000:
+        value = getattr(healthcheck, name) or 0
+        if value and value < _MIN_HEALTH_DURATION_NS:
             raise InvalidArgument(f"{name} in Healthcheck cannot be less than 1ms")
-    if (check.Retries or 0) < 0:
+    if (healthcheck.Retries or 0) < 0:
         raise InvalidArgument("Retries in Healthcheck cannot be negative")
 
 

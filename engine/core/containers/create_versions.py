@@ -51,7 +51,7 @@ def upgrade_request(
     if version < _CONSOLE_SIZE_SINCE:
         host = replace(host, ConsoleSize=HostConfig().ConsoleSize)
     if version < _STRICT_MOUNTS_SINCE and host.Mounts:
-        host = replace(host, Mounts=[_without_foreign_options(mount) for mount in host.Mounts])
+        host = replace(host, Mounts=[_without_mismatched_options(mount) for mount in host.Mounts])
     for mount in host.Mounts or []:
         _check_mount(mount, version)
     host, binding_warnings = _fill_empty_bindings(host, version)
@@ -120,7 +120,7 @@ def _is_volume_without_driver(mount: Mount) -> bool:
     return mount.Type == "volume" and not (driver and driver.Name)
 
 
-def _without_foreign_options(mount: Mount) -> Mount:
+def _without_mismatched_options(mount: Mount) -> Mount:
     """Drop the options of other mount types, which older API versions ignored."""
     return replace(
         mount,

@@ -9,7 +9,7 @@ from api.errors import InvalidArgument
 
 DEFAULT_DETACH_KEYS = "ctrl-p,ctrl-q"
 
-_CONTROL = {f"ctrl-{chr(code + 96)}": code for code in range(1, 27)} | {
+_CONTROL = {f"ctrl-{chr(ord('a') + code - 1)}": code for code in range(1, 27)} | {
     "ctrl-@": 0,
     "ctrl-[": 27,
     "ctrl-\\": 28,
@@ -59,8 +59,8 @@ class DetachFilter:
 
     def finish(self) -> bytes:
         """Return the buffered input; call this at EOF."""
-        held, self._pending = self._pending, b""
-        return held
+        pending, self._pending = self._pending, b""
+        return pending
 
     def _partial_match_length(self, data: bytes) -> int:
         for length in range(min(len(self._sequence) - 1, len(data)), 0, -1):

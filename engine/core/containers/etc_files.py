@@ -22,7 +22,7 @@ _LOOPBACK_HOSTS = (
 )
 
 
-def hosts_file(
+def build_hosts_file(
     hostname: str,
     domainname: str,
     addresses: Iterable[str],
@@ -42,19 +42,19 @@ def hosts_file(
         if not address:
             raise InvalidArgument("unable to derive the IP value for host-gateway")
         lines.append(f"{address}\t{name}")
-    names = _own_names(hostname, domainname)
+    names = _format_host_names(hostname, domainname)
     lines += [f"{address}\t{names}" for address in addresses if address]
     return "\n".join(lines) + "\n"
 
 
 def with_addresses(text: str, hostname: str, domainname: str, addresses: Iterable[str]) -> str:
     """Append a line with the container's names to a hosts file for each of `addresses`."""
-    names = _own_names(hostname, domainname)
+    names = _format_host_names(hostname, domainname)
     existing = text if not text or text.endswith("\n") else f"{text}\n"
     return existing + "".join(f"{address}\t{names}\n" for address in addresses if address)
 
 
-def _own_names(hostname: str, domainname: str) -> str:
+def _format_host_names(hostname: str, domainname: str) -> str:
     """Return the FQDN, the hostname and its first label, without duplicates."""
     full = f"{hostname}.{domainname}" if domainname else hostname
     return " ".join(dict.fromkeys([full, hostname, hostname.partition(".")[0]]))
@@ -109,7 +109,7 @@ def uses_only_systemd_stub(host_text: str) -> bool:
     return servers == [_SYSTEMD_STUB]
 
 
-def resolv_conf(
+def build_resolv_conf(
     host_text: str,
     dns: Sequence[str] = (),
     search: Sequence[str] = (),

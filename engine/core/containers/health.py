@@ -60,10 +60,10 @@ class HealthState(Struct, frozen=True, kw_only=True):
     results: list[ProbeResult] = []
 
 
-def probe_of(config: ContainerConfig) -> Probe | None:
+def build_probe(config: ContainerConfig) -> Probe | None:
     """Return a container's probe; None if the test is missing, `NONE` or of an unknown type."""
     check = config.Healthcheck
-    command = _command(check.Test or [], config.Shell or _SHELL) if check else []
+    command = _parse_test_command(check.Test or [], config.Shell or _SHELL) if check else []
     if not check or not command:
         return None
     return Probe(
@@ -76,7 +76,7 @@ def probe_of(config: ContainerConfig) -> Probe | None:
     )
 
 
-def _command(test: Sequence[str], shell: Sequence[str]) -> list[str]:
+def _parse_test_command(test: Sequence[str], shell: Sequence[str]) -> list[str]:
     match test:
         case ["CMD", *args]:
             return list(args)
@@ -86,7 +86,7 @@ def _command(test: Sequence[str], shell: Sequence[str]) -> list[str]:
             return []
 
 
-def delay_ns(state: HealthState, probe: Probe, uptime_ns: int) -> int:
+def next_probe_delay_ns(state: HealthState, probe: Probe, uptime_ns: int) -> int:
     """Return the time until the next probe of a container that has run for `uptime_ns`."""
     if state.status is HealthStatus.STARTING and uptime_ns < probe.start_period_ns:
         return probe.start_interval_ns

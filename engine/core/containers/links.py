@@ -1,6 +1,6 @@
 """Legacy `--link` on the default bridge: parse links, and build their environment variables.
 
-A link also has a name, which consists of its owner and its alias: `web/db`.
+The owner of a link is the container that declares it. A link's name is `owner/alias`: `web/db`.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ def parse_link(text: str) -> tuple[str, str]:
     return target, alias.rpartition("/")[2] or target
 
 
-def links_of(host_config: HostConfig) -> list[tuple[str, str]]:
-    """Return (container, alias) of each link; only the default bridge has any."""
+def parse_links(host_config: HostConfig) -> list[tuple[str, str]]:
+    """Return (target container, alias) of each link; [] unless on the default bridge."""
     if host_config.NetworkMode not in _DEFAULT_BRIDGE:
         return []
     return [parse_link(text) for text in host_config.Links or []]
@@ -44,7 +44,7 @@ def with_renamed_target(host_config: HostConfig, old: str, new: str) -> list[str
     return [f"{new}:{alias}" if target == old else text for text, target, alias in pairs]
 
 
-def link_environment(
+def build_link_environment(
     owner: str, alias: str, address: str, ports: Iterable[str], variables: Sequence[str]
 ) -> list[str]:
     """Return the environment variables that describe a linked container.

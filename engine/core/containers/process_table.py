@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from api.errors import Internal, InvalidArgument
 
-PLAIN_TITLES = ("UID", "PID", "PPID", "C", "STIME", "TTY", "TIME", "CMD")
+DEFAULT_TITLES = ("UID", "PID", "PPID", "C", "STIME", "TTY", "TIME", "CMD")
 
 
 class ProcessTable(Struct, frozen=True):

@@ -51,7 +51,10 @@ def should_restart(
 def should_restart_at_boot(
     policy: RestartPolicy, *, exit_code: int, failures: int, stop_requested: bool
 ) -> bool:
-    """Return whether to start an exited container at daemon startup; `always` ignores a stop."""
+    """Return whether to start an exited container at daemon startup.
+
+    The policy `always` starts it even if the user had stopped it.
+    """
     stays_stopped = stop_requested and policy.Name != "always"
     return should_restart(
         policy, exit_code=exit_code, failures=failures, stop_requested=stays_stopped

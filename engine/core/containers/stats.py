@@ -23,7 +23,7 @@ from api.types.stats import (
 
 _TICK_NS = 10_000_000
 _US_NS = 1000
-# user nice system idle iowait irq softirq
+# The columns of /proc/stat that add up to total CPU time: user nice system idle iowait irq softirq.
 _CPU_FIELDS = 7
 _NO_LIMIT = (1 << 64) - 1
 
@@ -50,9 +50,9 @@ def parse_sample(
 ) -> Sample:
     """Return a sample from the texts of the kernel's files; missing values count as 0."""
     parse_cpu, parse_memory, parse_blkio = (
-        (_cpu_v2, _memory_v2, _blkio_v2) if version == 2 else _V1_PARSERS
+        (_parse_cpu_v2, _parse_memory_v2, _parse_blkio_v2) if version == 2 else _V1_PARSERS
     )
-    system_ns, online_cpus = _host_cpu(cpu_stat)
+    system_ns, online_cpus = _parse_host_cpu(cpu_stat)
     usage, throttled = parse_cpu(files)
     return Sample(
         read_ns=read_ns,
@@ -63,7 +63,7 @@ def parse_sample(
             throttling_data=throttled,
         ),
         memory=parse_memory(files, host_memory_bytes),
-        pids=_pids(files, version),
+        pids=_parse_pids(files, version),
         blkio=parse_blkio(files),
         networks=parse_net_dev(net_dev),
     )
@@ -91,14 +91,14 @@ def parse_net_dev(text: str) -> dict[str, NetworkStats]:
     return networks
 
 
-def _host_cpu(text: str) -> tuple[int, int]:
+def _parse_host_cpu(text: str) -> tuple[int, int]:
     """Return (total CPU time in nanoseconds, number of online CPUs) from /proc/stat."""
     lines = [line.split() for line in text.splitlines() if line.startswith("cpu")]
     total = sum(int(item) for item in lines[0][1 : _CPU_FIELDS + 1]) * _TICK_NS if lines else 0
     return total, len(lines) - 1
 
 
-def _pids(files: Mapping[str, str], version: int) -> PidsStats:
+def _parse_pids(files: Mapping[str, str], version: int) -> PidsStats:
     """Return the PID count and limit; "max" is omitted under cgroup v1, and is 2^64-1 under v2."""
     limit = files.get("pids.max", "max").strip()
     no_limit = _NO_LIMIT if version == 2 else UNSET
@@ -107,7 +107,7 @@ def _pids(files: Mapping[str, str], version: int) -> PidsStats:
     )
 
 
-def _cpu_v1(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
+def _parse_cpu_v1(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
     ticks, quota = (
         parse_flat_keyed(files.get("cpuacct.stat", "")),
         parse_flat_keyed(files.get("cpu.stat", "")),
@@ -125,7 +125,7 @@ def _cpu_v1(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
     )
 
 
-def _cpu_v2(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
+def _parse_cpu_v2(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
     stat = parse_flat_keyed(files.get("cpu.stat", ""))
     usage = CpuUsage(
         total_usage=stat.get("usage_usec", 0) * _US_NS,
@@ -139,7 +139,7 @@ def _cpu_v2(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
     )
 
 
-def _memory_v1(files: Mapping[str, str], host_memory_bytes: int) -> MemoryStats:
+def _parse_memory_v1(files: Mapping[str, str], host_memory_bytes: int) -> MemoryStats:
     return MemoryStats(
         usage=_read_int(files, "memory.usage_in_bytes"),
         max_usage=_read_int(files, "memory.max_usage_in_bytes"),
@@ -151,7 +151,7 @@ def _memory_v1(files: Mapping[str, str], host_memory_bytes: int) -> MemoryStats:
     )
 
 
-def _memory_v2(files: Mapping[str, str], host_memory_bytes: int) -> MemoryStats:
+def _parse_memory_v2(files: Mapping[str, str], host_memory_bytes: int) -> MemoryStats:
     limit = files.get("memory.max", "max").strip()
     return MemoryStats(
         usage=_read_int(files, "memory.current"),
@@ -161,12 +161,14 @@ def _memory_v2(files: Mapping[str, str], host_memory_bytes: int) -> MemoryStats:
     )
 
 
-def _blkio_v1(files: Mapping[str, str]) -> BlkioStats:
+def _parse_blkio_v1(files: Mapping[str, str]) -> BlkioStats:
     return BlkioStats(
-        io_service_bytes_recursive=_entries_v1(
+        io_service_bytes_recursive=_parse_blkio_entries_v1(
             files.get("blkio.throttle.io_service_bytes_recursive", "")
         ),
-        io_serviced_recursive=_entries_v1(files.get("blkio.throttle.io_serviced_recursive", "")),
+        io_serviced_recursive=_parse_blkio_entries_v1(
+            files.get("blkio.throttle.io_serviced_recursive", "")
+        ),
         io_queue_recursive=[],
         io_service_time_recursive=[],
         io_wait_time_recursive=[],
@@ -176,7 +178,7 @@ def _blkio_v1(files: Mapping[str, str]) -> BlkioStats:
     )
 
 
-def _entries_v1(text: str) -> list[BlkioStatEntry]:
+def _parse_blkio_entries_v1(text: str) -> list[BlkioStatEntry]:
     """Parse rows such as "8:0 Read 4096", skipping the final "Total" line."""
     rows = (line.split() for line in text.splitlines())
     return [
@@ -185,7 +187,7 @@ def _entries_v1(text: str) -> list[BlkioStatEntry]:
     ]
 
 
-def _blkio_v2(files: Mapping[str, str]) -> BlkioStats:
+def _parse_blkio_v2(files: Mapping[str, str]) -> BlkioStats:
     """Parse the rows of io.stat, such as "8:0 rbytes=4096 wbytes=0 …"."""
     entries = []
     for line in files.get("io.stat", "").splitlines():
@@ -221,4 +223,4 @@ def _read_int(files: Mapping[str, str], name: str) -> int:
     return int(text) if text.isdecimal() else 0
 
 
-_V1_PARSERS = (_cpu_v1, _memory_v1, _blkio_v1)
+_V1_PARSERS = (_parse_cpu_v1, _parse_memory_v1, _parse_blkio_v1)

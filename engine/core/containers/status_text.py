@@ -13,14 +13,14 @@ def status_text(  # noqa: PLR0911  (one return per case)
     """Return the STATUS column; `health` is "" for a container without a health check."""
     match state.status:
         case Status.RUNNING:
-            up = f"Up {duration_text(now_ns - state.started_ns)}"
+            up = f"Up {format_human_duration(now_ns - state.started_ns)}"
             if health in {"", "none"}:
                 return up
             return f"{up} (health: starting)" if health == "starting" else f"{up} ({health})"
         case Status.PAUSED:
-            return f"Up {duration_text(now_ns - state.started_ns)} (Paused)"
+            return f"Up {format_human_duration(now_ns - state.started_ns)} (Paused)"
         case Status.RESTARTING:
-            ago = duration_text(now_ns - state.finished_ns)
+            ago = format_human_duration(now_ns - state.finished_ns)
             return f"Restarting ({state.exit_code}) {ago} ago"
         case Status.REMOVING:
             return "Removal In Progress"
@@ -29,11 +29,11 @@ def status_text(  # noqa: PLR0911  (one return per case)
         case Status.CREATED:
             return "Created"
         case Status.EXITED:
-            ago = duration_text(now_ns - state.finished_ns)
+            ago = format_human_duration(now_ns - state.finished_ns)
             return f"Exited ({state.exit_code}) {ago} ago"
 
 
-def duration_text(duration_ns: int) -> str:  # noqa: PLR0911  (one return per case)
+def format_human_duration(duration_ns: int) -> str:  # noqa: PLR0911  (one return per case)
     """Return a duration in one unit, like "5 minutes"."""
     seconds = max(duration_ns, 0) // _SECOND_NS
     if seconds < 1:
@@ -43,7 +43,7 @@ def duration_text(duration_ns: int) -> str:  # noqa: PLR0911  (one return per ca
     minutes = seconds // 60
     if minutes < 60:
         return "About a minute" if minutes == 1 else f"{minutes} minutes"
-    hours = (seconds + 1800) // 3600
+    hours = (seconds + 1800) // 3600  # rounded to the nearest hour, as in Docker
     if hours < 48:
         return "About an hour" if hours == 1 else f"{hours} hours"
     days = hours // 24

@@ -51,14 +51,14 @@ def without_ignored_fields(
     return request
 
 
-def apply_update(host: HostConfig, request: ContainerUpdateRequest) -> HostConfig:
+def apply_update(host_config: HostConfig, request: ContainerUpdateRequest) -> HostConfig:
     """Return the host configuration after an update, with the same checks as at creation.
 
     Errors:  Conflict if the change contradicts current limits, InvalidArgument if it contradicts
              itself.
     """
-    _check_cpu(host, request)
-    _check_memory(host, request)
+    _check_cpu(host_config, request)
+    _check_memory(host_config, request)
     changes = {name: value for name in _SCALAR_FIELDS if (value := getattr(request, name))}
     for name in _DEVICE_FIELDS:
         if (devices := getattr(request, name)) is not None:
@@ -69,16 +69,16 @@ def apply_update(host: HostConfig, request: ContainerUpdateRequest) -> HostConfi
         # NanoCpus is converted to a period and a quota, which must not appear as user settings.
         changes |= {"CpuPeriod": 0, "CpuQuota": 0}
     if request.RestartPolicy.Name:
-        if host.AutoRemove and request.RestartPolicy.Name != "no":
+        if host_config.AutoRemove and request.RestartPolicy.Name != "no":
             raise Conflict(
                 "Restart policy cannot be updated because AutoRemove is enabled for the container"
             )
         changes["RestartPolicy"] = request.RestartPolicy
-    return replace(host, **changes)
+    return replace(host_config, **changes)
 
 
-def _check_cpu(host: HostConfig, request: ContainerUpdateRequest) -> None:
-    if host.NanoCpus and not request.NanoCpus:
+def _check_cpu(host_config: HostConfig, request: ContainerUpdateRequest) -> None:
+    if host_config.NanoCpus and not request.NanoCpus:
         for name, value in (("Period", request.CpuPeriod), ("Quota", request.CpuQuota)):
             if value:
                 raise Conflict(
@@ -86,7 +86,7 @@ def _check_cpu(host: HostConfig, request: ContainerUpdateRequest) -> None:
                     "as NanoCPUs has already been set."
                 )
     if request.NanoCpus:
-        for name, value in (("Period", host.CpuPeriod), ("Quota", host.CpuQuota)):
+        for name, value in (("Period", host_config.CpuPeriod), ("Quota", host_config.CpuQuota)):
             if value:
                 raise Conflict(
                     "Conflicting options: Nano CPUs cannot be updated "
@@ -99,8 +99,8 @@ def _check_cpu(host: HostConfig, request: ContainerUpdateRequest) -> None:
             )
 
 
-def _check_memory(host: HostConfig, request: ContainerUpdateRequest) -> None:
-    if request.Memory and not request.MemorySwap and 0 < host.MemorySwap < request.Memory:
+def _check_memory(host_config: HostConfig, request: ContainerUpdateRequest) -> None:
+    if request.Memory and not request.MemorySwap and 0 < host_config.MemorySwap < request.Memory:
         raise Conflict(
             "Memory limit should be smaller than already set memoryswap limit, "
             "update the memoryswap at the same time"

@@ -24,7 +24,7 @@ OPTIONS = _RECONNECT_OPTIONS | {
     "gelf-address", "gelf-compression-type", "gelf-compression-level",
 }  # fmt: skip
 
-_LEVELS = {b"stdout": 6, b"stderr": 3}
+_LEVELS = {b"stdout": 6, b"stderr": 3}  # the syslog severities info and error
 _COMPRESSORS: Mapping[str, Callable[[bytes, int], bytes]] = {
     "gzip": lambda data, level: gzip.compress(data, level, mtime=0),
     "zlib": zlib.compress,

@@ -1,6 +1,6 @@
-"""Reassemble the monitor's records into lines for remote log drivers.
+"""Reassemble the log records that conmon writes into lines, for remote log drivers.
 
-The monitor splits a line wherever its buffer ends. The parts are joined up to 16 KiB; a longer line
+conmon splits a line wherever its buffer ends. The parts are joined up to 16 KiB; a longer line
 is sent as numbered partial messages, as in Docker. `log_renderer` describes the record format.
 """
 
@@ -12,6 +12,7 @@ from msgspec import Struct
 
 MAX_LINE_BYTES = 16 << 10
 
+# Byte positions in a record: `2024-01-01T00:00:00.000000000+00:00 stdout F text`.
 _TIMESTAMP = slice(0, 35)
 _STREAM = slice(36, 42)
 _KIND = slice(42, 45)

@@ -12,7 +12,7 @@ from api.name_patterns import compile_re2
 PATTERN_LIMIT = 4096
 
 
-def log_details(
+def format_log_details(
     options: Mapping[str, str],
     labels: Mapping[str, str],
     variables: Sequence[str],

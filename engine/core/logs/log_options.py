@@ -64,20 +64,20 @@ def check_log_config(config: LogConfig) -> None:
         raise InvalidArgument(
             f'error looking up logging plugin {driver}: plugin "{driver}" not found'
         )
-    _check_delivery(options)
+    _check_mode(options)
     for key in options:
         if key not in _OPTIONS[driver]:
             raise InvalidArgument(_unknown_option_message(key, driver))
     if driver in REMOTE_DRIVERS:
         REMOTE_DRIVERS[driver].check(options)
         is_readable(config)  # validates `cache-disabled`
-    rotation_of(config)
+    parse_rotation(config)
     for key in ("labels-regex", "env-regex"):
         _check_pattern(options.get(key, ""))
     check_tag(options.get("tag", ""))
 
 
-def rotation_of(config: LogConfig) -> Rotation | None:
+def parse_rotation(config: LogConfig) -> Rotation | None:
     """Return a log's rotation limits; None if it is unbounded or not stored.
 
     Errors:  InvalidLogOption.
@@ -85,11 +85,11 @@ def rotation_of(config: LogConfig) -> Rotation | None:
     options = config.Config or {}
     match config.Type:
         case "json-file":
-            return _json_file_rotation(options)
+            return _parse_json_file_rotation(options)
         case "local":
-            return _local_rotation(options)
+            return _parse_local_rotation(options)
         case driver if driver in REMOTE_DRIVERS:
-            return _local_rotation(
+            return _parse_local_rotation(
                 {key.removeprefix("cache-"): value for key, value in options.items()}
             )
         case _:
@@ -107,7 +107,7 @@ def is_readable(config: LogConfig) -> bool:
     return not is_disabled
 
 
-def _json_file_rotation(options: Mapping[str, str]) -> Rotation | None:
+def _parse_json_file_rotation(options: Mapping[str, str]) -> Rotation | None:
     text = options.get("max-size", "")
     max_bytes = 0
     if text:
@@ -125,7 +125,7 @@ def _json_file_rotation(options: Mapping[str, str]) -> Rotation | None:
     return Rotation(max_bytes, max_files, compress) if max_bytes else None
 
 
-def _local_rotation(options: Mapping[str, str]) -> Rotation | None:
+def _parse_local_rotation(options: Mapping[str, str]) -> Rotation | None:
     max_bytes = _LOCAL_MAX_BYTES
     if text := options.get("max-size", ""):
         try:
@@ -154,19 +154,21 @@ def parse_decimal_size(text: str) -> int:
     return value
 
 
-def _check_delivery(options: Mapping[str, str]) -> None:
+def _check_mode(options: Mapping[str, str]) -> None:
     mode = options.get("mode", "")
     if mode not in {"", "blocking", "non-blocking"}:
         raise InvalidArgument(f"logger: logging mode not supported: {mode}")
-    buffer = options.get("max-buffer-size")
-    if buffer is None:
+    buffer_size = options.get("max-buffer-size")
+    if buffer_size is None:
         return
     if mode != "non-blocking":
         raise InvalidArgument(
             "logger: max-buffer-size option is only supported with 'mode=non-blocking'"
         )
-    if parse_size(buffer) is None:
-        raise InvalidArgument(f"error parsing option max-buffer-size: invalid size: '{buffer}'")
+    if parse_size(buffer_size) is None:
+        raise InvalidArgument(
+            f"error parsing option max-buffer-size: invalid size: '{buffer_size}'"
+        )
 
 
 def _check_pattern(pattern: str) -> None:

@@ -54,7 +54,7 @@ class LogQuery(Struct, frozen=True, kw_only=True):
     skip: int = 0
 
 
-class _Headers(dict[int, bytes]):
+class _FrameHeaderCache(dict[int, bytes]):
     """A cache of stream frame headers, keyed by the record's length without its newline."""
 
     def __init__(self, stream: Stream, prefix_bytes: int = 0) -> None:
@@ -90,11 +90,12 @@ class LogRenderer:
         self._skip = query.skip
         self._last_timestamp = b""
         self._last_timestamp_count = 0
-        self._carry = b""
+        self._carry = b""  # the incomplete record at the end of the last block
+        # For each stream, whether its last record was a partial line.
         self._midline = {Stream.STDOUT: False, Stream.STDERR: False}
-        self._headers = {kind: _Headers(stream) for kind, stream in _FULL.items()}
+        self._headers = {kind: _FrameHeaderCache(stream) for kind, stream in _FULL.items()}
         self._timestamped_headers = {
-            _UTC + b" " + kind: _Headers(stream, TIMESTAMP_BYTES + len(_TIMESTAMP_END))
+            _UTC + b" " + kind: _FrameHeaderCache(stream, TIMESTAMP_BYTES + len(_TIMESTAMP_END))
             for kind, stream in _FULL.items()
         }
         self._joiner = PartialLineJoiner() if query.details and not query.raw else None
@@ -226,7 +227,7 @@ class LogRenderer:
                 continue
             text = record[PREFIX_BYTES:] + b"\n" if is_full else record[PREFIX_BYTES:]
             if not midline:
-                text = self._prefix(record) + text
+                text = self._build_prefix(record) + text
             if not self._query.raw:
                 parts.append(HEADER.pack(stream, len(text)))
             parts.append(text)
@@ -250,7 +251,7 @@ class LogRenderer:
             return False
         return timestamp >= self._since
 
-    def _prefix(self, record: bytes) -> bytes:
+    def _build_prefix(self, record: bytes) -> bytes:
         if self._query.timestamps:
             return record_timestamp(record) + _TIMESTAMP_END + self._query.details
         return self._query.details

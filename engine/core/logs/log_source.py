@@ -14,7 +14,7 @@ class LogSource:
     """The metadata of the container that wrote a line.
 
     `tag` is the expanded `tag` option; `extra` holds the labels and variables that the log options
-    select. `host` is the hostname, and `pid` is the daemon's.
+    select. `host` is the node's hostname, and `pid` is the daemon's process id.
     """
 
     container_id: str

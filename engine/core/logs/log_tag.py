@@ -1,4 +1,4 @@
-"""The log option `tag`: a Go template over a container's names, labels and command.
+"""Expand `--log-opt tag`, a Go text/template over a container's names, labels and command.
 
 Source:  Docker's "Customize log driver output"; the fields and methods of its `logger.Info`.
 """

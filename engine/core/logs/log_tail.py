@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterator
 from engine.core.logs.log_renderer import PREFIX_BYTES
 
 BLOCK_BYTES = 1 << 18
-_FLAG_OFFSET = PREFIX_BYTES - 2
+_FLAG_OFFSET = PREFIX_BYTES - 2  # the position of a record's F (full) or P (partial) flag
 
 
-def tail_offset(
+def find_tail_offset(
     read_at: Callable[[int, int], bytes], size_bytes: int, lines: int, *, is_continued: bool = False
 ) -> tuple[int, int]:
     """Return (offset of the first of the last `lines` lines, number of lines found).
@@ -23,7 +23,7 @@ def tail_offset(
         return size_bytes, 0
     count = 0
     tail_start = size_bytes
-    for offset, is_partial in _records_backwards(read_at, size_bytes):
+    for offset, is_partial in _iter_records_reversed(read_at, size_bytes):
         ends_a_line = not is_partial or (count == 0 and not is_continued)
         if ends_a_line and count == lines:
             return tail_start, count
@@ -32,21 +32,27 @@ def tail_offset(
     return 0, count
 
 
-def _records_backwards(
+def _iter_records_reversed(
     read_at: Callable[[int, int], bytes], size_bytes: int
 ) -> Iterator[tuple[int, bool]]:
     """Yield (offset, whether the record is a partial line) of each record, last first."""
-    end, rest = size_bytes, b""
+    end, carry = size_bytes, b""
     while end > 0:
         start = max(0, end - BLOCK_BYTES)
         block = read_at(start, end - start)
         if end == size_bytes:
             block = block[: block.rfind(b"\n") + 1]
-        block += rest
-        first = block.find(b"\n") + 1 if start else 0
+        block += carry
+        first_record_start = block.find(b"\n") + 1 if start else 0
         position = len(block)
-        while position > first:
-            begin = max(block.rfind(b"\n", 0, position - 1) + 1, first)
-            yield start + begin, block[begin + _FLAG_OFFSET : begin + _FLAG_OFFSET + 1] == b"P"
-            position = begin
-        end, rest = start, block[:first] if first else block if start else b""
+        while position > first_record_start:
+            record_start = max(block.rfind(b"\n", 0, position - 1) + 1, first_record_start)
+            yield (
+                start + record_start,
+                block[record_start + _FLAG_OFFSET : record_start + _FLAG_OFFSET + 1] == b"P",
+            )
+            position = record_start
+        end, carry = (
+            start,
+            block[:first_record_start] if first_record_start else block if start else b"",
+        )

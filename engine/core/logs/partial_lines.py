@@ -1,13 +1,14 @@
-"""Join lines that the monitor wrote as several partial records.
+"""Join log lines that the container's monitor (conmon) wrote as several partial records.
 
-The monitor splits output without a newline (a prompt, a program's buffer) and long lines. Clients
-that treat each frame as a line, such as `docker service logs`, must get whole lines.
+The monitor writes a partial record for output that lacks a newline, such as a prompt, and for long
+lines. Clients that treat each frame as a line, such as `docker service logs`, need whole lines.
 """
 
 from __future__ import annotations
 
 MAX_LINE_BYTES = 1 << 18
 
+# Byte positions in a record: `2024-01-01T00:00:00.000000000+00:00 stdout F text`.
 _KIND = slice(36, 45)
 _STREAM = slice(36, 42)
 _FLAG_OFFSET = 43

@@ -31,7 +31,9 @@ _FACILITIES = (
     "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv",
     "ftp", "", "", "", "", *(f"local{number}" for number in range(8)),
 )  # fmt: skip
-_SEVERITIES = {b"stdout": 6, b"stderr": 3}
+_SEVERITIES = {b"stdout": 6, b"stderr": 3}  # info and error
+# Parts of a log timestamp, such as `2024-01-01T00:00:00.000000000+00:00`.
+_UP_TO_SECONDS, _UP_TO_MICROSECONDS, _ZONE = slice(19), slice(26), slice(29, None)
 _MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
 
 _HeaderFormat = Callable[[LogSource, bytes, int], str]
@@ -71,11 +73,11 @@ def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
 
 def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
     """Return a function that encodes a line as a message."""
-    name = options.get("syslog-format", "")
-    format_header = _HEADER_FORMATS[name]
+    format_name = options.get("syslog-format", "")
+    format_header = _HEADER_FORMATS[format_name]
     facility_bits = _parse_facility(options.get("syslog-facility", "")) << 3
     # Over TLS, each RFC 5424 message is prefixed with its length.
-    has_length_prefix = name.startswith("rfc5424") and _has_tls(options)
+    has_length_prefix = format_name.startswith("rfc5424") and _has_tls(options)
 
     def write(line: LogLine) -> list[bytes]:
         if not line.text:  # Docker sends no empty lines
@@ -87,39 +89,41 @@ def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine],
     return write
 
 
-def _unix(source: LogSource, timestamp: bytes, priority: int) -> str:
-    return f"<{priority}>{_short_time(timestamp)} {source.tag}[{source.pid}]: "
+def _format_unix(source: LogSource, timestamp: bytes, priority: int) -> str:
+    return f"<{priority}>{_format_short_time(timestamp)} {source.tag}[{source.pid}]: "
 
 
-def _rfc3164(source: LogSource, timestamp: bytes, priority: int) -> str:
-    return f"<{priority}>{_short_time(timestamp)} {source.host} {source.tag}[{source.pid}]: "
+def _format_rfc3164(source: LogSource, timestamp: bytes, priority: int) -> str:
+    return f"<{priority}>{_format_short_time(timestamp)} {source.host} {source.tag}[{source.pid}]: "
 
 
-def _rfc5424(source: LogSource, timestamp: bytes, priority: int) -> str:
-    return _rfc5424_header(source, timestamp[:19], timestamp[29:], priority)
+def _format_rfc5424(source: LogSource, timestamp: bytes, priority: int) -> str:
+    return _format_rfc5424_header(source, timestamp[_UP_TO_SECONDS], timestamp[_ZONE], priority)
 
 
-def _rfc5424micro(source: LogSource, timestamp: bytes, priority: int) -> str:
-    return _rfc5424_header(source, timestamp[:26], timestamp[29:], priority)
+def _format_rfc5424_micro(source: LogSource, timestamp: bytes, priority: int) -> str:
+    return _format_rfc5424_header(
+        source, timestamp[_UP_TO_MICROSECONDS], timestamp[_ZONE], priority
+    )
 
 
-def _rfc5424_header(source: LogSource, time: bytes, zone: bytes, priority: int) -> str:
+def _format_rfc5424_header(source: LogSource, time: bytes, zone: bytes, priority: int) -> str:
     time_text = time.decode() + ("Z" if zone == b"+00:00" else zone.decode())
     tag = source.tag
     return f"<{priority}>1 {time_text} {source.host} {tag} {source.pid} {tag} - "
 
 
-def _short_time(timestamp: bytes) -> str:
-    """Return `Jan  2 15:04:05`, in the zone in which the monitor wrote the time."""
+def _format_short_time(timestamp: bytes) -> str:
+    """Format a timestamp as `Jan  2 15:04:05`, in its own time zone."""
     month, day, time = int(timestamp[5:7]), int(timestamp[8:10]), timestamp[11:19].decode()
     return f"{_MONTHS[month - 1]} {day:2} {time}"
 
 
 _HEADER_FORMATS: Mapping[str, _HeaderFormat] = {
-    "": _unix,
-    "rfc3164": _rfc3164,
-    "rfc5424": _rfc5424,
-    "rfc5424micro": _rfc5424micro,
+    "": _format_unix,
+    "rfc3164": _format_rfc3164,
+    "rfc5424": _format_rfc5424,
+    "rfc5424micro": _format_rfc5424_micro,
 }
 
 

@@ -17,19 +17,21 @@ _THROTTLES = {
 }
 
 
-def with_removed_limits(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[str, Any]:
+def with_removed_limits(
+    old_limits: Mapping[str, Any], new_limits: Mapping[str, Any]
+) -> dict[str, Any]:
     """Return the limits to set, with a rate of 0 for each device whose limit was removed."""
-    block_io = dict(after.get("blockIO", {}))
+    block_io = dict(new_limits.get("blockIO", {}))
     for name in _THROTTLES:
         limited = {(throttle["major"], throttle["minor"]) for throttle in block_io.get(name, ())}
         removed = [
             {**throttle, "rate": 0}
-            for throttle in before.get("blockIO", {}).get(name, ())
+            for throttle in old_limits.get("blockIO", {}).get(name, ())
             if (throttle["major"], throttle["minor"]) not in limited
         ]
         if removed:
             block_io[name] = [*block_io.get(name, ()), *removed]
-    return {**after, "blockIO": block_io} if block_io else dict(after)
+    return {**new_limits, "blockIO": block_io} if block_io else dict(new_limits)
 
 
 def cgroup_writes(block_io: Mapping[str, Any], *, unified: bool) -> Iterator[tuple[str, str]]:

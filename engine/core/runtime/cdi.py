@@ -97,7 +97,11 @@ def select_devices(
     """
     selected: list[tuple[CdiSpec, CdiDevice]] = []
     for request in requests:
-        names = request.DeviceIDs or [] if request.Driver == _DRIVER else _gpu_names(request, specs)
+        names = (
+            request.DeviceIDs or []
+            if request.Driver == _DRIVER
+            else _resolve_gpu_names(request, specs)
+        )
         for name in names:
             device = _find_device(name, specs)
             if device not in selected:
@@ -114,7 +118,7 @@ def _find_device(name: str, specs: Sequence[CdiSpec]) -> tuple[CdiSpec, CdiDevic
     raise InvalidArgument(f"CDI device injection failed: unresolvable CDI devices {name}")
 
 
-def _gpu_names(request: DeviceRequest, specs: Sequence[CdiSpec]) -> list[str]:
+def _resolve_gpu_names(request: DeviceRequest, specs: Sequence[CdiSpec]) -> list[str]:
     requests_gpu = any("gpu" in group for group in request.Capabilities or [])
     kinds = [kind for kind in _GPU_KINDS if any(spec.kind == kind for spec in specs)]
     if request.Driver:
@@ -176,14 +180,14 @@ def apply_edits(spec: dict[str, Any], edits: Sequence[Edits]) -> None:
             linux["devices"] = [
                 device for device in linux["devices"] if device["path"] != node.path
             ]
-            linux["devices"].append(_oci_node(node))
-            linux["resources"].setdefault("devices", []).append(_cgroup_rule(node))
-        spec["mounts"] += [_oci_mount(mount) for mount in edit.mounts]
+            linux["devices"].append(_to_oci_device(node))
+            linux["resources"].setdefault("devices", []).append(_to_cgroup_rule(node))
+        spec["mounts"] += [_to_oci_mount(mount) for mount in edit.mounts]
         for hook in edit.hooks:
-            spec.setdefault("hooks", {}).setdefault(hook.hook_name, []).append(_oci_hook(hook))
+            spec.setdefault("hooks", {}).setdefault(hook.hook_name, []).append(_to_oci_hook(hook))
 
 
-def _oci_node(node: DeviceNode) -> dict[str, Any]:
+def _to_oci_device(node: DeviceNode) -> dict[str, Any]:
     result: dict[str, Any] = {
         "path": node.path,
         "type": node.type,
@@ -195,7 +199,7 @@ def _oci_node(node: DeviceNode) -> dict[str, Any]:
     return result if node.file_mode is None else result | {"fileMode": node.file_mode}
 
 
-def _cgroup_rule(node: DeviceNode) -> dict[str, Any]:
+def _to_cgroup_rule(node: DeviceNode) -> dict[str, Any]:
     access = node.permissions or "rwm"
     return {
         "allow": True,
@@ -206,7 +210,7 @@ def _cgroup_rule(node: DeviceNode) -> dict[str, Any]:
     }
 
 
-def _oci_mount(mount: EditMount) -> dict[str, Any]:
+def _to_oci_mount(mount: EditMount) -> dict[str, Any]:
     return {
         "destination": mount.container_path,
         "type": mount.type,
@@ -215,6 +219,6 @@ def _oci_mount(mount: EditMount) -> dict[str, Any]:
     }
 
 
-def _oci_hook(hook: Hook) -> dict[str, Any]:
+def _to_oci_hook(hook: Hook) -> dict[str, Any]:
     result: dict[str, Any] = {"path": hook.path, "args": hook.args, "env": hook.env}
     return result if hook.timeout is None else result | {"timeout": hook.timeout}

@@ -26,7 +26,7 @@ class IdMap:
         self.ranges = ranges
 
     @classmethod
-    def of_subordinates(cls, ranges: list[tuple[int, int]]) -> IdMap:
+    def from_subordinate_ranges(cls, ranges: list[tuple[int, int]]) -> IdMap:
         """Map the subuid or subgid ranges (first, length) to consecutive container ids from 0."""
         mapped = []
         container_id = 0
@@ -103,7 +103,7 @@ class IdMaps:
         return self._to_container(self.users, uid), self._to_container(self.groups, gid)
 
     def keeping_unmapped(self) -> IdMaps:
-        """Return the same maps with `keeps_unmapped`."""
+        """Return a copy of the maps with `keeps_unmapped` set."""
         return IdMaps(self.users, self.groups, keeps_unmapped=True)
 
     def text(self) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Device:
-    """A device node: `kind` is c or b; `mode` its permission bits."""
+    """A device node. `kind` is "c" (character) or "b" (block); `mode` is the permission bits."""
 
     path: str
     kind: str
@@ -20,16 +20,20 @@ class Device:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KernelFeatures:
-    """Features of the kernel; memory in bytes.
+    """Features of the host's kernel.
 
-    `controllers` are cgroup controllers by their v1 names (cpu, cpuset, memory, pids, blkio,
-    hugetlb, devices, freezer); `capabilities` are the CAP_* names that the daemon can grant.
-    `architecture` is as in `uname -m` (x86_64). `may_raise_limits`: the daemon has
-    CAP_SYS_RESOURCE, without which hard limits cannot be raised nor oom_score_adj lowered.
-    `has_systemd_cgroups`: systemd manages the cgroups (paths are then slices).
-    `has_x32`: programs of x86's x32 ABI can run.
-    `online_cpus`, `online_mems` are the numbers allowed in a cpuset; `thermal_cpus` the CPUs with
-    thermal throttle counters in sysfs.
+    controllers:          the cgroup controllers by their v1 names: cpu, cpuset, memory, pids,
+                          blkio, hugetlb, devices, freezer.
+    capabilities:         the CAP_* names that the daemon can grant.
+    kernel:               the major and minor version.
+    architecture:         as printed by `uname -m`, such as x86_64.
+    has_x32:              the kernel supports the x32 ABI.
+    has_systemd_cgroups:  systemd manages the cgroups, so cgroup parents are slices.
+    may_raise_limits:     the daemon has CAP_SYS_RESOURCE, which is needed to raise hard limits
+                          and to lower oom_score_adj.
+    online_cpus:          the CPUs that a cpuset may use.
+    online_mems:          the NUMA memory nodes that a cpuset may use.
+    thermal_cpus:         the CPUs that have thermal throttle counters in sysfs.
     """
 
     cgroup_version: int

@@ -21,6 +21,7 @@ from engine.core.volume import check_name
 _PROPAGATION = frozenset({"private", "rprivate", "shared", "rshared", "slave", "rslave"})
 # Go's FileMode has its own bits for a directory, setuid, setgid and sticky; Docker ignores them.
 _GO_MODE_FLAGS = 1 << 31 | 1 << 23 | 1 << 22 | 1 << 20
+# Maps each option of `-v` to its category. A mode may have only one option of each category.
 _MODES: Mapping[str, str] = {
     "rw": "access",
     "ro": "access",
@@ -109,7 +110,7 @@ def plan_mounts(
         *(parse_mount(mount) for mount in host_config.Mounts or []),
         *(parse_tmpfs(path, options) for path, options in (host_config.Tmpfs or {}).items()),
     ]
-    by_destination.update(_without_duplicates(map(adjust, requested)))
+    by_destination.update(_index_by_destination(map(adjust, requested)))
     for destination in volumes or {}:
         # Images may name a volume by a relative path, which starts at the root.
         path = _check_destination(posixpath.join("/", destination), destination)
@@ -136,14 +137,14 @@ def with_hidden_files(mounts: Sequence[MountRecord], files: Mapping[str, str]) -
         )
         for destination, source in files.items()
     ]
-    by_destination = _without_duplicates([*mounts, *hidden])
+    by_destination = _index_by_destination([*mounts, *hidden])
     return sorted(by_destination.values(), key=lambda mount: mount.destination.count("/"))
 
 
 def parse_bind(text: str, volume_driver: str = "") -> MountRecord:
     """Return the mount of one `Binds` entry: "dst", "src:dst" or "src:dst:mode"."""
     parts = text.split(":")
-    if len(parts) == 2 and _is_mode(parts[1]) and not parts[1].startswith("/"):
+    if len(parts) == 2 and _is_valid_mode(parts[1]) and not parts[1].startswith("/"):
         raise InvalidArgument(f"invalid volume specification: '{text}'")
     match parts:
         case [destination] if destination:
@@ -299,7 +300,7 @@ def _parse_volumes_from(
     name, _, mode = text.partition(":")
     if not name:
         raise InvalidArgument("volumes-from specification cannot be an empty string")
-    if mode and not (_is_mode(mode) and {*mode.split(",")} <= {"ro", "rw", "z", "Z"}):
+    if mode and not (_is_valid_mode(mode) and {*mode.split(",")} <= {"ro", "rw", "z", "Z"}):
         raise InvalidArgument(f"invalid mode: {mode}")
     read_only = "ro" in mode.split(",")
     return [
@@ -317,7 +318,7 @@ def volumes_from_names(host_config: HostConfig) -> list[str]:
 def _parse_bind_with_mode(
     source: str, target: str, mode: str, driver: str, text: str
 ) -> MountRecord:
-    if not _is_mode(mode):
+    if not _is_valid_mode(mode):
         raise InvalidArgument(f"invalid mode: {mode}")
     kind = "bind" if source.startswith("/") else "volume"
     destination = _check_destination(target, text, f'invalid mount config for type "{kind}": ')
@@ -350,7 +351,7 @@ def _parse_bind_with_mode(
     )
 
 
-def _is_mode(mode: str) -> bool:
+def _is_valid_mode(mode: str) -> bool:
     seen: set[str] = set()
     for option in filter(None, mode.split(",")):
         kind = _MODES.get(option)
@@ -400,7 +401,7 @@ def clean_path(path: str) -> str:
     return "/" + posixpath.normpath(f"/{path}").lstrip("/")
 
 
-def _without_duplicates(mounts: Iterable[MountRecord]) -> dict[str, MountRecord]:
+def _index_by_destination(mounts: Iterable[MountRecord]) -> dict[str, MountRecord]:
     by_destination: dict[str, MountRecord] = {}
     for mount in mounts:
         if mount.destination in by_destination:

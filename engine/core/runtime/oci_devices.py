@@ -11,7 +11,7 @@ from api.types.containers import DeviceMapping
 from engine.core.runtime.kernel_features import Device
 
 # Allow mknod of any device, and access to /dev/null, zero, full, random, urandom, tty, console,
-# ptmx and pts/*.
+# ptmx and pts/*. Each rule is (type, major, minor, access), where None matches any number.
 _DEFAULT_RULES = (
     ("c", None, None, "m"),
     ("b", None, None, "m"),

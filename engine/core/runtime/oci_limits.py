@@ -45,24 +45,24 @@ _CPUSET = re.compile(r"(\d{1,10}(-\d{1,10})?)?(,(\d{1,10}(-\d{1,10})?)?)*")
 _UNSUPPORTED_WARNING = "Your kernel does not support {}. {} discarded."
 
 
-def check_limits(host: HostConfig, features: KernelFeatures) -> tuple[HostConfig, list[str]]:
+def check_limits(host_config: HostConfig, features: KernelFeatures) -> tuple[HostConfig, list[str]]:
     """Return the limits with defaults filled in and unsupported ones discarded, and warnings.
 
     Errors:  InvalidArgument with Docker's message.
     """
     warnings: list[str] = []
-    if host.CpuShares < 0:
+    if host_config.CpuShares < 0:
         raise InvalidArgument(
-            f"invalid CPU shares ({host.CpuShares}): value must be a positive integer"
+            f"invalid CPU shares ({host_config.CpuShares}): value must be a positive integer"
         )
-    host = _check_windows_limits(host, warnings)
-    host = _check_memory(host, features, warnings)
-    host = _check_swap(host, features, warnings)
-    host = _check_cpu(host, features, warnings)
-    host = _check_other_limits(host, features, warnings)
-    check_ulimits(host.Ulimits or [])
-    check_device_requests(host.Devices or [], host.DeviceCgroupRules or [])
-    return host, warnings
+    host_config = _check_windows_limits(host_config, warnings)
+    host_config = _check_memory(host_config, features, warnings)
+    host_config = _check_swap(host_config, features, warnings)
+    host_config = _check_cpu(host_config, features, warnings)
+    host_config = _check_other_limits(host_config, features, warnings)
+    check_ulimits(host_config.Ulimits or [])
+    check_device_requests(host_config.Devices or [], host_config.DeviceCgroupRules or [])
+    return host_config, warnings
 
 
 def check_ulimits(limits: Sequence[Ulimit]) -> None:
@@ -77,148 +77,160 @@ def check_ulimits(limits: Sequence[Ulimit]) -> None:
             )
 
 
-def _check_windows_limits(host: HostConfig, warnings: list[str]) -> HostConfig:
-    if host.IOMaximumIOps > 0 or host.IOMaximumBandwidth > 0:
+def _check_windows_limits(host_config: HostConfig, warnings: list[str]) -> HostConfig:
+    if host_config.IOMaximumIOps > 0 or host_config.IOMaximumBandwidth > 0:
         raise InvalidArgument(
             "Invalid QoS settings: linux does not support configuration of maximum IOPs "
             "or bandwidth"
         )
-    if host.CpuPercent > 0:
+    if host_config.CpuPercent > 0:
         warnings.append("linux does not support CPU percent. Percent discarded.")
-        return replace(host, CpuPercent=0)
-    return host
+        return replace(host_config, CpuPercent=0)
+    return host_config
 
 
-def _check_memory(host: HostConfig, features: KernelFeatures, warnings: list[str]) -> HostConfig:
-    if host.Memory and host.Memory < _MIN_MEMORY:
+def _check_memory(
+    host_config: HostConfig, features: KernelFeatures, warnings: list[str]
+) -> HostConfig:
+    if host_config.Memory and host_config.Memory < _MIN_MEMORY:
         raise InvalidArgument("Minimum memory limit allowed is 6MB")
-    if host.Memory and "memory" not in features.controllers:
+    if host_config.Memory and "memory" not in features.controllers:
         warnings.append(
             "Your kernel does not support memory limit capabilities or the cgroup is not mounted. "
             "Limitation discarded."
         )
-        host = replace(host, Memory=0, MemorySwap=-1)
-    if host.MemoryReservation:
+        host_config = replace(host_config, Memory=0, MemorySwap=-1)
+    if host_config.MemoryReservation:
         if "memory" not in features.controllers:
             warnings.append(
                 "Your kernel does not support memory soft limit capabilities or the cgroup is not "
                 "mounted. Limitation discarded."
             )
-            host = replace(host, MemoryReservation=0)
-        elif host.MemoryReservation < _MIN_MEMORY:
+            host_config = replace(host_config, MemoryReservation=0)
+        elif host_config.MemoryReservation < _MIN_MEMORY:
             raise InvalidArgument("Minimum memory reservation allowed is 6MB")
-        elif 0 < host.Memory < host.MemoryReservation:
+        elif 0 < host_config.Memory < host_config.MemoryReservation:
             raise InvalidArgument(
                 "Minimum memory limit can not be less than memory reservation limit, see usage"
             )
-    if host.OomKillDisable:
+    if host_config.OomKillDisable:
         if not features.has_oom_kill_disable:
             warnings.append(_UNSUPPORTED_WARNING.format("OomKillDisable", "OomKillDisable"))
-            host = replace(host, OomKillDisable=None)
-        elif not host.Memory:
+            host_config = replace(host_config, OomKillDisable=None)
+        elif not host_config.Memory:
             warnings.append(
                 "OOM killer is disabled for the container, but no memory limit is set, this can "
                 "result in the system running out of resources."
             )
-    return host
+    return host_config
 
 
-def _check_swap(host: HostConfig, features: KernelFeatures, warnings: list[str]) -> HostConfig:
-    if host.Memory > 0 and host.MemorySwap == 0:
-        host = replace(host, MemorySwap=host.Memory * 2)
-    if host.Memory > 0 and host.MemorySwap != -1 and not features.has_swap_limit:
+def _check_swap(
+    host_config: HostConfig, features: KernelFeatures, warnings: list[str]
+) -> HostConfig:
+    if host_config.Memory > 0 and host_config.MemorySwap == 0:
+        host_config = replace(host_config, MemorySwap=host_config.Memory * 2)
+    if host_config.Memory > 0 and host_config.MemorySwap != -1 and not features.has_swap_limit:
         warnings.append(
             "Your kernel does not support swap limit capabilities or the cgroup is not mounted. "
             "Memory limited without swap."
         )
-        host = replace(host, MemorySwap=-1)
-    if host.Memory > 0 and 0 < host.MemorySwap < host.Memory:
+        host_config = replace(host_config, MemorySwap=-1)
+    if host_config.Memory > 0 and 0 < host_config.MemorySwap < host_config.Memory:
         raise InvalidArgument(
             "Minimum memoryswap limit should be larger than memory limit, see usage"
         )
-    if host.Memory == 0 and host.MemorySwap > 0:
+    if host_config.Memory == 0 and host_config.MemorySwap > 0:
         raise InvalidArgument(
             "You should always set the Memory limit when using Memoryswap limit, see usage"
         )
-    if host.MemorySwappiness == -1:
-        host = replace(host, MemorySwappiness=None)
-    if host.MemorySwappiness is not None:
-        if not 0 <= host.MemorySwappiness <= 100:
+    if host_config.MemorySwappiness == -1:
+        host_config = replace(host_config, MemorySwappiness=None)
+    if host_config.MemorySwappiness is not None:
+        if not 0 <= host_config.MemorySwappiness <= 100:
             raise InvalidArgument(
-                f"Invalid value: {host.MemorySwappiness}, valid memory swappiness range is 0-100"
+                f"Invalid value: {host_config.MemorySwappiness}, "
+                "valid memory swappiness range is 0-100"
             )
         if not features.has_swappiness:
             warnings.append(
                 "Your kernel does not support memory swappiness capabilities or the cgroup is not "
                 "mounted. Memory swappiness discarded."
             )
-            host = replace(host, MemorySwappiness=None)
-    return host
+            host_config = replace(host_config, MemorySwappiness=None)
+    return host_config
 
 
-def _check_cpu(host: HostConfig, features: KernelFeatures, warnings: list[str]) -> HostConfig:
-    if host.NanoCpus:
-        for name, value in (("CPU Period", host.CpuPeriod), ("CPU Quota", host.CpuQuota)):
+def _check_cpu(
+    host_config: HostConfig, features: KernelFeatures, warnings: list[str]
+) -> HostConfig:
+    if host_config.NanoCpus:
+        for name, value in (
+            ("CPU Period", host_config.CpuPeriod),
+            ("CPU Quota", host_config.CpuQuota),
+        ):
             if value:
                 raise InvalidArgument(
                     f"Conflicting options: Nano CPUs and {name} cannot both be set."
                 )
-        if not 0 < host.NanoCpus <= features.cpus * _NANO:
+        if not 0 < host_config.NanoCpus <= features.cpus * _NANO:
             raise InvalidArgument(
                 f"Range of CPUs is from 0.01 to {features.cpus}.00, "
                 f"as there are only {features.cpus} CPUs available"
             )
-    if host.CpuPeriod and not 1000 <= host.CpuPeriod <= 1_000_000:
+    if host_config.CpuPeriod and not 1000 <= host_config.CpuPeriod <= 1_000_000:
         raise InvalidArgument(
             "CPU cfs period can not be less than 1ms (i.e. 1000) or larger than 1s (i.e. 1000000)"
         )
-    if 0 < host.CpuQuota < 1000:
+    if 0 < host_config.CpuQuota < 1000:
         raise InvalidArgument("CPU cfs quota can not be less than 1ms (i.e. 1000)")
-    if "cpu" not in features.controllers and (host.NanoCpus or host.CpuQuota or host.CpuShares):
+    if "cpu" not in features.controllers and (
+        host_config.NanoCpus or host_config.CpuQuota or host_config.CpuShares
+    ):
         warnings.append(
             "Your kernel does not support CPU limits or the cgroup is not mounted. "
             "CPU limits discarded."
         )
-        host = replace(host, NanoCpus=0, CpuQuota=0, CpuPeriod=0, CpuShares=0)
-    _check_cpuset(host.CpusetCpus, features.online_cpus, "cpus", "CPUs")
-    _check_cpuset(host.CpusetMems, features.online_mems, "mems", "memory nodes")
-    return host
+        host_config = replace(host_config, NanoCpus=0, CpuQuota=0, CpuPeriod=0, CpuShares=0)
+    _check_cpuset(host_config.CpusetCpus, features.online_cpus, "cpus", "CPUs")
+    _check_cpuset(host_config.CpusetMems, features.online_mems, "mems", "memory nodes")
+    return host_config
 
 
 def _check_other_limits(
-    host: HostConfig, features: KernelFeatures, warnings: list[str]
+    host_config: HostConfig, features: KernelFeatures, warnings: list[str]
 ) -> HostConfig:
-    if host.PidsLimit and "pids" not in features.controllers:
+    if host_config.PidsLimit and "pids" not in features.controllers:
         warnings.append(
             "Your kernel does not support PIDs limit capabilities or the cgroup is not mounted. "
             "PIDs limit discarded."
         )
-        host = replace(host, PidsLimit=None)
-    if host.BlkioWeight:
-        if not 10 <= host.BlkioWeight <= 1000:
+        host_config = replace(host_config, PidsLimit=None)
+    if host_config.BlkioWeight:
+        if not 10 <= host_config.BlkioWeight <= 1000:
             raise InvalidArgument("Range of blkio weight is from 10 to 1000")
         if not features.has_blkio_weight:
             warnings.append(
                 "Your kernel does not support Block I/O weight or the cgroup is not mounted. "
                 "Weight discarded."
             )
-            host = replace(host, BlkioWeight=0)
-    if host.BlkioWeightDevice and not features.has_blkio_weight:
+            host_config = replace(host_config, BlkioWeight=0)
+    if host_config.BlkioWeightDevice and not features.has_blkio_weight:
         warnings.append(
             "Your kernel does not support Block I/O weight_device or the cgroup is not mounted. "
             "Weight-device discarded."
         )
-        host = replace(host, BlkioWeightDevice=None)
-    for device in _throttle_devices(host):
+        host_config = replace(host_config, BlkioWeightDevice=None)
+    for device in _throttle_devices(host_config):
         if device.Rate < 0:
             raise InvalidArgument(f"invalid rate for device: {device.Path}:{device.Rate}")
-    if not -1000 <= host.OomScoreAdj <= 1000:
+    if not -1000 <= host_config.OomScoreAdj <= 1000:
         raise InvalidArgument(
-            f"Invalid value {host.OomScoreAdj}, range for oom score adj is [-1000, 1000]"
+            f"Invalid value {host_config.OomScoreAdj}, range for oom score adj is [-1000, 1000]"
         )
-    if host.ShmSize < 0:
+    if host_config.ShmSize < 0:
         raise InvalidArgument("SHM size can not be less than 0")
-    return host
+    return host_config
 
 
 def _check_cpuset(text: str, available: frozenset[int], kind: str, noun: str) -> None:
@@ -263,53 +275,53 @@ def format_cpuset(numbers: frozenset[int]) -> str:
 
 
 def build_resources(
-    host: HostConfig, features: KernelFeatures, block_devices: Mapping[str, Device]
+    host_config: HostConfig, features: KernelFeatures, block_devices: Mapping[str, Device]
 ) -> dict[str, Any]:
     """Return `linux.resources` of the OCI spec, omitting limits that are 0 or unset.
 
     `block_devices` maps each path in the block I/O limits to its device.
     """
     return {
-        name: part
-        for name, part in (
-            ("memory", _memory(host, features)),
-            ("cpu", _cpu(host)),
-            ("pids", _pids(host)),
-            ("blockIO", _block_io(host, block_devices)),
+        name: limits
+        for name, limits in (
+            ("memory", _build_memory(host_config, features)),
+            ("cpu", _build_cpu(host_config)),
+            ("pids", _build_pids(host_config)),
+            ("blockIO", _build_block_io(host_config, block_devices)),
         )
-        if part
+        if limits
     }
 
 
-def _memory(host: HostConfig, features: KernelFeatures) -> dict[str, Any]:
-    part: dict[str, Any] = {}
-    if host.Memory > 0:
-        part["limit"] = host.Memory
-        if host.MemorySwap and features.has_swap_limit:
-            part["swap"] = host.MemorySwap
-    if host.MemoryReservation > 0:
-        part["reservation"] = host.MemoryReservation
-    if host.MemorySwappiness is not None:
-        part["swappiness"] = host.MemorySwappiness
-    if host.OomKillDisable:
-        part["disableOOMKiller"] = True
-    return part
+def _build_memory(host_config: HostConfig, features: KernelFeatures) -> dict[str, Any]:
+    limits: dict[str, Any] = {}
+    if host_config.Memory > 0:
+        limits["limit"] = host_config.Memory
+        if host_config.MemorySwap and features.has_swap_limit:
+            limits["swap"] = host_config.MemorySwap
+    if host_config.MemoryReservation > 0:
+        limits["reservation"] = host_config.MemoryReservation
+    if host_config.MemorySwappiness is not None:
+        limits["swappiness"] = host_config.MemorySwappiness
+    if host_config.OomKillDisable:
+        limits["disableOOMKiller"] = True
+    return limits
 
 
-def _cpu(host: HostConfig) -> dict[str, Any]:
-    quota, period = host.CpuQuota, host.CpuPeriod
-    if host.NanoCpus:
-        period, quota = _period_and_quota(host.NanoCpus)
-    part = {
-        "shares": host.CpuShares,
+def _build_cpu(host_config: HostConfig) -> dict[str, Any]:
+    quota, period = host_config.CpuQuota, host_config.CpuPeriod
+    if host_config.NanoCpus:
+        period, quota = _period_and_quota(host_config.NanoCpus)
+    limits = {
+        "shares": host_config.CpuShares,
         "quota": quota,
         "period": period,
-        "realtimeRuntime": host.CpuRealtimeRuntime,
-        "realtimePeriod": host.CpuRealtimePeriod,
-        "cpus": host.CpusetCpus,
-        "mems": host.CpusetMems,
+        "realtimeRuntime": host_config.CpuRealtimeRuntime,
+        "realtimePeriod": host_config.CpuRealtimePeriod,
+        "cpus": host_config.CpusetCpus,
+        "mems": host_config.CpusetMems,
     }
-    return {name: value for name, value in part.items() if value}
+    return {name: value for name, value in limits.items() if value}
 
 
 def _period_and_quota(nano_cpus: int) -> tuple[int, int]:
@@ -320,51 +332,51 @@ def _period_and_quota(nano_cpus: int) -> tuple[int, int]:
     return period, max(nano_cpus * period // _NANO, _MIN_QUOTA_US)
 
 
-def _pids(host: HostConfig) -> dict[str, Any]:
-    if not host.PidsLimit:
+def _build_pids(host_config: HostConfig) -> dict[str, Any]:
+    if not host_config.PidsLimit:
         return {}
-    return {"limit": host.PidsLimit if host.PidsLimit > 0 else -1}
+    return {"limit": host_config.PidsLimit if host_config.PidsLimit > 0 else -1}
 
 
-def block_device_paths(host: HostConfig) -> list[str]:
+def block_device_paths(host_config: HostConfig) -> list[str]:
     """Return the paths of the devices that have block I/O limits."""
-    weighted = [device.Path for device in host.BlkioWeightDevice or []]
-    return [*weighted, *(device.Path for device in _throttle_devices(host))]
+    weighted = [device.Path for device in host_config.BlkioWeightDevice or []]
+    return [*weighted, *(device.Path for device in _throttle_devices(host_config))]
 
 
-def _throttle_devices(host: HostConfig) -> list[ThrottleDevice]:
+def _throttle_devices(host_config: HostConfig) -> list[ThrottleDevice]:
     lists = (
-        host.BlkioDeviceReadBps,
-        host.BlkioDeviceWriteBps,
-        host.BlkioDeviceReadIOps,
-        host.BlkioDeviceWriteIOps,
+        host_config.BlkioDeviceReadBps,
+        host_config.BlkioDeviceWriteBps,
+        host_config.BlkioDeviceReadIOps,
+        host_config.BlkioDeviceWriteIOps,
     )
     return [device for devices in lists for device in devices or []]
 
 
-def _block_io(host: HostConfig, block_devices: Mapping[str, Device]) -> dict[str, Any]:
-    part: dict[str, Any] = {}
-    if host.BlkioWeight:
-        part["weight"] = host.BlkioWeight
-    if host.BlkioWeightDevice:
-        part["weightDevice"] = [
+def _build_block_io(host_config: HostConfig, block_devices: Mapping[str, Device]) -> dict[str, Any]:
+    limits: dict[str, Any] = {}
+    if host_config.BlkioWeight:
+        limits["weight"] = host_config.BlkioWeight
+    if host_config.BlkioWeightDevice:
+        limits["weightDevice"] = [
             _device_numbers(device.Path, block_devices) | {"weight": device.Weight}
-            for device in host.BlkioWeightDevice
+            for device in host_config.BlkioWeightDevice
         ]
     throttles: tuple[tuple[str, list[ThrottleDevice] | None], ...] = (
-        ("throttleReadBpsDevice", host.BlkioDeviceReadBps),
-        ("throttleWriteBpsDevice", host.BlkioDeviceWriteBps),
-        ("throttleReadIOPSDevice", host.BlkioDeviceReadIOps),
-        ("throttleWriteIOPSDevice", host.BlkioDeviceWriteIOps),
+        ("throttleReadBpsDevice", host_config.BlkioDeviceReadBps),
+        ("throttleWriteBpsDevice", host_config.BlkioDeviceWriteBps),
+        ("throttleReadIOPSDevice", host_config.BlkioDeviceReadIOps),
+        ("throttleWriteIOPSDevice", host_config.BlkioDeviceWriteIOps),
     )
     for name, devices in throttles:
-        numbers = [
+        entries = [
             _device_numbers(device.Path, block_devices) | {"rate": device.Rate}
             for device in devices or []
         ]
-        if numbers:
-            part[name] = numbers
-    return part
+        if entries:
+            limits[name] = entries
+    return limits
 
 
 def _device_numbers(path: str, block_devices: Mapping[str, Device]) -> dict[str, int]:

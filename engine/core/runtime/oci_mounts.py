@@ -99,12 +99,12 @@ def merge_mounts(
         and not ("/dev" in destinations and mount["destination"].startswith("/dev/"))
     ]
     access = ["ro"] if read_only_files else []
-    bound = [
+    file_mounts = [
         _mount(path, "bind", source, ["rbind", "rprivate", *access])
         for path, source in files.items()
         if path not in destinations
     ]
-    others = [*(_to_oci_mount(mount) for mount in requested), *bound]
+    others = [*(_to_oci_mount(mount) for mount in requested), *file_mounts]
     others.sort(key=lambda mount: str(mount["destination"]).count("/"))
     return [*system_entries, *others]
 

@@ -31,7 +31,7 @@ class SecurityOptions:
 def parse_security_options(
     options: list[str] | None, *, no_new_privileges: bool
 ) -> SecurityOptions:
-    """Parse the `SecurityOpt` list; the keyword argument is the daemon's default.
+    """Parse the `SecurityOpt` list; `no_new_privileges` is the daemon's default.
 
     Errors:  InvalidArgument `invalid --security-opt 1: "…"` and `invalid --security-opt 2: …`.
     """
@@ -96,22 +96,24 @@ def _parse_bool(value: str, option: str) -> bool:
     raise InvalidArgument(f'invalid --security-opt 2: "{option}"')
 
 
-def masked_paths(host: HostConfig, options: SecurityOptions, features: KernelFeatures) -> list[str]:
+def masked_paths(
+    host_config: HostConfig, options: SecurityOptions, features: KernelFeatures
+) -> list[str]:
     """Return the paths that are masked in the container; a requested empty list is kept."""
     if options.unmasked:
         return []
-    if host.MaskedPaths is not None or host.Privileged:
-        return list(host.MaskedPaths or [])
+    if host_config.MaskedPaths is not None or host_config.Privileged:
+        return list(host_config.MaskedPaths or [])
     throttles = [
         f"/sys/devices/system/cpu/cpu{cpu}/thermal_throttle" for cpu in features.thermal_cpus
     ]
     return [*MASKED_PATHS, *throttles]
 
 
-def readonly_paths(host: HostConfig, options: SecurityOptions) -> list[str]:
+def readonly_paths(host_config: HostConfig, options: SecurityOptions) -> list[str]:
     """Return the read-only paths of the container; a requested empty list is kept."""
     if options.unmasked:
         return []
-    if host.ReadonlyPaths is not None or host.Privileged:
-        return list(host.ReadonlyPaths or [])
+    if host_config.ReadonlyPaths is not None or host_config.Privileged:
+        return list(host_config.ReadonlyPaths or [])
     return list(READONLY_PATHS)

@@ -39,6 +39,7 @@ DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 INIT_PATH = "/sbin/docker-init"
 DEFAULT_SHM_SIZE = 64 << 20
 HOST = "host"
+_UINT64_MASK = 0xFFFFFFFFFFFFFFFF  # converts a ulimit of -1 to RLIM_INFINITY
 _DESCRIPTOR_PATH = re.compile(r"/proc/(self|thread-self|[0-9]+)(/task/[0-9]+)?/(fd|cwd|root)(/|$)")
 
 
@@ -105,24 +106,26 @@ def build_spec(inputs: SpecInput) -> dict[str, Any]:
 
     Errors:  InvalidArgument (capabilities, security options, sysctls, working directory, …).
     """
-    host = inputs.host_config
-    options = parse_security_options(host.SecurityOpt, no_new_privileges=inputs.no_new_privileges)
-    bounding = _bounding_set(host, inputs.features)
+    host_config = inputs.host_config
+    options = parse_security_options(
+        host_config.SecurityOpt, no_new_privileges=inputs.no_new_privileges
+    )
+    bounding = _bounding_set(host_config, inputs.features)
     mounts = list(inputs.mounts)
     if inputs.init_path:
         mounts.append(SpecMount(destination=INIT_PATH, source=inputs.init_path, read_only=True))
     spec: dict[str, Any] = {
         "ociVersion": "1.0.2",
-        "process": _process(inputs, options, bounding),
-        "root": {"path": inputs.rootfs, "readonly": host.ReadonlyRootfs},
+        "process": _build_process(inputs, options, bounding),
+        "root": {"path": inputs.rootfs, "readonly": host_config.ReadonlyRootfs},
         "mounts": merge_mounts(
-            _system_mounts(inputs, options),
+            _build_system_mounts(inputs, options),
             mounts,
             inputs.files,
-            read_only_files=host.ReadonlyRootfs,
+            read_only_files=host_config.ReadonlyRootfs,
         ),
-        "annotations": dict(host.Annotations or {}),
-        "linux": _linux(inputs, options, bounding),
+        "annotations": dict(host_config.Annotations or {}),
+        "linux": _build_linux(inputs, options, bounding),
     }
     if inputs.namespaces.uts != HOST and not inputs.namespaces.uts:
         spec["hostname"] = inputs.hostname
@@ -146,52 +149,54 @@ def build_exec_process(
     means the container's working directory.
     Errors:  InvalidArgument.
     """
-    host, config = container.host_config, container.config
+    host_config, config = container.host_config, container.config
     options = parse_security_options(
-        host.SecurityOpt, no_new_privileges=container.no_new_privileges
+        host_config.SecurityOpt, no_new_privileges=container.no_new_privileges
     )
     if privileged:
         bounding = capabilities.resolve(
             [], [], privileged=True, available=container.features.capabilities
         )
     else:
-        bounding = _bounding_set(host, container.features)
+        bounding = _bounding_set(host_config, container.features)
     base = build_env(config.Env, hostname=container.hostname, tty=tty)
     process: dict[str, Any] = {
         "terminal": tty,
-        "user": _user(user),
+        "user": _build_user(user),
         "args": list(command),
         "env": merge_env(base, env or []),
         "cwd": check_cwd(cwd or config.WorkingDir or "/"),
-        "capabilities": _capability_sets(bounding),
+        "capabilities": _build_capability_sets(bounding),
         "noNewPrivileges": options.no_new_privileges,
-        "rlimits": _rlimits(host.Ulimits, container.default_ulimits),
+        "rlimits": _build_rlimits(host_config.Ulimits, container.default_ulimits),
     }
-    _set_profiles(process, host, options, container.features)
+    _set_apparmor_profile(process, host_config, options, container.features)
     _set_console(process, console_size, tty=tty)
     return process
 
 
-def _process(inputs: SpecInput, options: SecurityOptions, bounding: list[str]) -> dict[str, Any]:
-    config, host = inputs.config, inputs.host_config
+def _build_process(
+    inputs: SpecInput, options: SecurityOptions, bounding: list[str]
+) -> dict[str, Any]:
+    config, host_config = inputs.config, inputs.host_config
     args = [inputs.path, *inputs.args]
     if inputs.init_path:
         args = [INIT_PATH, "--", *args]
     process: dict[str, Any] = {
         "terminal": config.Tty,
-        "user": _user(inputs.user),
+        "user": _build_user(inputs.user),
         "args": args,
         "env": build_env(config.Env, hostname=inputs.hostname, tty=config.Tty),
         "cwd": check_cwd(config.WorkingDir or "/"),
-        "capabilities": _capability_sets(bounding),
+        "capabilities": _build_capability_sets(bounding),
         "noNewPrivileges": options.no_new_privileges,
-        "rlimits": _rlimits(host.Ulimits, inputs.default_ulimits),
+        "rlimits": _build_rlimits(host_config.Ulimits, inputs.default_ulimits),
     }
     # Lowering oom_score_adj needs CAP_SYS_RESOURCE. Without it, inherit the value by default.
-    if host.OomScoreAdj or inputs.features.may_raise_limits:
-        process["oomScoreAdj"] = host.OomScoreAdj
-    _set_profiles(process, host, options, inputs.features)
-    _set_console(process, host.ConsoleSize, tty=config.Tty)
+    if host_config.OomScoreAdj or inputs.features.may_raise_limits:
+        process["oomScoreAdj"] = host_config.OomScoreAdj
+    _set_apparmor_profile(process, host_config, options, inputs.features)
+    _set_console(process, host_config.ConsoleSize, tty=config.Tty)
     return process
 
 
@@ -253,13 +258,16 @@ def cgroups_path(parent: str, container_id: str, *, systemd: bool) -> str:
     return posixpath.join(clean, container_id)
 
 
-def _bounding_set(host: HostConfig, features: KernelFeatures) -> list[str]:
+def _bounding_set(host_config: HostConfig, features: KernelFeatures) -> list[str]:
     return capabilities.resolve(
-        host.CapAdd, host.CapDrop, privileged=host.Privileged, available=features.capabilities
+        host_config.CapAdd,
+        host_config.CapDrop,
+        privileged=host_config.Privileged,
+        available=features.capabilities,
     )
 
 
-def _system_mounts(inputs: SpecInput, options: SecurityOptions) -> list[dict[str, Any]]:
+def _build_system_mounts(inputs: SpecInput, options: SecurityOptions) -> list[dict[str, Any]]:
     privileged = inputs.host_config.Privileged
     return system_mounts(
         shm_size=inputs.host_config.ShmSize or inputs.shm_size,
@@ -273,43 +281,45 @@ def _system_mounts(inputs: SpecInput, options: SecurityOptions) -> list[dict[str
     )
 
 
-def _linux(inputs: SpecInput, options: SecurityOptions, bounding: list[str]) -> dict[str, Any]:
-    host, namespaces = inputs.host_config, inputs.namespaces
+def _build_linux(
+    inputs: SpecInput, options: SecurityOptions, bounding: list[str]
+) -> dict[str, Any]:
+    host_config, namespaces = inputs.host_config, inputs.namespaces
     linux: dict[str, Any] = {
         "cgroupsPath": inputs.cgroups_path,
-        "namespaces": _namespaces(namespaces),
-        "resources": build_resources(host, inputs.features, inputs.block_devices),
+        "namespaces": _build_namespaces(namespaces),
+        "resources": build_resources(host_config, inputs.features, inputs.block_devices),
         "devices": [],
         "sysctl": resolve_sysctls(
-            host.Sysctls or None,
+            host_config.Sysctls or None,
             domain=inputs.config.Domainname,
             own_network=inputs.own_network and namespaces.network != HOST,
             own_ipc=not namespaces.ipc,
             own_uts=not namespaces.uts,
             **({"max_gid": inputs.ids.groups.count - 1} if inputs.ids else {}),
         ),
-        "maskedPaths": masked_paths(host, options, inputs.features),
-        "readonlyPaths": readonly_paths(host, options),
+        "maskedPaths": masked_paths(host_config, options, inputs.features),
+        "readonlyPaths": readonly_paths(host_config, options),
     }
     if inputs.ids is not None:
-        linux["uidMappings"] = _mappings(inputs.ids.users)
-        linux["gidMappings"] = _mappings(inputs.ids.groups)
+        linux["uidMappings"] = _build_id_mappings(inputs.ids.users)
+        linux["gidMappings"] = _build_id_mappings(inputs.ids.groups)
     if propagation := root_propagation(inputs.mounts):
         linux["rootfsPropagation"] = propagation
     mapped = [device for pair in inputs.devices for device in map_devices(*pair)]
-    if host.Privileged:
+    if host_config.Privileged:
         by_path = {device.path: device for device in [*inputs.host_devices, *mapped]}
         linux["devices"] = device_nodes(by_path.values())
         linux["resources"]["devices"] = [{"allow": True, "access": "rwm"}]
     else:
         linux["devices"] = device_nodes(mapped)
-        linux["resources"]["devices"] = device_rules(inputs.devices, host.DeviceCgroupRules)
-    if (profile := _seccomp(inputs, options, bounding)) is not None:
+        linux["resources"]["devices"] = device_rules(inputs.devices, host_config.DeviceCgroupRules)
+    if (profile := _build_seccomp(inputs, options, bounding)) is not None:
         linux["seccomp"] = profile
     return linux
 
 
-def _seccomp(
+def _build_seccomp(
     inputs: SpecInput, options: SecurityOptions, bounding: list[str]
 ) -> Mapping[str, Any] | None:
     features = inputs.features
@@ -334,7 +344,7 @@ def _seccomp(
     )
 
 
-def _namespaces(namespaces: Namespaces) -> list[dict[str, str]]:
+def _build_namespaces(namespaces: Namespaces) -> list[dict[str, str]]:
     modes = {
         "network": namespaces.network,
         "pid": namespaces.pid,
@@ -350,7 +360,7 @@ def _namespaces(namespaces: Namespaces) -> list[dict[str, str]]:
     return entries
 
 
-def _mappings(ids: IdMap) -> list[dict[str, int]]:
+def _build_id_mappings(ids: IdMap) -> list[dict[str, int]]:
     return [
         {"containerID": container_id, "hostID": host_id, "size": count}
         for container_id, host_id, count in ids.ranges
@@ -367,11 +377,11 @@ def _tty_gid(ids: IdMaps | None) -> int | None:
     return TTY_GID
 
 
-def _user(user: User) -> dict[str, Any]:
+def _build_user(user: User) -> dict[str, Any]:
     return {"uid": user.uid, "gid": user.gid, "additionalGids": list(user.groups)}
 
 
-def _capability_sets(bounding: list[str]) -> dict[str, list[str]]:
+def _build_capability_sets(bounding: list[str]) -> dict[str, list[str]]:
     """Return the capability sets before execve, which clears them for non-root users.
 
     Non-root users need them too: with no-new-privileges, a binary gets its file capabilities only
@@ -380,27 +390,30 @@ def _capability_sets(bounding: list[str]) -> dict[str, list[str]]:
     return {"bounding": bounding, "effective": bounding, "permitted": bounding}
 
 
-def _rlimits(
+def _build_rlimits(
     requested: Sequence[Ulimit] | None, defaults: Mapping[str, Ulimit]
 ) -> list[dict[str, Any]]:
     limits = {**defaults, **{limit.Name: limit for limit in requested or []}}
     return [
         {
             "type": f"RLIMIT_{name.upper()}",
-            "soft": limit.Soft & 0xFFFFFFFFFFFFFFFF,
-            "hard": limit.Hard & 0xFFFFFFFFFFFFFFFF,
+            "soft": limit.Soft & _UINT64_MASK,
+            "hard": limit.Hard & _UINT64_MASK,
         }
         for name, limit in sorted(limits.items())
     ]
 
 
-def _set_profiles(
-    process: dict[str, Any], host: HostConfig, options: SecurityOptions, features: KernelFeatures
+def _set_apparmor_profile(
+    process: dict[str, Any],
+    host_config: HostConfig,
+    options: SecurityOptions,
+    features: KernelFeatures,
 ) -> None:
-    # Without AppArmor in the kernel, profiles are ignored, as in Docker; create warns.
+    # As in Docker, the profile is ignored if the kernel lacks AppArmor. `docker create` warns.
     if not features.has_apparmor:
         return
-    if options.apparmor and options.apparmor != "unconfined" and not host.Privileged:
+    if options.apparmor and options.apparmor != "unconfined" and not host_config.Privileged:
         process["apparmorProfile"] = options.apparmor
 
 

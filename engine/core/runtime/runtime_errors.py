@@ -13,7 +13,7 @@ class _LogLine(msgspec.Struct):
     msg: str = ""
 
 
-def last_error(log: bytes, stderr: str) -> str:
+def parse_last_error(log: bytes, stderr: str) -> str:
     """Return the runtime's error message: the last error of its JSON log, or else its output."""
     for line in reversed(log.splitlines()):
         try:
@@ -25,7 +25,7 @@ def last_error(log: bytes, stderr: str) -> str:
     return stderr.strip().removeprefix("time=") or "the runtime failed without an error message"
 
 
-def exit_code_of(message: str) -> int:
+def exit_code_for_error(message: str) -> int:
     """Return 127 if the command does not exist, 126 if it is not executable, otherwise 128."""
     lowered = message.lower()
     if any(text in lowered for text in _NOT_FOUND):

@@ -30,8 +30,10 @@ _ARCHITECTURES: Mapping[str, tuple[str, tuple[str, ...]]] = {
 _PROFILE_NAMES = {"amd64": {"amd64", "x32", "x86"}, "arm64": {"arm64", "arm"}}
 _X32 = "SCMP_ARCH_X32"
 _EPERM, _ENOSYS = 1, 38
+# Allowed arguments of personality(2): PER_LINUX and PER_LINUX32, each also with UNAME26, and
+# the value that queries the current personality.
 _PERSONALITIES = (0x0, 0x8, 0x20000, 0x20008, 0xFFFFFFFF)
-_NAMESPACE_FLAGS = 0x7E020000
+_NAMESPACE_FLAGS = 0x7E020000  # the CLONE_NEW* flags of clone(2)
 _MASK_32 = 0xFFFFFFFF
 # The address families from 0 to 47 without AF_ALG (38) and AF_VSOCK (40), as (mask, value).
 # Masks are needed because the kernel reads only 32 bits of the argument; a comparison reads all 64.
@@ -64,14 +66,14 @@ def default_filter(
         allowed.update(calls.SINCE_4_8)
     for capability in capabilities:
         allowed.update(calls.BY_CAPABILITY.get(capability, ()))
-    rules = [_rule(sorted(allowed))]
-    rules += [_rule(["socket"], _masked(0, mask, value)) for mask, value in _FAMILIES]
-    rules += [_rule(["personality"], _equal(0, value)) for value in _PERSONALITIES]
+    rules = [_allow(sorted(allowed))]
+    rules += [_allow(["socket"], _masked_arg_equals(0, mask, value)) for mask, value in _FAMILIES]
+    rules += [_allow(["personality"], _arg_equals(0, value)) for value in _PERSONALITIES]
     if "CAP_SYS_ADMIN" not in capabilities:
         # New namespaces need the capability. clone3 keeps its flags in memory, which a filter
         # cannot read; programs fall back to clone if the kernel seems to lack it.
         flags_index = 1 if name == "s390x" else 0
-        rules.append(_rule(["clone"], _masked(flags_index, _NAMESPACE_FLAGS, 0)))
+        rules.append(_allow(["clone"], _masked_arg_equals(flags_index, _NAMESPACE_FLAGS, 0)))
         rules.append({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": _ENOSYS})
     return {
         "defaultAction": "SCMP_ACT_ERRNO",
@@ -108,7 +110,7 @@ def parse_profile(
         result["architectures"] = architectures
     names = _PROFILE_NAMES.get(name, {name})
     result["syscalls"] = [
-        _user_rule(rule)
+        _to_oci_rule(rule)
         for rule in profile.syscalls or []
         if _applies(rule, capabilities, names, kernel)
     ]
@@ -153,15 +155,15 @@ class _Profile(msgspec.Struct, frozen=True):
 
 
 def _applies(
-    rule: _Rule, capabilities: frozenset[str], names: set[str], kernel: tuple[int, int]
+    rule: _Rule, capabilities: frozenset[str], architecture_names: set[str], kernel: tuple[int, int]
 ) -> bool:
     includes, excludes = rule.includes or _Conditions(), rule.excludes or _Conditions()
     return (
         set(includes.caps or ()) <= capabilities
-        and (not includes.arches or not names.isdisjoint(includes.arches))
+        and (not includes.arches or not architecture_names.isdisjoint(includes.arches))
         and (not includes.minKernel or kernel >= _parse_kernel_version(includes.minKernel))
         and capabilities.isdisjoint(excludes.caps or ())
-        and names.isdisjoint(excludes.arches or ())
+        and architecture_names.isdisjoint(excludes.arches or ())
         and (not excludes.minKernel or kernel < _parse_kernel_version(excludes.minKernel))
     )
 
@@ -173,7 +175,7 @@ def _parse_kernel_version(text: str) -> tuple[int, int]:
     return int(major), int(minor)
 
 
-def _user_rule(rule: _Rule) -> dict[str, Any]:
+def _to_oci_rule(rule: _Rule) -> dict[str, Any]:
     if bool(rule.name) == bool(rule.names):
         raise InvalidArgument("use either 'name' or 'names'")
     result: dict[str, Any] = {"names": rule.names or [rule.name], "action": rule.action}
@@ -184,16 +186,16 @@ def _user_rule(rule: _Rule) -> dict[str, Any]:
     return result
 
 
-def _rule(names: Iterable[str], argument: Mapping[str, Any] | None = None) -> dict[str, Any]:
+def _allow(names: Iterable[str], argument: Mapping[str, Any] | None = None) -> dict[str, Any]:
     result: dict[str, Any] = {"names": list(names), "action": "SCMP_ACT_ALLOW"}
     if argument:
         result["args"] = [argument]
     return result
 
 
-def _equal(index: int, value: int) -> dict[str, Any]:
+def _arg_equals(index: int, value: int) -> dict[str, Any]:
     return {"index": index, "value": value, "op": "SCMP_CMP_EQ"}
 
 
-def _masked(index: int, mask: int, value: int) -> dict[str, Any]:
+def _masked_arg_equals(index: int, mask: int, value: int) -> dict[str, Any]:
     return {"index": index, "value": mask, "valueTwo": value, "op": "SCMP_CMP_MASKED_EQ"}

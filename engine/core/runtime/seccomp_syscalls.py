@@ -1,8 +1,8 @@
 """The system calls that the default seccomp profile allows, always or conditionally.
 
-The list is that of Docker 29. It lacks io_uring, which had many security holes, and the calls that
-need a capability that containers lack. The runtime ignores names that the kernel or libseccomp does
-not know.
+The list matches Docker 29. It omits io_uring, which has had many vulnerabilities, and calls that
+require a capability that containers do not have by default. The runtime ignores names that the
+kernel or libseccomp does not support.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Resolve a process's user ("user", "uid", "user:group") in the image's passwd and group."""
+"""Resolve `--user` ("user", "uid" or "user:group") with an image's /etc/passwd and /etc/group."""
 
 from __future__ import annotations
 
@@ -43,59 +43,59 @@ class IdOutOfRange(InvalidArgument):
 def resolve_user(
     spec: str, passwd: bytes, group: bytes, group_add: Sequence[str] | None = None
 ) -> User:
-    """Return the identity of `spec` in an image; "" is root.
+    """Return the uid, gid and supplementary groups for `spec`; an empty spec means root.
 
     A number is always an id and never a name, even if the file has such a name: otherwise an image
     could make `USER 1000` mean root. Malformed lines of the files are skipped.
     Errors:  NoSuchUser, NoSuchGroup, IdOutOfRange.
     """
     user_part, _, group_part = spec.partition(":")
-    number = _parse_id(user_part or "0")
-    entry = _find_account(user_part, number, passwd)
+    numeric_uid = _parse_id(user_part or "0")
+    entry = _find_account(user_part, numeric_uid, passwd)
     if entry is not None:
         name, uid, gid = entry
-    elif number is not None:
-        name, uid, gid = "", number, 0
+    elif numeric_uid is not None:
+        name, uid, gid = "", numeric_uid, 0
     else:
         raise NoSuchUser(user_part)
     groups: list[int] = []
     if group_part:
-        gid = _group_id(group_part, group)
+        gid = _resolve_gid(group_part, group)
     elif name:
-        groups = [group_id for _, group_id, members in _group_lines(group) if name in members]
-    groups += [_group_id(added, group) for added in group_add or []]
+        groups = [group_id for _, group_id, members in _parse_groups(group) if name in members]
+    groups += [_resolve_gid(added, group) for added in group_add or []]
     return User(uid, gid, tuple(dict.fromkeys([gid, *groups])))
 
 
-def _find_account(name: str, number: int | None, passwd: bytes) -> tuple[str, int, int] | None:
-    for fields in _lines(passwd):
+def _find_account(name: str, numeric_uid: int | None, passwd: bytes) -> tuple[str, int, int] | None:
+    for fields in _split_entries(passwd):
         uid, gid = _parse_id_field(fields, 2), _parse_id_field(fields, 3)
         if uid is None or gid is None:
             continue
-        if (fields[0] == name) if number is None else (uid == number):
+        if (fields[0] == name) if numeric_uid is None else (uid == numeric_uid):
             return fields[0], uid, gid
     return None
 
 
-def _group_id(text: str, group: bytes) -> int:
+def _resolve_gid(text: str, group: bytes) -> int:
     number = _parse_id(text)
     if number is not None:
         return number
-    for name, gid, _ in _group_lines(group):
+    for name, gid, _ in _parse_groups(group):
         if name == text:
             return gid
     raise NoSuchGroup(text)
 
 
-def _group_lines(group: bytes) -> Iterator[tuple[str, int, list[str]]]:
-    for fields in _lines(group):
+def _parse_groups(group: bytes) -> Iterator[tuple[str, int, list[str]]]:
+    for fields in _split_entries(group):
         gid = _parse_id_field(fields, 2)
         if gid is not None:
             members = fields[3].split(",") if len(fields) > 3 else []
             yield fields[0], gid, members
 
 
-def _lines(content: bytes) -> Iterator[list[str]]:
+def _split_entries(content: bytes) -> Iterator[list[str]]:
     for line in content.decode(errors="replace").split("\n"):
         text = line.strip()
         if text and not text.startswith("#"):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.types.containers import ContainerConfig, HostConfig
-from engine.containers.in_use import image_uses
+from engine.containers.in_use import create_image_ref_lister
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
 from engine.core.containers.container_state import LifecycleState
@@ -21,7 +21,7 @@ RECORD = ContainerRecord(
 async def test_image_uses_are_cached_until_a_container_changes() -> None:
     """The image list compares results by identity to validate its own cache."""
     store = ContainerStore(FakeRecords())
-    uses = image_uses(store)
+    uses = create_image_ref_lister(store)
 
     none = uses()
     store.set(RECORD)

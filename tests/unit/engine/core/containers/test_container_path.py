@@ -9,7 +9,12 @@ import stat
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.containers.container_path import absolute_path, base_name, go_mode, stat_header
+from engine.core.containers.container_path import (
+    absolute_path,
+    base_name,
+    encode_stat_header,
+    to_go_file_mode,
+)
 
 
 @pytest.mark.parametrize(
@@ -59,11 +64,13 @@ def test_empty_path_and_nul_are_refused(path: str) -> None:
 )
 def test_mode_is_converted_to_go_file_mode(mode: int, bits: int) -> None:
     """Source: Go, package io/fs, FileMode."""
-    assert go_mode(mode) == bits
+    assert to_go_file_mode(mode) == bits
 
 
 def test_stat_header_is_base64_json() -> None:
-    text = stat_header("sh", 7, stat.S_IFLNK | 0o777, 1_600_000_000_000_000_000, "/bin/busybox")
+    text = encode_stat_header(
+        "sh", 7, stat.S_IFLNK | 0o777, 1_600_000_000_000_000_000, "/bin/busybox"
+    )
 
     assert json.loads(base64.b64decode(text)) == {
         "name": "sh",

@@ -6,16 +6,16 @@ import pytest
 
 from api.errors import InvalidArgument
 from engine.core.containers.etc_files import (
-    hosts_file,
+    build_hosts_file,
+    build_resolv_conf,
     parse_extra_host,
-    resolv_conf,
     uses_only_systemd_stub,
 )
 
 
 def test_hosts_file_lists_the_container_last() -> None:
     """The fully qualified name comes first, if there is a domain."""
-    lines = hosts_file("web", "lan", ["172.17.0.2"], ["db:10.0.0.5"]).splitlines()
+    lines = build_hosts_file("web", "lan", ["172.17.0.2"], ["db:10.0.0.5"]).splitlines()
 
     assert lines[0] == "127.0.0.1\tlocalhost"
     assert lines[-2:] == ["10.0.0.5\tdb", "172.17.0.2\tweb.lan web"]
@@ -23,14 +23,14 @@ def test_hosts_file_lists_the_container_last() -> None:
 
 def test_host_gateway_becomes_the_gateway() -> None:
     """`docker run --add-host host.docker.internal:host-gateway`."""
-    text = hosts_file("a", "", [], ["host.docker.internal:host-gateway"], "172.17.0.1")
+    text = build_hosts_file("a", "", [], ["host.docker.internal:host-gateway"], "172.17.0.1")
 
     assert "172.17.0.1\thost.docker.internal\n" in text
 
 
 def test_host_gateway_without_a_gateway_is_refused() -> None:
     with pytest.raises(InvalidArgument, match="unable to derive the IP value for host-gateway"):
-        hosts_file("a", "", [], ["host.docker.internal:host-gateway"])
+        build_hosts_file("a", "", [], ["host.docker.internal:host-gateway"])
 
 
 @pytest.mark.parametrize(
@@ -56,27 +56,29 @@ def test_a_bad_extra_host_is_refused(entry: str) -> None:
 
 def test_loopback_nameservers_are_omitted() -> None:
     """A container has its own loopback interface."""
-    text = resolv_conf("nameserver 127.0.0.53\nnameserver 10.0.0.2\nsearch lan\noptions edns0\n")
+    text = build_resolv_conf(
+        "nameserver 127.0.0.53\nnameserver 10.0.0.2\nsearch lan\noptions edns0\n"
+    )
 
     assert text == "nameserver 10.0.0.2\nsearch lan\noptions edns0\n"
 
 
 @pytest.mark.parametrize("host", ["", "nameserver 127.0.0.1\n", "nameserver fe80::1%eth0\n"])
 def test_public_nameservers_are_the_fallback(host: str) -> None:
-    assert resolv_conf(host) == "nameserver 8.8.8.8\nnameserver 8.8.4.4\n"
+    assert build_resolv_conf(host) == "nameserver 8.8.8.8\nnameserver 8.8.4.4\n"
 
 
 def test_dns_options_override_the_hosts() -> None:
     """Each setting is overridden separately; "." means no search domain."""
     host = "nameserver 10.0.0.2\nsearch lan\noptions edns0\n"
 
-    assert resolv_conf(host, ["127.0.0.1"], ["."], ["ndots:2"]) == (
+    assert build_resolv_conf(host, ["127.0.0.1"], ["."], ["ndots:2"]) == (
         "nameserver 127.0.0.1\noptions ndots:2\n"
     )
 
 
 def test_host_network_keeps_loopback_nameservers() -> None:
-    text = resolv_conf("# made by hand\nnameserver 127.0.0.53\n", in_host_mode=True)
+    text = build_resolv_conf("# made by hand\nnameserver 127.0.0.53\n", in_host_mode=True)
 
     assert text == "nameserver 127.0.0.53\n"
 

@@ -11,10 +11,10 @@ from engine.core.containers.health import (
     Probe,
     ProbeResult,
     apply_result,
-    delay_ns,
+    build_probe,
     format_duration,
     health_after_exit,
-    probe_of,
+    next_probe_delay_ns,
     timeout_message,
     truncate_output,
 )
@@ -41,7 +41,7 @@ def test_cmd_and_cmd_shell_become_the_probe_command(
     test: list[str], shell: list[str] | None, command: list[str]
 ) -> None:
     """Engine API, HealthConfig.Test; the image's shell runs CMD-SHELL."""
-    probe = probe_of(ContainerConfig(Healthcheck=HealthConfig(Test=test), Shell=shell))
+    probe = build_probe(ContainerConfig(Healthcheck=HealthConfig(Test=test), Shell=shell))
 
     assert probe is not None
     assert command == probe.command
@@ -50,12 +50,12 @@ def test_cmd_and_cmd_shell_become_the_probe_command(
 @pytest.mark.parametrize("test", [[], ["NONE"], ["CMD"], ["CMD-SHELL"], ["NOSUCH", "x"]])
 def test_no_probe_without_a_command(test: list[str]) -> None:
     """NONE and invalid tests disable the health check."""
-    assert probe_of(ContainerConfig(Healthcheck=HealthConfig(Test=test))) is None
-    assert probe_of(ContainerConfig()) is None
+    assert build_probe(ContainerConfig(Healthcheck=HealthConfig(Test=test))) is None
+    assert build_probe(ContainerConfig()) is None
 
 
 def test_zero_means_the_default() -> None:
-    probe = probe_of(ContainerConfig(Healthcheck=HealthConfig(Test=["CMD", "x"], Interval=0)))
+    probe = build_probe(ContainerConfig(Healthcheck=HealthConfig(Test=["CMD", "x"], Interval=0)))
 
     assert probe == Probe(
         command=["x"],
@@ -93,9 +93,9 @@ def test_start_period_ignores_failures_until_the_first_success() -> None:
 def test_start_interval_applies_only_while_starting_in_the_start_period() -> None:
     healthy = HealthState(status=HealthStatus.HEALTHY)
 
-    assert delay_ns(HealthState(), WITH_START_PERIOD, 0) == 5 * SECOND
-    assert delay_ns(HealthState(), WITH_START_PERIOD, 10 * SECOND) == 30 * SECOND
-    assert delay_ns(healthy, WITH_START_PERIOD, 0) == 30 * SECOND
+    assert next_probe_delay_ns(HealthState(), WITH_START_PERIOD, 0) == 5 * SECOND
+    assert next_probe_delay_ns(HealthState(), WITH_START_PERIOD, 10 * SECOND) == 30 * SECOND
+    assert next_probe_delay_ns(healthy, WITH_START_PERIOD, 0) == 30 * SECOND
 
 
 def test_the_last_five_results_are_kept() -> None:

@@ -6,9 +6,9 @@ import pytest
 
 from api.types.containers import HostConfig
 from engine.core.containers.links import (
-    link_environment,
-    links_of,
+    build_link_environment,
     parse_link,
+    parse_links,
     split_link_name,
     with_renamed_target,
     without_link,
@@ -28,7 +28,7 @@ def test_link_environment_has_address_ports_and_variables() -> None:
     """The names are Docker's; `_PORT` is the lowest port."""
     ports = ["5433/tcp", "53/udp", "x"]
 
-    environment = link_environment("web", "my-db", "172.17.0.2", ports, ["A=b", "HOME=/root"])
+    environment = build_link_environment("web", "my-db", "172.17.0.2", ports, ["A=b", "HOME=/root"])
 
     assert environment[:3] == [
         "MY_DB_NAME=/web/my-db",
@@ -42,7 +42,7 @@ def test_link_environment_has_address_ports_and_variables() -> None:
 @pytest.mark.parametrize(("mode", "links"), [("bridge", [("db", "sql")]), ("shop", [])])
 def test_only_the_default_bridge_has_links(mode: str, links: list[tuple[str, str]]) -> None:
     """On other networks they are aliases of the endpoint."""
-    assert links == links_of(HostConfig(NetworkMode=mode, Links=["db:sql"]))
+    assert links == parse_links(HostConfig(NetworkMode=mode, Links=["db:sql"]))
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from engine.core.containers.container_state import LifecycleState, Status
-from engine.core.containers.status_text import duration_text, status_text
+from engine.core.containers.status_text import format_human_duration, status_text
 
 SECOND = 1_000_000_000
 HOUR = 3600 * SECOND
@@ -22,7 +22,7 @@ HOUR = 3600 * SECOND
     ],
 )  # fmt: skip
 def test_durations_are_rounded_to_one_unit(span_ns: int, text: str) -> None:
-    assert text == duration_text(span_ns)
+    assert text == format_human_duration(span_ns)
 
 
 @pytest.mark.parametrize(

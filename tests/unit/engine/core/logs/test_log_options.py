@@ -6,7 +6,7 @@ import pytest
 
 from api.errors import InvalidArgument
 from api.types.containers import LogConfig
-from engine.core.logs.log_options import Rotation, check_log_config, rotation_of
+from engine.core.logs.log_options import Rotation, check_log_config, parse_rotation
 
 
 @pytest.mark.parametrize(
@@ -36,7 +36,7 @@ def test_rotation_limits_match_docker(
     driver: str, options: dict[str, str], expected: Rotation | None
 ) -> None:
     """Sizes are decimal; `max-file` without `max-size` has no effect."""
-    assert expected == rotation_of(LogConfig(driver, options))
+    assert expected == parse_rotation(LogConfig(driver, options))
 
 
 @pytest.mark.parametrize(

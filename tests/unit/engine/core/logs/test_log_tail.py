@@ -7,14 +7,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from engine.core.logs import log_tail
-from engine.core.logs.log_tail import tail_offset
+from engine.core.logs.log_tail import find_tail_offset
 
 PREFIX = b"2024-01-01T00:00:00.000000000+00:00 stdout "
 
 
 def tail(log: bytes, lines: int) -> tuple[bytes, int]:
     """Return the tail of the log, and its number of lines."""
-    offset, count = tail_offset(lambda at, length: log[at : at + length], len(log), lines)
+    offset, count = find_tail_offset(lambda at, length: log[at : at + length], len(log), lines)
     return log[offset:], count
 
 
@@ -56,9 +56,9 @@ def test_line_continued_in_a_newer_file_is_not_counted_twice() -> None:
     begun = partial(b"x" * 100) + partial(b"y" * 100)
     log = full(b"first") + full(b"second") + begun
 
-    offset, count = tail_offset(lambda at, n: log[at : at + n], len(log), 0, is_continued=True)
+    offset, count = find_tail_offset(lambda at, n: log[at : at + n], len(log), 0, is_continued=True)
     assert (begun, 0) == (log[offset:], count)
-    offset, count = tail_offset(lambda at, n: log[at : at + n], len(log), 1, is_continued=True)
+    offset, count = find_tail_offset(lambda at, n: log[at : at + n], len(log), 1, is_continued=True)
     assert (full(b"second") + begun, 1) == (log[offset:], count)
 
 

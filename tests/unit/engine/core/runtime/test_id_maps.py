@@ -13,8 +13,8 @@ from engine.core.runtime.id_maps import (
     NotMapped,
 )
 
-MAP = IdMap.of_subordinates([(100_000, 1000), (300_000, 500)])
-MAPS = IdMaps(MAP, IdMap.of_subordinates([(700_000, 10)]))
+MAP = IdMap.from_subordinate_ranges([(100_000, 1000), (300_000, 500)])
+MAPS = IdMaps(MAP, IdMap.from_subordinate_ranges([(700_000, 10)]))
 
 
 def test_subordinate_ranges_are_contiguous_in_the_container() -> None:

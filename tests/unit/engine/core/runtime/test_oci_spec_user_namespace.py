@@ -9,7 +9,7 @@ from engine.core.runtime.oci_spec import HOST, Namespaces, build_spec
 from tests.unit.engine.core.runtime.test_oci_spec import mounts_of, spec_input
 
 USERS, GROUPS = [(100_000, 65_536)], [(200_000, 1000)]
-IDS = IdMaps(IdMap.of_subordinates(USERS), IdMap.of_subordinates(GROUPS))
+IDS = IdMaps(IdMap.from_subordinate_ranges(USERS), IdMap.from_subordinate_ranges(GROUPS))
 INSIDE = Namespaces(network="/run/netns/a", user="/run/userns/a")
 
 
@@ -33,7 +33,7 @@ def test_ping_group_range_is_limited_to_mapped_gids() -> None:
 
 
 def test_devpts_omits_an_unmapped_tty_gid() -> None:
-    few = IdMaps(IDS.users, IdMap.of_subordinates([(200_000, 3)]))
+    few = IdMaps(IDS.users, IdMap.from_subordinate_ranges([(200_000, 3)]))
 
     assert "gid=5" in mounts_of(spec_of())["/dev/pts"]["options"]
     assert not any("gid=" in option for option in mounts_of(spec_of(few))["/dev/pts"]["options"])
