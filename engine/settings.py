@@ -15,7 +15,10 @@ from engine.core.runtime.id_maps import IdMaps
 
 @dataclass(frozen=True, slots=True)
 class AddressPool:
-    """A range from which networks get their subnets: `base` in CIDR form, divided into /`size`."""
+    """An entry of `default-address-pools`.
+
+    The CIDR range `base` is divided into subnets with the prefix length `size`.
+    """
 
     base: str
     size: int

@@ -10,7 +10,7 @@ from engine.builder.cache.usage import list_cache_usage as build_usage
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
 from engine.containers.list import list_containers
-from engine.images.layer_sizes import layer_sizes
+from engine.images.layer_sizes import sum_layer_sizes
 from engine.images.list import list_images
 from engine.system.env import Usage, UsageKind, Version
 from engine.system.totals import sum_build_cache, sum_containers, sum_images, sum_volumes
@@ -20,14 +20,14 @@ from process.times import to_api_time
 _HEALTH_IN_LIST_SINCE = (1, 52)
 
 
-def usage_providers(
+def create_usage_providers(
     env: ContainersEnv, build: BuildEnv
 ) -> Mapping[UsageKind, Callable[[Version], Awaitable[Usage]]]:
     """Return, for each object type, a function that computes its disk usage."""
 
     async def images(version: Version) -> Usage:
         rows = list_images(env.images, {}, shared_size=True, version=version)
-        return sum_images(rows, *layer_sizes(env.images))
+        return sum_images(rows, *sum_layer_sizes(env.images))
 
     async def containers(version: Version) -> Usage:
         health = version >= _HEALTH_IN_LIST_SINCE

@@ -27,7 +27,7 @@ from engine.adapters.overlay.health_ports import HealthServers
 from engine.adapters.overlay.overlays import KernelOverlayNamespaces
 from engine.adapters.overlay.sandbox_nft import SandboxNft
 from engine.adapters.overlay.tracked_flows import KernelFlows
-from engine.adapters.pinned_paths import BoundPaths
+from engine.adapters.pinned_paths import BindMountPinner
 from engine.adapters.registry.registry import LazyRegistry
 from engine.adapters.runtime.bundles import BundleDirectories
 from engine.adapters.runtime.chroot_archiver import ChrootArchiver
@@ -56,7 +56,7 @@ from engine.images.env import ImagesEnv
 from engine.images.release import release_unused_layers
 from engine.images.release import restore as restore_images
 from engine.images.store import ImageStore
-from engine.images.transfers import Transfers, concurrent_uploads
+from engine.images.transfers import Transfers, get_upload_limit
 from engine.networks.built_in import add_builtin_drivers
 from engine.networks.env import NetworksEnv
 from engine.networks.shut_down import shut_down as shut_down_networks
@@ -88,7 +88,7 @@ from engine.routes import (
 )
 from engine.settings import LiveSettings, container_root_ids
 from engine.system.env import ObjectCounts, SystemEnv
-from engine.usages import usage_providers
+from engine.usages import create_usage_providers
 from engine.volumes.env import VolumesEnv
 from engine.volumes.restore import restore as restore_volumes
 from engine.volumes.store import VolumeStore
@@ -199,7 +199,7 @@ async def _create_engine(
         host=host,
         version=own_version(),
         counts=lambda: _count_objects(containers_env),
-        usages=usage_providers(containers_env, builder),
+        usages=create_usage_providers(containers_env, builder),
         cluster=cluster,
     )
     return Engine(containers_env, overlay, builder, LazyBuildServer(builder), system, resources)
@@ -221,7 +221,7 @@ def _create_images_env(
     resources.push_async_callback(registry.close)
     transfers = Transfers(settings)
     resources.push_async_callback(transfers.close)
-    uploads = Transfers(settings, concurrent_uploads)
+    uploads = Transfers(settings, get_upload_limit)
     resources.push_async_callback(uploads.close)
     return ImagesEnv(
         settings=settings,
@@ -248,7 +248,7 @@ def _create_volumes_env(
     current = settings.current
     disk = LocalVolumeDisk(current.data_root / "volumes", container_root_ids(current))
     resources.push_async_callback(disk.close)
-    pins = BoundPaths(current.exec_root / "mounts")
+    pins = BindMountPinner(current.exec_root / "mounts")
     return VolumesEnv(VolumeStore(records), disk, events, clock, pins)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from agent.overlay.sync import OverlaySync
 from api.errors import NotFound, Unsupported
-from engine.ports.attachments import AddressGrant
+from engine.ports.attachments import AssignedAddresses
 
 
 class StaticAddressUnsupported(Unsupported):
@@ -26,7 +26,7 @@ class ManagerAttachments:
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]
-    ) -> AddressGrant | None:
+    ) -> AssignedAddresses | None:
         """Return a container's addresses on a network; None if the cluster has no such network."""
         try:
             attachment = await self._overlays.attach(container_id, network, names, addresses)
@@ -35,7 +35,7 @@ class ManagerAttachments:
         ips = tuple(address.partition("/")[0] for address in attachment.addresses)
         if not set(addresses) <= set(ips):
             raise StaticAddressUnsupported
-        return AddressGrant(attachment.network.ID, ips)
+        return AssignedAddresses(attachment.network.ID, ips)
 
     def detached(self) -> None:
         """Notify the overlay sync that a container left a network, so its address is released."""

@@ -16,7 +16,7 @@ from agent.startup.builder_options import builder_settings
 from agent.startup.options import DaemonOptions
 from api.errors import InvalidArgument
 from api.types.containers import LogConfig
-from engine.core.images.registry_settings import read_insecure, read_mirrors
+from engine.core.images.registry_settings import parse_insecure_registries, parse_mirrors
 from engine.core.logs.log_options import check_log_config
 from engine.settings import AddressPool, RuntimeBinary, Settings
 
@@ -120,8 +120,8 @@ _CONVERTERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "default_stop_timeout": ("default_stop_timeout_s", _identity),
     "default_address_pools": ("address_pools", _parse_pools),
     "ip": ("default_host_ip", _identity),
-    "insecure_registries": ("", read_insecure),
-    "registry_mirrors": ("", read_mirrors),
+    "insecure_registries": ("", parse_insecure_registries),
+    "registry_mirrors": ("", parse_mirrors),
     "cdi_spec_dirs": ("", _parse_directories),
     "node_generic_resources": ("generic_resources", parse_generic_resources),
 }

@@ -51,7 +51,7 @@ class DatabaseRecords:
         self._connection = connection
         self._executor = executor
         self._reserve = DiskReserve(Path(f"{engine.url.database}-reserve"))
-        self._waiting: list[tuple[Sequence[RecordChange], asyncio.Future[None]]] = []
+        self._pending_writes: list[tuple[Sequence[RecordChange], asyncio.Future[None]]] = []
         self._writer: asyncio.Task[None] | None = None
 
     async def load(self, kind: RecordKind) -> dict[str, bytes]:
@@ -66,7 +66,7 @@ class DatabaseRecords:
         if not changes:
             return
         committed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting.append((changes, committed))
+        self._pending_writes.append((changes, committed))
         if self._writer is None:
             self._writer = asyncio.create_task(self._drain(), name="records.writer")
         await committed
@@ -88,8 +88,8 @@ class DatabaseRecords:
     async def _drain(self) -> None:
         loop = asyncio.get_running_loop()
         try:
-            while self._waiting:
-                batch, self._waiting = self._waiting, []
+            while self._pending_writes:
+                batch, self._pending_writes = self._pending_writes, []
                 changes = [change for part, _ in batch for change in part]
                 failure: Internal | None = None
                 try:
@@ -97,7 +97,7 @@ class DatabaseRecords:
                 except Internal as error:
                     failure = error
                 for _, committed in batch:
-                    _complete(committed, failure)
+                    _resolve_future(committed, failure)
         finally:
             self._writer = None
 
@@ -117,7 +117,7 @@ class DatabaseRecords:
             try:
                 self._commit(changes)
             except OperationalError as error:
-                if not (_is_full(error) and self._reserve.release()):
+                if not (_is_disk_full(error) and self._reserve.release()):
                     raise
                 log.warning("records.disk_full", path=self._engine.url.database)
                 self._commit(changes)
@@ -209,7 +209,7 @@ def _group_statements(changes: Sequence[RecordChange]) -> list[tuple[str, list[t
     return batches
 
 
-def _complete(committed: asyncio.Future[None], failure: Internal | None) -> None:
+def _resolve_future(committed: asyncio.Future[None], failure: Internal | None) -> None:
     if committed.done():  # the caller was cancelled
         return
     if failure is None:
@@ -218,7 +218,7 @@ def _complete(committed: asyncio.Future[None], failure: Internal | None) -> None
         committed.set_exception(failure)
 
 
-def _is_full(error: DBAPIError) -> bool:
+def _is_disk_full(error: DBAPIError) -> bool:
     return getattr(error.orig, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL
 
 
@@ -236,6 +236,6 @@ def _translate_error(engine: Engine, error: Exception) -> Internal:
     reason = str(error.orig) if isinstance(error, DBAPIError) else str(error)
     if "malformed" in reason or "not a database" in reason:
         return _corruption_error(path, reason)
-    if isinstance(error, DBAPIError) and _is_full(error):
+    if isinstance(error, DBAPIError) and _is_disk_full(error):
         return Internal(f"no space left on device: the engine's database {path} cannot grow")
     return Internal(f"the engine's database {path} failed: {reason}")

@@ -11,7 +11,7 @@ import os
 from pathlib import Path
 
 _RESERVE_BYTES = 1 << 20
-_MIN_FREE_FACTOR = 8
+_MIN_FREE_FACTOR = 8  # allocate only if the free space is at least this many times the reserve
 
 
 class DiskReserve:

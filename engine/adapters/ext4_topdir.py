@@ -14,9 +14,9 @@ import os
 import struct
 from pathlib import Path
 
-_GET_FLAGS = 0x80086601
-_SET_FLAGS = 0x40086602
-_TOP_OF_HIERARCHY = 0x00020000
+_FS_IOC_GETFLAGS = 0x80086601
+_FS_IOC_SETFLAGS = 0x40086602
+_FS_TOPDIR_FL = 0x00020000
 
 
 def set_topdir_flag(directory: Path) -> None:
@@ -24,8 +24,8 @@ def set_topdir_flag(directory: Path) -> None:
     with contextlib.suppress(OSError):
         fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            raw = fcntl.ioctl(fd, _GET_FLAGS, bytes(8))
+            raw = fcntl.ioctl(fd, _FS_IOC_GETFLAGS, bytes(8))
             (flags,) = struct.unpack_from("I", raw)
-            fcntl.ioctl(fd, _SET_FLAGS, struct.pack("II", flags | _TOP_OF_HIERARCHY, 0))
+            fcntl.ioctl(fd, _FS_IOC_SETFLAGS, struct.pack("II", flags | _FS_TOPDIR_FL, 0))
         finally:
             os.close(fd)

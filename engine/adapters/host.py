@@ -56,7 +56,7 @@ class LinuxHost:
         runtime = self._settings.current.default_runtime
         if self._info is None or self._cached_runtime != runtime or _has_failed(self._info):
             self._cached_runtime = runtime
-            self._info = asyncio.create_task(self._gather(), name="host.machine")
+            self._info = asyncio.create_task(self._collect_info(), name="host.machine")
         return await asyncio.shield(self._info)
 
     async def runtime_features(self, command: tuple[str, ...]) -> str:
@@ -82,7 +82,7 @@ class LinuxHost:
         """Return the number of descriptors that this process has open."""
         return len(os.listdir("/proc/self/fd"))
 
-    async def _gather(self) -> HostInfo:
+    async def _collect_info(self) -> HostInfo:
         settings = self._settings.current
         runtime = settings.runtimes.get(settings.default_runtime)
         init_path = settings.init_path or next(filter(None, map(shutil.which, _INIT_BINARIES)), "")
@@ -106,16 +106,16 @@ def _has_failed(task: asyncio.Task[HostInfo]) -> bool:
 
 
 def _read_host_info(data_root: Path) -> HostInfo:
-    release = _read_os_release()
-    system = os.uname()
+    os_release = _read_os_release()
+    uname = os.uname()
     unified = (_CGROUP / "cgroup.controllers").exists()
     return HostInfo(
         engine_id=_load_or_create_engine_id(data_root / "engine-id"),
-        kernel=system.release,
-        operating_system=release.get("PRETTY_NAME", "Linux"),
-        os_version=release.get("VERSION_ID", ""),
-        architecture=system.machine,
-        platform=_PLATFORMS.get(system.machine, system.machine),
+        kernel=uname.release,
+        operating_system=os_release.get("PRETTY_NAME", "Linux"),
+        os_version=os_release.get("VERSION_ID", ""),
+        architecture=uname.machine,
+        platform=_PLATFORMS.get(uname.machine, uname.machine),
         cpus=len(os.sched_getaffinity(0)),
         memory_bytes=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"),
         backing_filesystem=_detect_filesystem(data_root),

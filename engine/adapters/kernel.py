@@ -34,7 +34,7 @@ _CAPABILITY_NAMES = (
 _SKIPPED_DEV_ENTRIES = frozenset(
     {"pts", "shm", "fd", "mqueue", ".lxc", ".lxd-mounts", ".udev", "console"}
 )
-_V2_NAMES = {"io": "blkio"}
+_V2_TO_V1_CONTROLLER = {"io": "blkio"}
 _DEVICE_ERROR = "error gathering device information while adding custom device"
 
 
@@ -86,7 +86,7 @@ def read_features() -> KernelFeatures:
         capabilities=capabilities,
         cpus=len(os.sched_getaffinity(0)),
         memory_bytes=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"),
-        kernel=_kernel_version(),
+        kernel=_read_kernel_version(),
         architecture=platform.machine(),
         has_swap_limit=_has_swap_limit(unified=unified),
         has_swappiness=not unified and (_CGROUP / "memory/memory.swappiness").exists(),
@@ -103,16 +103,15 @@ def read_features() -> KernelFeatures:
         oom_score_adj=int(_read("/proc/self/oom_score_adj") or 0),
         online_cpus=_read_cpuset("/sys/devices/system/cpu/online"),
         online_mems=_read_cpuset("/sys/devices/system/node/online"),
-        thermal_cpus=_thermal_cpus(),
+        thermal_cpus=_list_cpus_with_thermal_throttle(),
     )
 
 
 def _read_capabilities() -> frozenset[str]:
-    bounding = int(_read_process_status().get("CapBnd", "0"), 16) & int(
-        _read_process_status().get("CapEff", "0"), 16
-    )
+    status = _read_process_status()
+    mask = int(status.get("CapBnd", "0"), 16) & int(status.get("CapEff", "0"), 16)
     names = (f"CAP_{name}" for name in _CAPABILITY_NAMES.split())
-    available = {name for number, name in enumerate(names) if bounding >> number & 1}
+    available = {name for number, name in enumerate(names) if mask >> number & 1}
     return frozenset(available & set(ALL))
 
 
@@ -120,7 +119,9 @@ def _read_controllers(*, unified: bool) -> frozenset[str]:
     if unified:
         names = _read(_CGROUP / "cgroup.controllers").split()
         # In cgroup v2, devices and the freezer are not controllers, and are always available.
-        return frozenset({_V2_NAMES.get(name, name) for name in names} | {"devices", "freezer"})
+        return frozenset(
+            {_V2_TO_V1_CONTROLLER.get(name, name) for name in names} | {"devices", "freezer"}
+        )
     lines = _read("/proc/self/cgroup").splitlines()
     return frozenset(
         name
@@ -145,12 +146,12 @@ def _has_blkio_weight(*, unified: bool) -> bool:
     return any((_CGROUP / "blkio" / name).exists() for name in ("blkio.weight", "blkio.bfq.weight"))
 
 
-def _kernel_version() -> tuple[int, int]:
+def _read_kernel_version() -> tuple[int, int]:
     match = re.match(r"(\d+)\.(\d+)", platform.release())
     return (int(match[1]), int(match[2])) if match else (0, 0)
 
 
-def _thermal_cpus() -> tuple[int, ...]:
+def _list_cpus_with_thermal_throttle() -> tuple[int, ...]:
     paths = Path("/sys/devices/system/cpu").glob("cpu[0-9]*/thermal_throttle")
     return tuple(sorted(int(path.parent.name[3:]) for path in paths))
 
@@ -191,7 +192,7 @@ def _read_binfmt_handlers() -> list[str]:
     entries = []
     for path in _BINFMT_MISC.glob("*"):
         if path.name not in {"register", "status"}:
-            with suppress(OSError):  # the handler was unregistered meanwhile
+            with suppress(OSError):  # the handler was unregistered after the listing
                 entries.append(path.read_text())
     return entries
 
@@ -239,6 +240,7 @@ def _read_propagation(path: str) -> tuple[str, str]:
     mount_point, mode = "/", "private"
     for line in _read("/proc/self/mountinfo").splitlines():
         fields = line.split()
+        # Field 4 is the mount point, with octal escapes such as \040 for a space.
         candidate = os.fsdecode(os.fsencode(fields[4]).decode("unicode_escape").encode("latin-1"))
         contains_path = candidate in {"/", path} or path.startswith(candidate + "/")
         if contains_path and len(candidate) >= len(mount_point):

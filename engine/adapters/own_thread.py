@@ -12,7 +12,7 @@ from process.tasks import run_to_completion
 T = TypeVar("T")
 
 
-async def in_own_thread(work: Callable[[], T], discard: Callable[[T], None] | None = None) -> T:
+async def run_in_new_thread(work: Callable[[], T], discard: Callable[[T], None] | None = None) -> T:
     """Run work in a new thread and return its result.
 
     The thread is never reused, because it may have changed its namespaces or its root directory.

@@ -25,7 +25,7 @@ T = TypeVar("T")
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
-class BoundPaths:
+class BindMountPinner:
     """Implements `PinnedPaths`."""
 
     def __init__(self, root: Path) -> None:
@@ -34,20 +34,24 @@ class BoundPaths:
     async def pin(
         self, container_id: str, number: int, base: Path, subpath: str, *, is_root: bool = False
     ) -> Path:
-        """Mount `subpath` of `base`, and return the mount's path."""
+        """Bind-mount `subpath` of `base`, and return the mount point.
+
+        `number` identifies the mount within the container. With `is_root`, `base` is a root
+        file system, and absolute symlinks are resolved inside it instead of being rejected.
+        """
         target = self._root / container_id / str(number)
-        await _run(lambda: _pin(base, subpath, target, is_root=is_root))
+        await _run_in_thread(lambda: _pin(base, subpath, target, is_root=is_root))
         return target
 
     async def create_mount_point(self, container_id: str, number: int) -> Path:
         """Return a new empty directory to use as a mount point."""
         target = self._root / container_id / str(number)
-        await _run(lambda: _recreate_mount_point(target, is_file=False))
+        await _run_in_thread(lambda: _recreate_mount_point(target, is_file=False))
         return target
 
     async def release(self, container_id: str) -> None:
         """Unmount and delete all of a container's pinned paths, if any."""
-        await _run(lambda: _release(self._root / container_id))
+        await _run_in_thread(lambda: _release(self._root / container_id))
 
     async def list_ids(self) -> set[str]:
         """Return the containers that have pinned paths."""
@@ -57,7 +61,7 @@ class BoundPaths:
             return set()
 
 
-async def _run(work: Callable[[], T]) -> T:
+async def _run_in_thread(work: Callable[[], T]) -> T:
     """Run `work` in a thread. Cancellation waits for it, so no mount can race with `release`."""
     try:
         return await finish_in_thread(work)

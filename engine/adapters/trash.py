@@ -28,19 +28,19 @@ class Trash:
             path.rename(target)
         except FileNotFoundError:
             return
-        self._executor.submit(_delete_logged, target)
+        self._executor.submit(_delete_or_warn, target)
 
     def sweep(self) -> None:
         """Delete the trees that an earlier daemon left here."""
         for path in self._directory.iterdir():
-            self._executor.submit(_delete_logged, path)
+            self._executor.submit(_delete_or_warn, path)
 
     def close(self) -> None:
         """Stop deleting; the next daemon deletes the rest."""
         self._executor.shutdown(wait=False, cancel_futures=True)
 
 
-def _delete_logged(path: Path) -> None:
+def _delete_or_warn(path: Path) -> None:
     try:
         delete_tree_or_raise(path)
     except FileNotFoundError:
@@ -52,7 +52,7 @@ def _delete_logged(path: Path) -> None:
 def delete_tree_or_raise(top: Path) -> None:
     """Delete a file or a tree of any depth, and raise at the first error.
 
-    Symlinks are not followed, and the tree must not change meanwhile. Subdirectories are renamed
+    Symlinks are not followed, and the tree must not change concurrently. Subdirectories are moved
     into the parent of `top` before they are emptied, so neither PATH_MAX nor the recursion limit
     restricts the depth. To continue after errors, use `tree_delete.delete_tree_best_effort`.
 

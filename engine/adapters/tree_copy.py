@@ -17,10 +17,10 @@ from typing import NamedTuple
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
 _CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-_CHUNK = 16 << 20
+_CHUNK_BYTES = 16 << 20
 _SMALL_BYTES = 64 << 10  # files up to this size are copied with one read and one write
 _FICLONE = 0x40049409  # ioctl_ficlone(2)
-_BLOCK = 512  # unit of st_blocks, on every file system
+_BLOCK_BYTES = 512  # unit of st_blocks, on every file system
 # Each level needs three descriptors. Real images are much shallower.
 _MAX_DEPTH = 128
 # These xattrs are overlayfs metadata, and are not copied.
@@ -36,7 +36,7 @@ class _FirstLink(NamedTuple):
 
 
 def copy_tree(source: int, target: int) -> None:
-    """Copy the content of the directory `source`, and its own owner, mode and times, to `target`.
+    """Copy the contents, owner, mode and times of the directory `source` to `target`.
 
     Both are directory descriptors. The copy preserves owners, modes, xattrs, hard links within the
     tree, symlinks, devices, FIFOs, holes, atime and mtime. Sockets are skipped, as in tar.
@@ -60,13 +60,13 @@ def _copy_directory(
 ) -> None:
     if depth > _MAX_DEPTH:
         raise OSError(errno.ELOOP, f"directories nest deeper than {_MAX_DEPTH}")
-    target_for_links = -1
+    target_for_links = -1  # a duplicate of `target`, opened for the first hard-linked file
     with os.scandir(source) as entries:
         for entry in entries:
             info = entry.stat(follow_symlinks=False)
             identity = (info.st_dev, info.st_ino)
             if stat.S_ISDIR(info.st_mode):
-                _descend(source, target, entry.name, links, open_directories, depth)
+                _copy_subdirectory(source, target, entry.name, links, open_directories, depth)
             elif info.st_nlink > 1 and identity in links:
                 first = links[identity]
                 os.link(
@@ -77,7 +77,7 @@ def _copy_directory(
                     follow_symlinks=False,
                 )
             else:
-                _copy_leaf(source, target, entry.name, info)
+                _copy_non_directory(source, target, entry.name, info)
                 if info.st_nlink > 1:
                     if target_for_links < 0:
                         target_for_links = os.dup(target)
@@ -86,7 +86,7 @@ def _copy_directory(
     copy_metadata(source, target, os.fstat(source))
 
 
-def _descend(
+def _copy_subdirectory(
     source: int,
     target: int,
     name: str,
@@ -101,7 +101,7 @@ def _descend(
         _copy_directory(source_child, target_child, links, open_directories, depth + 1)
 
 
-def _copy_leaf(source: int, target: int, name: str, info: os.stat_result) -> None:
+def _copy_non_directory(source: int, target: int, name: str, info: os.stat_result) -> None:
     kind = stat.S_IFMT(info.st_mode)
     match kind:
         case stat.S_IFREG:
@@ -130,7 +130,7 @@ def _copy_file(source: int, target: int, name: str) -> None:
 def copy_content(source_fd: int, target_fd: int, info: os.stat_result) -> None:
     """Copy the data of an open file to an empty one, and preserve holes."""
     size = info.st_size
-    if size <= _SMALL_BYTES and info.st_blocks * _BLOCK >= size:
+    if size <= _SMALL_BYTES and info.st_blocks * _BLOCK_BYTES >= size:
         os.write(target_fd, os.read(source_fd, size))
         return
     if _reflink(source_fd, target_fd):
@@ -146,11 +146,11 @@ def copy_content(source_fd: int, target_fd: int, info: os.stat_result) -> None:
         end = os.lseek(source_fd, position, os.SEEK_HOLE)
         os.lseek(target_fd, position, os.SEEK_SET)
         while position < end:
-            sent = os.sendfile(target_fd, source_fd, position, min(end - position, _CHUNK))
+            sent = os.sendfile(target_fd, source_fd, position, min(end - position, _CHUNK_BYTES))
             if sent == 0:
                 break
             position += sent
-        if position < end:  # the source was truncated meanwhile
+        if position < end:  # the source was truncated during the copy
             break
     os.ftruncate(target_fd, size)
 

@@ -1,4 +1,8 @@
-"""Compatibility entry point for a running 0.2.0 daemon; see docs/formats.md."""
+"""Compatibility entry point for the worker that copies directory trees.
+
+A daemon of release 0.2.0 that is still running during an upgrade starts this file by its path.
+See docs/formats.md.
+"""
 
 import sys
 

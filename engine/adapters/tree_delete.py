@@ -15,7 +15,7 @@ def delete_tree_best_effort(path: Path) -> OSError | None:
     """Delete as much of a file or tree as possible; return the first error instead of raising it.
 
     A missing path is not an error. The walk uses no recursion and a single descriptor, because a
-    container can nest directories arbitrarily deep. The tree must not change meanwhile.
+    container can nest directories arbitrarily deep. The tree must not change concurrently.
     Blocks: call it in a thread.
     """
     try:
@@ -38,7 +38,11 @@ def delete_tree_best_effort(path: Path) -> OSError | None:
 
 
 class _Walk:
-    """A depth-first walk with one descriptor, and a stack of each level's pending directories."""
+    """A depth-first deletion that keeps only the current directory open.
+
+    For each level, the stack holds the name of the directory that was entered, and its siblings
+    that are still to be deleted.
+    """
 
     def __init__(self, path: Path) -> None:
         self._current = os.open(path, _DIRECTORY)
@@ -46,24 +50,24 @@ class _Walk:
         self._stack: list[tuple[str, list[str]]] = []
 
     def run(self) -> None:
-        pending = self._unlink_all()
+        pending = self._unlink_files()
         while True:
             if pending:
                 name = pending.pop()
                 if self._enter(name):
                     self._stack.append((name, pending))
-                    pending = self._unlink_all()
+                    pending = self._unlink_files()
             elif self._stack:
                 name, pending = self._stack.pop()
-                self._move(os.open("..", _DIRECTORY, dir_fd=self._current))
-                self._attempt_rmdir(name)
+                self._set_current(os.open("..", _DIRECTORY, dir_fd=self._current))
+                self._try_rmdir(name)
             else:
                 return
 
     def close(self) -> None:
         os.close(self._current)
 
-    def _unlink_all(self) -> list[str]:
+    def _unlink_files(self) -> list[str]:
         """Unlink all entries except directories; return the directories."""
         directories: list[str] = []
         with os.scandir(self._current) as entries:
@@ -78,15 +82,15 @@ class _Walk:
 
     def _enter(self, name: str) -> bool:
         with self._record_failure():
-            self._move(os.open(name, _DIRECTORY, dir_fd=self._current))
+            self._set_current(os.open(name, _DIRECTORY, dir_fd=self._current))
             return True
         return False
 
-    def _attempt_rmdir(self, name: str) -> None:
+    def _try_rmdir(self, name: str) -> None:
         with self._record_failure():
             os.rmdir(name, dir_fd=self._current)
 
-    def _move(self, descriptor: int) -> None:
+    def _set_current(self, descriptor: int) -> None:
         os.close(self._current)
         self._current = descriptor
 

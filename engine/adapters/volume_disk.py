@@ -80,7 +80,7 @@ class LocalVolumeDisk:
         plan = plan_mount(options)
         if plan is None:
             return
-        plan = await _with_address(plan)
+        plan = await _resolve_server_address(plan)
         target = self.mountpoint(name)
         try:
             await finish_in_thread(_mount_if_needed, plan, target)
@@ -89,7 +89,8 @@ class LocalVolumeDisk:
                 f"error while mounting volume '{target}': "
                 f"failed to mount local volume: mount {plan.device}:{target}"
                 f"{f', flags: {plan.flags:#x}' if plan.flags else ''}"
-                f"{f', data: {redact_passwords(plan.data)}' if plan.data else ''}: {_reason(error)}"
+                f"{f', data: {redact_passwords(plan.data)}' if plan.data else ''}"
+                f": {_describe_error(error)}"
             )
             raise Internal(msg) from error
 
@@ -101,7 +102,12 @@ class LocalVolumeDisk:
     async def copy_up(
         self, name: str, subpath: str, root: Path, destination: str, *, is_exclusive: bool
     ) -> None:
-        """Fill an empty volume with the content of `destination` in `root`. Errors: Internal."""
+        """Populate an empty volume from the directory `destination` of the rootfs at `root`.
+
+        `is_exclusive` allows the volume's directory to be replaced atomically.
+
+        Errors:  Internal.
+        """
         with _translate_errors(f"copy {destination} to volume {name}"):
             await finish_in_thread(self._copy_up, name, subpath, root, destination, is_exclusive)
 
@@ -131,11 +137,11 @@ class LocalVolumeDisk:
         volume_dir = self._root / name
         volume_dir.mkdir(mode=0o701, exist_ok=True)
         volume_dir.chmod(0o701)
-        content = volume_dir / "_data"
-        if not content.is_dir():
-            content.mkdir(mode=0o755)
-            content.chmod(0o755)  # independent of the daemon's umask
-            os.chown(content, *self._owner)
+        data_dir = volume_dir / "_data"
+        if not data_dir.is_dir():
+            data_dir.mkdir(mode=0o755)
+            data_dir.chmod(0o755)  # independent of the daemon's umask
+            os.chown(data_dir, *self._owner)
 
     def _discard(self, path: Path) -> Path | None:
         self._trash.mkdir(mode=0o700, exist_ok=True)
@@ -152,20 +158,20 @@ class LocalVolumeDisk:
         self, name: str, subpath: str, root: Path, destination: str, is_exclusive: bool
     ) -> None:
         with contextlib.ExitStack() as stack:
-            content = stack.enter_context(_open_directory(self.mountpoint(name), None))
+            target_fd = stack.enter_context(_open_directory(self.mountpoint(name), None))
             root_fd = stack.enter_context(_open_directory(root, None))
             try:
                 if subpath:
-                    content = stack.enter_context(_open_directory(Path(subpath), content))
-                source = stack.enter_context(_open_directory(Path(destination), root_fd))
+                    target_fd = stack.enter_context(_open_directory(Path(subpath), target_fd))
+                source_fd = stack.enter_context(_open_directory(Path(destination), root_fd))
             except (FileNotFoundError, NotADirectoryError):
                 return
-            if os.listdir(content):
+            if os.listdir(target_fd):
                 return
-            if is_exclusive and os.listdir(source):
-                self._copy_staged(source, self.mountpoint(name))
+            if is_exclusive and os.listdir(source_fd):
+                self._copy_staged(source_fd, self.mountpoint(name))
             else:
-                _copy(source, content)
+                _copy(source_fd, target_fd)
 
     def _copy_staged(self, source: int, target: Path) -> None:
         """Copy into a staging directory, then atomically rename it over the empty target."""
@@ -201,7 +207,10 @@ def _copy(source: int, target: int) -> None:
 
 @contextlib.contextmanager
 def _open_directory(path: Path, root_fd: int | None) -> Iterator[int]:
-    """Open a directory for the block; the descriptor `root_fd`, if given, acts as a chroot."""
+    """Open a directory and yield its descriptor.
+
+    If `root_fd` is given, the path is resolved as if that directory were the root.
+    """
     if root_fd is None:
         fd = os.open(path, _DIRECTORY)
     else:
@@ -217,7 +226,7 @@ def _mount_if_needed(plan: MountPlan, target: Path) -> None:
         mount_device(plan, target)
 
 
-async def _with_address(plan: MountPlan) -> MountPlan:
+async def _resolve_server_address(plan: MountPlan) -> MountPlan:
     """Resolve the server's host name for a network file system; this is repeated at each mount."""
     server = find_server(plan)
     return with_server_address(plan, await _resolve(server)) if server else plan
@@ -232,7 +241,8 @@ async def _resolve(host: str) -> str:
     except (OSError, UnicodeError, TimeoutError) as error:
         raise Internal(f"error resolving passed in network volume address: {host}") from error
     addresses.sort(key=lambda address: address[0] != socket.AF_INET)
-    return str(addresses[0][4][0])
+    *_, sockaddr = addresses[0]
+    return str(sockaddr[0])
 
 
 def _delete(path: Path) -> None:
@@ -262,10 +272,10 @@ def _translate_errors(operation: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise Internal(f"{operation}: {_reason(error)}") from error
+        raise Internal(f"{operation}: {_describe_error(error)}") from error
 
 
-def _reason(error: OSError) -> str:
+def _describe_error(error: OSError) -> str:
     reason = os.strerror(error.errno) if error.errno else str(error)
     path_suffix = f" {error.filename}" if error.filename and error.errno != errno.ENODEV else ""
     return f"{reason.lower()}{path_suffix}"

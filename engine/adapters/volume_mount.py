@@ -9,7 +9,7 @@ from pathlib import Path
 from engine.core.volume import MS_BIND, MountPlan
 from process import linux
 
-_PROPAGATION = linux.MS_PRIVATE | linux.MS_SLAVE | linux.MS_SHARED
+_PROPAGATION_FLAGS = linux.MS_PRIVATE | linux.MS_SLAVE | linux.MS_SHARED
 _PAGE_BYTES = 4096
 
 
@@ -20,13 +20,13 @@ def mount_device(plan: MountPlan, target: Path) -> None:
 
     Errors:  OSError; nothing is left mounted.
     """
-    _mount(plan.device, target, plan.fstype, plan.flags & ~_PROPAGATION, plan.data)
+    _mount(plan.device, target, plan.fstype, plan.flags & ~_PROPAGATION_FLAGS, plan.data)
     try:
         if plan.flags & MS_BIND and plan.flags & linux.MS_RDONLY:
-            remount_flags = plan.flags & ~_PROPAGATION & ~linux.MS_REC | linux.MS_REMOUNT
+            remount_flags = plan.flags & ~_PROPAGATION_FLAGS & ~linux.MS_REC | linux.MS_REMOUNT
             _mount("", target, "", remount_flags, "")
-        if plan.flags & _PROPAGATION:
-            _mount("", target, "", plan.flags & (_PROPAGATION | linux.MS_REC), "")
+        if plan.flags & _PROPAGATION_FLAGS:
+            _mount("", target, "", plan.flags & (_PROPAGATION_FLAGS | linux.MS_REC), "")
     except OSError:
         unmount_all(target)
         raise
@@ -44,9 +44,9 @@ def unmount_all(target: Path) -> None:
 
 def is_mounted(target: Path) -> bool:
     """Return whether something is mounted on exactly this directory."""
-    escaped = _escape(str(target))
-    with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as table:
-        return any(line.split(" ", 5)[4] == escaped for line in table)
+    escaped = _escape_for_mountinfo(str(target))
+    with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as mountinfo:
+        return any(line.split(" ", 5)[4] == escaped for line in mountinfo)
 
 
 def _mount(device: str, target: Path, fstype: str, flags: int, data: str) -> None:
@@ -59,7 +59,7 @@ def _mount(device: str, target: Path, fstype: str, flags: int, data: str) -> Non
         raise OSError(error.errno, error.strerror) from error
 
 
-def _escape(path: str) -> str:
+def _escape_for_mountinfo(path: str) -> str:
     """Escape a path as mountinfo does: octal for space, tab, newline and backslash."""
     for character in ("\\", " ", "\t", "\n"):
         path = path.replace(character, f"\\{ord(character):03o}")

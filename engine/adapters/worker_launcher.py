@@ -29,7 +29,7 @@ _STDERR_TAIL_CHARACTERS = 500
 
 
 def worker_command(name: str, *arguments: str) -> list[str]:
-    """Return the command line of one of `worker_main.WORKERS`."""
+    """Return the command line that starts the worker `name` (see `worker_main.WORKERS`)."""
     return [sys.executable, "-I", "-S", worker_main.__file__, name, *arguments]
 
 
@@ -102,7 +102,7 @@ class ProcessRunner:
         return process.returncode, stdout, stderr
 
     def kill(self) -> None:
-        """Kill the current process, or its process group if it leads one; refuse new processes."""
+        """Kill the current process and its own process group, if any, and refuse to start more."""
         with self._lock:
             self._is_killed = True
             if self._process is None or self._process.returncode is not None:

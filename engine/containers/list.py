@@ -185,7 +185,7 @@ def _display_image(env: ContainersEnv, record: ContainerRecord) -> str:
     name = _normalize_image_ref(record.image_ref)
     index = env.images.store.indexes.get(name)
     is_current = (
-        env.images.store.target(name) == record.image_id
+        env.images.store.get_image_id(name) == record.image_id
         or record.image_id in (index.images if index else ())
         or _resolves_to_own_image(env, record)
     )

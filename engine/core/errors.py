@@ -18,7 +18,7 @@ class RuntimeFailed(InvalidArgument):
 
 
 class NoSpaceLeft(Internal):
-    """The disk is full: partial results are deleted, not kept for another attempt."""
+    """The disk is full. Callers delete partial results instead of keeping them for a retry."""
 
     def __init__(self, detail: str) -> None:
         super().__init__(f"no space left on device: {detail}")

@@ -24,7 +24,7 @@ _OBJECT_FILTER_KEYS = (
 
 
 def compile_filters(filters: EventFilters) -> Callable[[EventMessage], bool]:
-    """Return a predicate for events: every filter key must match, with any of its values.
+    """Return a predicate that accepts an event if, for every filter key, any value matches.
 
     Objects match by a prefix of their id or name. An `image` filter, with or without a tag, also
     selects the events of that image's containers. Unknown keys are ignored.
@@ -36,19 +36,19 @@ def compile_filters(filters: EventFilters) -> Callable[[EventMessage], bool]:
             continue
         predicate = _PREDICATES.get(key)
         if predicate is not None:
-            predicates.append(_bind(predicate, values))
+            predicates.append(_bind_values(predicate, values))
         elif key in _OBJECT_FILTER_KEYS:
-            predicates.append(_bind_name(key, values))
+            predicates.append(_create_object_predicate(key, values))
     return lambda message: all(predicate(message) for predicate in predicates)
 
 
-def _bind(
+def _bind_values(
     predicate: Callable[[EventMessage, Collection[str]], bool], values: Collection[str]
 ) -> Callable[[EventMessage], bool]:
     return lambda message: predicate(message, values)
 
 
-def _bind_name(kind: str, values: Collection[str]) -> Callable[[EventMessage], bool]:
+def _create_object_predicate(kind: str, values: Collection[str]) -> Callable[[EventMessage], bool]:
     return lambda message: message.Type == kind and _matches_name(message, values)
 
 

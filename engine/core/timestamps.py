@@ -9,8 +9,8 @@ from api.errors import InvalidArgument
 from process.durations import duration_ns
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_NS = 1_000_000_000
-_MAX_NS = int((datetime.max.replace(tzinfo=UTC) - _EPOCH).total_seconds()) * _NS - 1
+_SECOND_NS = 1_000_000_000
+_MAX_NS = int((datetime.max.replace(tzinfo=UTC) - _EPOCH).total_seconds()) * _SECOND_NS - 1
 
 _SECONDS = re.compile(r"([+-]?)([0-9]{1,18})(?:\.([0-9]{0,9})[0-9]*)?")
 _RFC3339 = re.compile(
@@ -28,10 +28,10 @@ def parse_timestamp(text: str) -> int:
     """
     if match := _SECONDS.fullmatch(text):
         sign, seconds, fraction = match.groups()
-        value = int(seconds) * _NS + int((fraction or "").ljust(9, "0"))
+        value = int(seconds) * _SECOND_NS + int((fraction or "").ljust(9, "0"))
         return max(min(-value if sign == "-" else value, _MAX_NS), -_MAX_NS)
     if match := _RFC3339.fullmatch(text):
-        return _from_parts(text, match)
+        return _parse_rfc3339_match(text, match)
     raise InvalidArgument(f'failed to parse value as time or duration: "{text}"')
 
 
@@ -46,7 +46,7 @@ def parse_until(text: str, now_ns: int) -> int:
     return now_ns + age_ns if text.startswith("-") else now_ns - age_ns
 
 
-def _from_parts(text: str, match: re.Match[str]) -> int:
+def _parse_rfc3339_match(text: str, match: re.Match[str]) -> int:
     year, month, day, hour, minute, second, fraction, zone = match.groups()
     try:
         parsed = datetime(
@@ -56,7 +56,7 @@ def _from_parts(text: str, match: re.Match[str]) -> int:
         seconds = (parsed - _EPOCH) // timedelta(seconds=1)
     except (ValueError, OverflowError) as error:
         raise InvalidArgument(f'parsing time "{text}": {error}') from error
-    return seconds * _NS + int((fraction or "").ljust(9, "0"))
+    return seconds * _SECOND_NS + int((fraction or "").ljust(9, "0"))
 
 
 def _parse_zone(text: str | None) -> timezone:
@@ -72,7 +72,7 @@ def format_utc(time_ns: int) -> str:
     The fixed width makes the strings sort chronologically. Times outside the years 1 to 9999 are
     clamped.
     """
-    seconds, nanoseconds = divmod(min(time_ns, _MAX_NS), _NS)
+    seconds, nanoseconds = divmod(min(time_ns, _MAX_NS), _SECOND_NS)
     try:
         time = _EPOCH + timedelta(seconds=seconds)
     except OverflowError:

@@ -12,10 +12,10 @@ ANONYMOUS_LABEL = "com.docker.volume.anonymous"
 DRIVER = "local"
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
-_NAME_BYTES = 255
+_NAME_MAX = 255
 _OPTIONS = frozenset({"type", "o", "device"})
 
-# mount(2) flags by their mount(8) option: (bits to set, bits to clear).
+# Maps each mount(8) option to the MS_* flags of <sys/mount.h> that it sets, and those it clears.
 _FLAGS: Mapping[str, tuple[int, int]] = {
     "ro": (0x1, 0),
     "rw": (0, 0x1),
@@ -50,7 +50,8 @@ _FLAGS: Mapping[str, tuple[int, int]] = {
 }
 MS_BIND = 0x1000
 
-# The mount options that hold the server's address, by file system type. The engine sets the first.
+# The mount options that may contain the server's address, by file system type. The engine passes
+# the resolved address in the first of them.
 _ADDRESS_OPTIONS = {
     "nfs": ("addr",),
     "nfs4": ("addr",),
@@ -89,8 +90,8 @@ def check_name(name: str) -> None:
         raise InvalidArgument(msg)
     if _NAME.fullmatch(name) is None:
         raise InvalidVolumeName(name)
-    if len(name) > _NAME_BYTES:
-        msg = f"volume name is too long: {len(name)} characters, at most {_NAME_BYTES} are allowed"
+    if len(name) > _NAME_MAX:
+        msg = f"volume name is too long: {len(name)} characters, at most {_NAME_MAX} are allowed"
         raise InvalidArgument(msg)
 
 

@@ -24,7 +24,7 @@ class EventQuery:
     """The parameters of `GET /events`; times are nanoseconds since the epoch, or None.
 
     `legacy` adds the `status`, `id` and `from` fields of API versions before 1.52.
-    `is_sequence` prefixes each line with a record separator (JSON text sequences, RFC 7464).
+    `is_json_seq` prefixes each line with a record separator (JSON text sequences, RFC 7464).
     `hides_image_create` omits the image `create` events, which API 1.46 added.
     """
 
@@ -32,7 +32,7 @@ class EventQuery:
     until_ns: int | None = None
     filters: EventFilters
     legacy: bool = False
-    is_sequence: bool = False
+    is_json_seq: bool = False
     hides_image_create: bool = False
 
 
@@ -109,7 +109,7 @@ def _encode(messages: Iterable[EventMessage], query: EventQuery) -> bytes:
     if query.legacy:
         messages = map(_with_legacy_fields, messages)
     lines = _ENCODER.encode_lines(messages)
-    if not query.is_sequence:
+    if not query.is_json_seq:
         return lines
     return b"".join(b"\x1e" + line for line in lines.splitlines(keepends=True))
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.references import parse_normalized
 from engine.core.images.index_document import attested_digest
 from engine.core.images.manifest import OciPlatform
-from engine.core.images.platform import matches_platform, normalized
+from engine.core.images.platform import matches_platform, normalize_platform
 from engine.images.create_index import store_image_entry, store_index
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexEntry
@@ -20,39 +20,42 @@ from engine.images.tag_index import tag_index
 async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str]) -> ImageRecord:
     """Tag an image, and keep the tag's existing images for other platforms.
 
-    If the last of `names` already has such images, the names point to a new index that lists them
-    and this image. The repository's digest references then point to that index too, and are
-    removed with its last tag.
+    `names` are normalized references, and the last one is the tag. If that tag already has images
+    for other platforms, all `names` are pointed to a new index that lists those images and `image`.
+    The repository's digest references then point to the new index too, and are removed together
+    with its last tag.
 
     Errors:  NoSpaceLeft, Internal.
     """
     name = names[-1]
+    # The lock serializes updates of this tag. `holds` protects the blobs from garbage collection.
     with env.store.chain_lock(f"name {name}") as lock, ExitStack() as holds:
         async with lock:
-            others = await _other_platform_entries(env, image.platform, name, holds)
-            if not others:
+            other_entries = await _list_other_platform_entries(env, image.platform, name, holds)
+            if not other_entries:
                 image = replace(image, tagged_ns=env.clock.now_ns())
                 await env.store.put(image, [], names)
                 return image
             new_entry = await store_image_entry(env, image, image.platform, holds)
-            entries = sorted([*others, new_entry], key=lambda entry: not entry.image)
-            index = await store_index(env, _native_image(env, entries), entries, holds)
-            digests = {
+            # List images before attestations.
+            entries = sorted([*other_entries, new_entry], key=lambda entry: not entry.image)
+            index = await store_index(env, _select_host_image_id(env, entries), entries, holds)
+            references = {
                 reference
                 for image_id in index.images
                 for reference in env.store.references(image_id)
             }
-            repository = f"{parse_normalized(name).name}@"
-            repo_digests = [digest for digest in digests if digest.startswith(repository)]
+            digest_prefix = f"{parse_normalized(name).name}@"
+            repo_digests = [digest for digest in references if digest.startswith(digest_prefix)]
             await tag_index(env, index, sorted({*names, *repo_digests}))
             return image
 
 
-async def _other_platform_entries(
+async def _list_other_platform_entries(
     env: ImagesEnv, platform: OciPlatform, name: str, holds: ExitStack
 ) -> list[IndexEntry]:
     """Return a reference's index entries for other platforms, including their attestations."""
-    index, image = env.store.indexes.get(name), env.store.find(env.store.target(name) or "")
+    index, image = env.store.indexes.get(name), env.store.find(env.store.get_image_id(name) or "")
     if index is not None:
         holds.enter_context(env.store.holding(index.blobs))
         entries = index.entries
@@ -62,7 +65,8 @@ async def _other_platform_entries(
         entry.descriptor.digest
         for entry in entries
         if entry.image
-        and normalized(entry.descriptor.platform or OciPlatform()) == normalized(platform)
+        and normalize_platform(entry.descriptor.platform or OciPlatform())
+        == normalize_platform(platform)
     }
     return [
         entry
@@ -71,7 +75,7 @@ async def _other_platform_entries(
     ]
 
 
-def _native_image(env: ImagesEnv, entries: Sequence[IndexEntry]) -> str:
+def _select_host_image_id(env: ImagesEnv, entries: Sequence[IndexEntry]) -> str:
     """Return the id of the image for this host's platform, or else of the first image."""
     images = [entry for entry in entries if entry.image]
     native = (

@@ -13,7 +13,7 @@ from api.errors import InvalidArgument
 from api.go_json import Cleaner, go_cleaner
 from api.references import InvalidReference, parse_normalized
 from api.types.images import LoadManifestItem
-from engine.core.images.digest import blob_member
+from engine.core.images.digest import layout_blob_path
 from engine.core.images.image_names import check_not_ambiguous
 from engine.core.images.index_document import REFERENCE_TYPE
 from engine.core.images.manifest import (
@@ -24,7 +24,7 @@ from engine.core.images.manifest import (
     OciPlatform,
     read_manifest,
 )
-from engine.core.images.media_types import INDEXES, is_config
+from engine.core.images.media_types import INDEX_MEDIA_TYPES, is_config
 from engine.core.images.platform import best_match
 from engine.ports.storage import StagedArchive
 
@@ -48,9 +48,9 @@ class PlannedEntry:
 
     @property
     def members(self) -> list[str]:
-        """The archive members of the manifest, its configuration and its layers."""
+        """The paths in the archive of the manifest, the config and the layers."""
         return [
-            blob_member(blob.digest)
+            layout_blob_path(blob.digest)
             for blob in (self.descriptor, self.manifest.config, *self.manifest.layers)
         ]
 
@@ -106,14 +106,16 @@ def plan_archive(
 
 
 @cache
-def _cleaner() -> Cleaner:
+def _get_json_normalizer() -> Cleaner:
     return go_cleaner(list[LoadManifestItem])
 
 
 def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:
     document = staging.read("manifest.json", MAX_MANIFEST_BYTES)
     try:
-        items = msgspec.convert(_cleaner()(msgspec.json.decode(document)), list[LoadManifestItem])
+        items = msgspec.convert(
+            _get_json_normalizer()(msgspec.json.decode(document)), list[LoadManifestItem]
+        )
     except (msgspec.MsgspecError, RecursionError) as error:
         raise _InvalidDockerManifest(f"invalid manifest.json: {error}") from error
     planned = []
@@ -143,7 +145,7 @@ def _has_index(staging: StagedArchive) -> bool:
     return any(
         _plan_index(staging, descriptor)
         for descriptor in descriptors
-        if descriptor.mediaType in INDEXES
+        if descriptor.mediaType in INDEX_MEDIA_TYPES
     )
 
 
@@ -153,38 +155,42 @@ def _plan_oci(
     index = read_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
     if not isinstance(index, ImageIndex):
         raise InvalidArgument("invalid archive: index.json is not an image index")
-    planned: list[PlannedImage] = []
+    images: list[PlannedImage] = []
     for descriptor in index.manifests:
-        references = _annotated_references(descriptor)
+        references = _read_reference_annotations(descriptor)
         planned_index = None if requested or not references else _plan_index(staging, descriptor)
         selected = _select_manifest(
             staging, descriptor, requested or host_platform
-        ) or _first_image(planned_index)
+        ) or _find_first_image(planned_index)
         if selected is None:
             continue
         manifest_descriptor, manifest = selected
         duplicate = next(
             (
                 other
-                for other in planned
+                for other in images
                 if (other.manifest, other.index)
-                == (blob_member(manifest_descriptor.digest), planned_index)
+                == (layout_blob_path(manifest_descriptor.digest), planned_index)
             ),
             None,
         )
         if duplicate is not None:
-            planned.remove(duplicate)
+            images.remove(duplicate)
             references = [*duplicate.references, *references]
         layers = [_verify_member(staging, layer) for layer in manifest.layers]
         config = _verify_member(staging, manifest.config)
-        planned.append(
+        images.append(
             PlannedImage(
-                config, layers, references, blob_member(manifest_descriptor.digest), planned_index
+                config,
+                layers,
+                references,
+                layout_blob_path(manifest_descriptor.digest),
+                planned_index,
             )
         )
-    if not planned:
+    if not images:
         raise InvalidArgument("invalid archive: it contains no image for this platform")
-    return planned
+    return images
 
 
 def _select_manifest(
@@ -197,7 +203,7 @@ def _select_manifest(
     if isinstance(document, Manifest):
         return descriptor, document
     best = best_match(document.manifests, platform)
-    if best is None or blob_member(best.digest) not in staging.names():
+    if best is None or layout_blob_path(best.digest) not in staging.names():
         return None
     inner = read_manifest(staging.read(_verify_member(staging, best), MAX_MANIFEST_BYTES))
     if not isinstance(inner, Manifest):
@@ -211,14 +217,14 @@ def _plan_index(staging: StagedArchive, descriptor: Descriptor) -> PlannedIndex 
     Errors:  InvalidArgument if a manifest is malformed or a digest does not match.
     """
     names = staging.names()
-    if blob_member(descriptor.digest) not in names:
+    if layout_blob_path(descriptor.digest) not in names:
         return None
     index = read_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
     if not isinstance(index, ImageIndex):
         return None
     entries = []
     for child in index.manifests:
-        if blob_member(child.digest) not in names:
+        if layout_blob_path(child.digest) not in names:
             return None
         manifest = read_manifest(staging.read(_verify_member(staging, child), MAX_MANIFEST_BYTES))
         if not isinstance(manifest, Manifest):
@@ -231,13 +237,13 @@ def _plan_index(staging: StagedArchive, descriptor: Descriptor) -> PlannedIndex 
     return PlannedIndex(replace(descriptor, annotations={}), entries)
 
 
-def _first_image(index: PlannedIndex | None) -> tuple[Descriptor, Manifest] | None:
-    """Return an index's first image: the fallback if none matches this host."""
+def _find_first_image(index: PlannedIndex | None) -> tuple[Descriptor, Manifest] | None:
+    """Return the first image of an index, as a fallback if no image matches this host."""
     entries = index.entries if index else ()
     return next(((entry.descriptor, entry.manifest) for entry in entries if entry.is_image), None)
 
 
-def _annotated_references(descriptor: Descriptor) -> list[str]:
+def _read_reference_annotations(descriptor: Descriptor) -> list[str]:
     name = descriptor.annotations.get("io.containerd.image.name", "")
     if not name:
         name = descriptor.annotations.get("org.opencontainers.image.ref.name", "")
@@ -248,7 +254,7 @@ def _annotated_references(descriptor: Descriptor) -> list[str]:
 
 def _verify_member(staging: StagedArchive, descriptor: Descriptor) -> str:
     """Verify the digest and the size of a member, and return its name."""
-    name = blob_member(descriptor.digest)
+    name = layout_blob_path(descriptor.digest)
     if staging.digest(name) != descriptor.digest or staging.size(name) != descriptor.size:
         raise InvalidArgument(f"{name} in the archive does not have the digest or size it claims")
     return name

@@ -1,4 +1,4 @@
-"""Create an image from a parent image, a new layer and a configuration."""
+"""Commit a container's changes as a new image (`docker commit`)."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from engine.ports.storage import Layer
 from process.times import to_api_time
 
 # The digest of an empty tar. As in Docker, such a layer is omitted and marked `empty_layer`.
-_EMPTY_TAR = "sha256:5f70bf18a086007016e948b04aed3b82103a36bea41755b6cddfaf10ace3c6ef"
+_EMPTY_TAR_DIGEST = "sha256:5f70bf18a086007016e948b04aed3b82103a36bea41755b6cddfaf10ace3c6ef"
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,9 @@ async def commit_image(
     try:
         with env.store.holding([digest, chain, parent.id, *parent.chain_ids]):
             new_layers = (
-                [] if digest == _EMPTY_TAR else [await _unpack(env, parent, parent_chain, digest)]
+                []
+                if digest == _EMPTY_TAR_DIGEST
+                else [await _unpack(env, parent, parent_chain, digest)]
             )
             document = _build_config(env, spec, parent, new_layers)
             config_digest, _ = await env.blobs.ingest(single_chunk(document))

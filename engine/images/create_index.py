@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from engine.core.images.digest import digest_of
-from engine.core.images.index_document import as_attestation, describe, encode_index
+from engine.core.images.index_document import as_attestation, create_descriptor, encode_index
 from engine.core.images.manifest import OCI_INDEX, OCI_MANIFEST, Descriptor, Manifest, OciPlatform
 from engine.core.images.push_plan import encode_manifest
 from engine.images.env import ImagesEnv
@@ -24,7 +24,7 @@ from engine.images.register import single_chunk
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlatformImage:
-    """An image for one platform, and its attestation manifests: see `store_attestation`.
+    """An image for one platform, with its attestation manifests (see `store_attestation`).
 
     The index refers to the image's stored layer blobs, without recompressing them.
     """
@@ -57,7 +57,7 @@ async def create_index(env: ImagesEnv, spec: IndexSpec, holds: ExitStack) -> Ind
 
 async def store_index(
     env: ImagesEnv,
-    image: str,
+    image_id: str,
     entries: Sequence[IndexEntry],
     holds: ExitStack,
     annotations: Mapping[str, str] | None = None,
@@ -65,8 +65,8 @@ async def store_index(
     """Store an index of stored manifests. Errors: NoSpaceLeft, Internal."""
     document = encode_index([entry.descriptor for entry in entries], annotations or {})
     await store_document(env, document, holds)
-    descriptor = describe(document, OCI_INDEX)
-    return IndexRecord(image=image, descriptor=descriptor, entries=list(entries))
+    descriptor = create_descriptor(document, OCI_INDEX)
+    return IndexRecord(image=image_id, descriptor=descriptor, entries=list(entries))
 
 
 async def store_image_entry(
@@ -92,7 +92,7 @@ async def store_attestation(
     """
     document = encode_manifest(manifest)
     await store_document(env, document, holds)
-    descriptor = describe(document, manifest.mediaType or OCI_MANIFEST)
+    descriptor = create_descriptor(document, manifest.mediaType or OCI_MANIFEST)
     referenced = [manifest.config.digest, *(layer.digest for layer in manifest.layers)]
     return IndexEntry(
         descriptor=as_attestation(descriptor, image), blobs=[descriptor.digest, *referenced]
@@ -100,7 +100,7 @@ async def store_attestation(
 
 
 async def store_document(env: ImagesEnv, document: bytes, holds: ExitStack) -> str:
-    """Store a small blob, and hold it in `holds`; return its digest."""
+    """Store a small blob, protect it from garbage collection, and return its digest."""
     digest = digest_of(document)
     holds.enter_context(env.store.holding([digest]))
     env.store.indexes.gc_candidates.add(digest)

@@ -16,7 +16,7 @@ from engine.core.images.registry_errors import RegistryUnreachable
 from engine.images.env import ImagesEnv
 
 TIMEOUT_S = 20.0
-"""Total timeout for the registry's responses, which `docker service create` blocks on.
+"""Timeout for the whole lookup. `docker service create` blocks until the lookup finishes.
 
 Docker allows 15 seconds for the first response.
 """

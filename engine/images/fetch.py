@@ -28,35 +28,35 @@ async def fetch_layer(
 
     Errors:  InvalidArgument (wrong digest), and errors of the registry and the snapshotter.
     """
-    item = short_id(plan.blob.digest)
+    layer_id = short_id(plan.blob.digest)
     if not env.blobs.has(plan.blob.digest) or env.blobs.size(plan.blob.digest) < plan.blob.size:
         bar = ProgressBar(
-            progress, item, plan.blob.size, "Downloading", final_status="Verifying Checksum"
+            progress, layer_id, plan.blob.size, "Downloading", final_status="Verifying Checksum"
         )
-        await env.transfers.share(
+        await env.transfers.run_or_join(
             plan.blob.digest, _create_download(env, reference, plan.blob, auth), bar
         )
-    progress.report_step("Download complete", item)
+    progress.report_step("Download complete", layer_id)
 
     def report_extracting(count: int) -> None:
-        progress.report_bytes("Extracting", item, count, plan.blob.size)
+        progress.report_bytes("Extracting", layer_id, count, plan.blob.size)
 
     blob = LayerBlob(plan.blob.digest, plan.diff_id)
     layer = await unpack_layer(env, plan.parent, blob, report_extracting)
-    progress.report_step("Pull complete", item)
+    progress.report_step("Pull complete", layer_id)
     return layer
 
 
 def _create_download(
     env: ImagesEnv, reference: Reference, blob: Descriptor, auth: AuthConfig | None
 ) -> Callable[[ReportBytes], Awaitable[None]]:
-    """Return a function that downloads and verifies a blob, for `Transfers.share`.
+    """Return a function that downloads and verifies a blob, for `Transfers.run_or_join`.
 
     A resumed download with a wrong digest is retried once from the start: the earlier partial
     download may have been corrupt.
     """
 
-    async def work(report: ReportBytes) -> None:
+    async def download(report: ReportBytes) -> None:
         path, resumed_at = env.blobs.partial(blob.digest)
         await env.registry.download(reference, blob, auth, path, report)
         try:
@@ -64,6 +64,6 @@ def _create_download(
         except InvalidArgument:
             if resumed_at == 0:
                 raise
-            await work(report)
+            await download(report)
 
-    return work
+    return download

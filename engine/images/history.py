@@ -11,11 +11,11 @@ from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
 
-_MISSING = "<missing>"
+_MISSING_ID = "<missing>"
 _SECOND_NS = 1_000_000_000
 
 
-def history(
+def list_history(
     env: ImagesEnv, ref: str, platform: OciPlatform | None = None
 ) -> list[ImageHistoryItem]:
     """Return the history entries, newest first; only the newest has an id.
@@ -41,7 +41,7 @@ def _to_history_item(step: History, size: int) -> ImageHistoryItem:
         Comment=step.comment,
         Created=ImageFilterFields(step.created, {}).created_ns // _SECOND_NS,
         CreatedBy=step.created_by,
-        Id=_MISSING,
+        Id=_MISSING_ID,
         Size=size,
         Tags=None,
     )

@@ -1,4 +1,4 @@
-"""Import an image from a rootfs tar."""
+"""Import an image from a tar archive of a root file system (`docker import`)."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class ImportSpec:
 
 
 def check_source(source: str) -> None:
-    """Reject every source except `-`, the request body.
+    """Validate the `fromSrc` parameter. Only `-`, which means the request body, is supported.
 
     Errors:  Unsupported for a URL, InvalidArgument for anything else.
     """
@@ -63,7 +63,7 @@ async def import_image(
 
     Errors:  InvalidArgument (tar, name, changes), Internal (disk).
     """
-    reference = _parse_references(spec)
+    references = _parse_references(spec)
     config = spec.apply_changes(ContainerConfig())
 
     digest, _ = await env.blobs.ingest_plain(chunks)
@@ -73,7 +73,7 @@ async def import_image(
         with env.store.holding([digest]):
             config_digest, _ = await env.blobs.ingest(single_chunk(document))
             layer = await unpack_layer(env, None, LayerBlob(digest, digest))
-            image = await register_image(env, config_digest, "", [layer], [digest], reference)
+            image = await register_image(env, config_digest, "", [layer], [digest], references)
     except BaseException:
         await release(env, filter(None, [digest, config_digest]), [digest])
         raise

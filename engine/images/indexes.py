@@ -1,4 +1,4 @@
-"""Image indexes in memory, keyed by reference."""
+"""The in-memory table of multi-platform image indexes, keyed by reference."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ class Indexes:
     """Maps references to indexes. A reference points to an image, and optionally to an index.
 
     An image listed in an index needs no reference of its own: it is kept as long as the index is
-    referenced. `gc_candidates` are the blobs of new and of replaced indexes; `release` deletes
-    them if they are unused.
+    referenced. `gc_candidates` are the blobs of new and of replaced indexes; the garbage
+    collector (release.py) deletes them if they are unused.
     """
 
     def __init__(self) -> None:
@@ -28,15 +28,18 @@ class Indexes:
         """Return all indexes by normalized reference. Callers must not modify the mapping."""
         return self._by_name
 
-    def references_listing(self, image_id: str) -> Collection[str]:
-        """Return the references that keep an image alive only through their index."""
+    def find_index_references(self, image_id: str) -> Collection[str]:
+        """Return the references whose index lists an image that is not their direct target.
+
+        Such references keep the image from being deleted.
+        """
         return [
             name
             for name in self._names_by_image.get(image_id, ())
             if self._by_name[name].image != image_id
         ]
 
-    def listed_only_by(self, names: Iterable[str]) -> list[str]:
+    def find_images_only_listed_by(self, names: Iterable[str]) -> list[str]:
         """Return the images that no index would list once these references are removed."""
         removed = set(names)
         images = (
@@ -48,7 +51,7 @@ class Indexes:
         return [
             image_id
             for image_id in dict.fromkeys(images)
-            if removed.issuperset(self.references_listing(image_id))
+            if removed.issuperset(self.find_index_references(image_id))
         ]
 
     def digests(self) -> set[str]:

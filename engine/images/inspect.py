@@ -10,7 +10,7 @@ from api.types.containers import ContainerConfig, DriverData
 from api.types.images import FullImageConfig, ImageConfig, ImageInspect, ImageMetadata, RootFS
 from engine.core.images.manifest import OciPlatform
 from engine.images.env import ImagesEnv
-from engine.images.manifests import manifest_summaries
+from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
 from process.times import to_api_time
@@ -60,7 +60,9 @@ def inspect(
         VirtualSize=image.size if version < _VIRTUAL_SIZE_REMOVED_IN else UNSET,
         Container="" if has_container_fields else UNSET,
         ContainerConfig=ContainerConfig() if has_container_fields else UNSET,
-        Manifests=manifest_summaries(env, image, env.store.index_of(ref)) if manifests else UNSET,
+        Manifests=summarize_manifests(env, image, env.store.find_index(ref))
+        if manifests
+        else UNSET,
     )
 
 

@@ -15,15 +15,15 @@ from engine.images.register import LayerBlob
 from engine.images.upload import detect_layer_compression
 
 
-def layers_to_decompress(env: ImagesEnv, layers: Iterable[LayerBlob]) -> dict[str, str]:
+def select_layers_to_decompress(env: ImagesEnv, layers: Iterable[LayerBlob]) -> dict[str, str]:
     """Map the digest of each compressed layer to its diff id; empty if all layers are gzip."""
-    kinds = {layer: detect_layer_compression(env, layer.digest) for layer in layers}
-    if set(kinds.values()) == {"gzip"}:
+    compressions = {layer: detect_layer_compression(env, layer.digest) for layer in layers}
+    if set(compressions.values()) == {"gzip"}:
         return {}
     return {
         layer.digest: layer.diff_id
-        for layer, kind in kinds.items()
-        if kind or has_legacy_compression(env, layer)
+        for layer, compression in compressions.items()
+        if compression or has_legacy_compression(env, layer)
     }
 
 

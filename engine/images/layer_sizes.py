@@ -5,9 +5,16 @@ from __future__ import annotations
 from engine.images.env import ImagesEnv
 
 
-def layer_sizes(env: ImagesEnv) -> tuple[int, int]:
-    """Return the size in bytes of all layers, and of the layers that containers use."""
-    in_use = {use.image_id for use in env.container_image_refs()}
-    chains = {chain for image in env.store.all() if image.id in in_use for chain in image.chain_ids}
+def sum_layer_sizes(env: ImagesEnv) -> tuple[int, int]:
+    """Return two sizes in bytes: of all layers, and of only the layers that containers use."""
+    used_image_ids = {ref.image_id for ref in env.container_image_refs()}
+    used_chain_ids = {
+        chain
+        for image in env.store.all()
+        if image.id in used_image_ids
+        for chain in image.chain_ids
+    }
     sizes = {layer.chain_id: layer.size for layer in env.store.layer_records()}
-    return sum(sizes.values()), sum(size for chain, size in sizes.items() if chain in chains)
+    return sum(sizes.values()), sum(
+        size for chain, size in sizes.items() if chain in used_chain_ids
+    )

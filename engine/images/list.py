@@ -17,17 +17,18 @@ from engine.core.images.image_filters import (
     matches_labels,
     matches_reference,
     parse_dangling_filter,
-    read_until,
+    parse_until_filter,
 )
 from engine.images.env import ImagesEnv
 from engine.images.inspect import find_parent_id
-from engine.images.manifests import manifest_summaries
+from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
 
 COUNTS_CONTAINERS_SINCE = (1, 51)
 _NONE_TAGS_REMOVED_IN = (1, 43)
 _VIRTUAL_SIZE_REMOVED_IN = (1, 44)
 _SECOND_NS = 1_000_000_000
+_NOT_COMPUTED = -1  # the API's value for `SharedSize` and `Containers` if they were not requested
 
 FilterValues = Mapping[str, Collection[str]]
 
@@ -50,21 +51,21 @@ def list_images(
     """
     check_keys(filters)
     dangling = parse_dangling_filter(filters)
-    before = min(_creation_times(env, filters, "before"), default=None)
-    since = max(_creation_times(env, filters, "since"), default=None)
-    until_ns = read_until(filters, env.clock.now_ns())
+    before = min(_resolve_creation_times(env, filters, "before"), default=None)
+    since = max(_resolve_creation_times(env, filters, "since"), default=None)
+    until_ns = parse_until_filter(filters, env.clock.now_ns())
     container_counts = Counter(ref.image_id for ref in env.container_image_refs())
-    shared_sizes = _shared_layer_sizes(env) if shared_size else None
+    shared_sizes = _compute_shared_layer_sizes(env) if shared_size else None
     rows: list[tuple[int, ImageSummary]] = []
     for image in env.store.all():
         fields = ImageFilterFields(image.created, image.config.Labels or {})
-        created = fields.created_ns
-        if any(limit is not None and created >= limit for limit in (before, until_ns)):
+        created_ns = fields.created_ns
+        if any(limit is not None and created_ns >= limit for limit in (before, until_ns)):
             continue
-        if (since is not None and created <= since) or not matches_labels(fields, filters):
+        if (since is not None and created_ns <= since) or not matches_labels(fields, filters):
             continue
         references = env.store.references(image.id)
-        if not references and env.store.indexes.references_listing(image.id):
+        if not references and env.store.indexes.find_index_references(image.id):
             continue
         names = [parse_normalized(reference) for reference in references]
         matching_names = [
@@ -74,8 +75,8 @@ def list_images(
             continue
         if (dangling and any(name.tag for name in names)) or (dangling is False and not names):
             continue
-        size = (
-            -1
+        shared_bytes = (
+            _NOT_COMPUTED
             if shared_sizes is None
             else sum(shared_sizes.get(chain, 0) for chain in image.chain_ids)
         )
@@ -84,13 +85,18 @@ def list_images(
             container_counts[image_id] for image_id in {image.id, *(index.images if index else ())}
         )
         row = _to_summary(
-            image, matching_names, created, containers if counts_containers else -1, size, version
+            image,
+            matching_names,
+            created_ns,
+            containers if counts_containers else _NOT_COMPUTED,
+            shared_bytes,
+            version,
         )
         if image.parent:
             row = replace(row, ParentId=find_parent_id(env, image))
         if manifests:
-            row = replace(row, Manifests=manifest_summaries(env, image, index))
-        rows.append((created, row))
+            row = replace(row, Manifests=summarize_manifests(env, image, index))
+        rows.append((created_ns, row))
     rows.sort(key=lambda row: (-row[0], row[1].Id))
     return [row for _, row in rows]
 
@@ -142,14 +148,14 @@ def _to_summary(
     )
 
 
-def _creation_times(env: ImagesEnv, filters: FilterValues, key: str) -> list[int]:
+def _resolve_creation_times(env: ImagesEnv, filters: FilterValues, key: str) -> list[int]:
     return [
         ImageFilterFields(env.store.resolve(ref).created, {}).created_ns
         for ref in filters.get(key, ())
     ]
 
 
-def _shared_layer_sizes(env: ImagesEnv) -> dict[str, int]:
+def _compute_shared_layer_sizes(env: ImagesEnv) -> dict[str, int]:
     """Return the sizes of the layers that several images share, by chain id."""
     counts = Counter(chain for image in env.store.all() for chain in image.chain_ids)
     return {chain: _layer_size(env, chain) for chain in _shared_chains(counts)}

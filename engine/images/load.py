@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from api.errors import InvalidArgument, NotFound
 from api.ids import short_id
 from engine.core.images.chain import chain_ids
-from engine.core.images.digest import blob_member
+from engine.core.images.digest import layout_blob_path
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, matches_platform
@@ -92,7 +92,7 @@ async def _load_image(
         with env.store.holding([*digests, *diff_ids, *chains]):
             for name in members:
                 await staging.commit(name)
-            report_progress = _progress_reporter(staging, planned, diff_ids, progress)
+            report_progress = _create_progress_callback(staging, planned, diff_ids, progress)
             layers = await unpack_layers(env, blobs, report_progress)
             image = await register_image(
                 env,
@@ -125,7 +125,7 @@ async def _load_index(
     progress: ProgressOutput,
 ) -> ImageRecord:
     """Load all entries of an index, then tag it. Return the image for this host's platform."""
-    members = [blob_member(index.descriptor.digest)]
+    members = [layout_blob_path(index.descriptor.digest)]
     members += [name for entry in index.entries for name in entry.members]
     digests = [staging.digest(name) for name in members]
     entries = []
@@ -133,10 +133,10 @@ async def _load_index(
         for name in members:
             await staging.commit(name)
         for entry in index.entries:
-            document, config, *layers = entry.members
+            manifest, config, *layers = entry.members
             image_id = ""
             if entry.is_image:
-                planned_image = PlannedImage(config, layers, (), document)
+                planned_image = PlannedImage(config, layers, (), manifest)
                 image_id = (await _load_image(env, staging, planned_image, progress)).id
             blobs = [staging.digest(name) for name in entry.members]
             entries.append(IndexEntry(descriptor=entry.descriptor, blobs=blobs, image=image_id))
@@ -147,7 +147,7 @@ async def _load_index(
         return await tag_index(env, record, planned.references)
 
 
-def _progress_reporter(
+def _create_progress_callback(
     staging: StagedArchive, planned: PlannedImage, diff_ids: Sequence[str], progress: ProgressOutput
 ) -> Callable[[int, int], None]:
     """Return a progress callback that takes a layer's position and the bytes read so far."""

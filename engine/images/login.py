@@ -1,4 +1,4 @@
-"""Check a user's credentials with a registry."""
+"""Verify a user's credentials with a registry (`docker login`)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from engine.images.env import ImagesEnv
 
 
 async def login(env: ImagesEnv, auth: AuthConfig) -> AuthResponse:
-    """Return the registry's response to the credentials, which are not stored.
+    """Log in to the registry, and return its identity token, if any. Nothing is stored.
 
     Errors:  LoginFailed (401), Internal (registry unreachable).
     """

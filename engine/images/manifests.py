@@ -1,4 +1,4 @@
-"""The manifests of an image or an index, and their summaries for the API."""
+"""Read or generate the manifest of an image, and summarize manifests for the API."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from api.types.images import (
     ManifestSize,
     UnpackedSize,
 )
-from engine.core.images.index_document import attested_digest, describe
+from engine.core.images.index_document import attested_digest, create_descriptor
 from engine.core.images.manifest import (
     OCI_CONFIG,
     OCI_LAYER,
@@ -27,15 +27,18 @@ from engine.core.images.push_plan import detect_compression, encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexRecord
 
-_HEAD_BYTES = 4
+_MAGIC_BYTES = 4
 
 
 def get_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, bytes]:
-    """Return an image's manifest and its descriptor: the original if valid, else a new manifest."""
-    return stored_manifest(env, image) or new_manifest(env, image, {})
+    """Return the descriptor and the bytes of an image's manifest.
+
+    The original manifest is used if it is still valid; otherwise a new manifest is generated.
+    """
+    return read_stored_manifest(env, image) or generate_manifest(env, image, {})
 
 
-def stored_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, bytes] | None:
+def read_stored_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, bytes] | None:
     """Return the pulled or loaded manifest of an image, if it still matches the stored layers."""
     if not image.manifest_digest or not env.blobs.has(image.manifest_digest):
         return None
@@ -50,7 +53,7 @@ def stored_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, byt
     return descriptor, document
 
 
-def new_manifest(
+def generate_manifest(
     env: ImagesEnv, image: ImageRecord, replaced: Mapping[str, Descriptor]
 ) -> tuple[Descriptor, bytes]:
     """Generate an OCI manifest for an image; `replaced` overrides layer descriptors by digest."""
@@ -65,19 +68,19 @@ def new_manifest(
             ],
         )
     )
-    return describe(document, OCI_MANIFEST), document
+    return create_descriptor(document, OCI_MANIFEST), document
 
 
 def _layer_descriptor(env: ImagesEnv, digest: str) -> Descriptor:
-    kind = detect_compression(env.blobs.head(digest, _HEAD_BYTES))
-    return _descriptor(env, f"{OCI_LAYER}+{kind}" if kind else OCI_LAYER, digest)
+    compression = detect_compression(env.blobs.head(digest, _MAGIC_BYTES))
+    return _descriptor(env, f"{OCI_LAYER}+{compression}" if compression else OCI_LAYER, digest)
 
 
 def _descriptor(env: ImagesEnv, media_type: str, digest: str) -> Descriptor:
     return Descriptor(mediaType=media_type, digest=digest, size=env.blobs.size(digest))
 
 
-def manifest_summaries(
+def summarize_manifests(
     env: ImagesEnv, image: ImageRecord, index: IndexRecord | None
 ) -> list[ImageManifestSummary]:
     """Summarize each manifest of an index or, without an index, the image's manifest."""
@@ -85,13 +88,13 @@ def manifest_summaries(
         descriptor, document = get_manifest(env, image)
         blobs = {image.id, *image.layer_digests}
         content_bytes = len(document) + sum(env.blobs.size(digest) for digest in blobs)
-        return [_image_summary(env, image, descriptor, content_bytes)]
+        return [_summarize_image(env, image, descriptor, content_bytes)]
     summaries = []
     for entry in index.entries:
         content_bytes = sum(env.blobs.size(digest) for digest in {*entry.blobs})
         entry_image = env.store.find(entry.image)
         if entry_image is not None:
-            summaries.append(_image_summary(env, entry_image, entry.descriptor, content_bytes))
+            summaries.append(_summarize_image(env, entry_image, entry.descriptor, content_bytes))
             continue
         subject = attested_digest(entry.descriptor)
         summaries.append(
@@ -107,13 +110,13 @@ def manifest_summaries(
     return summaries
 
 
-def _image_summary(
+def _summarize_image(
     env: ImagesEnv, image: ImageRecord, descriptor: Descriptor, content_bytes: int
 ) -> ImageManifestSummary:
     data = ImageManifestData(
         Platform=descriptor.platform or image.platform,
         Containers=[
-            use.container_id for use in env.container_image_refs() if use.image_id == image.id
+            ref.container_id for ref in env.container_image_refs() if ref.image_id == image.id
         ],
         Size=UnpackedSize(image.size),
     )

@@ -11,7 +11,7 @@ from engine.core.images.image_filters import (
     check_keys,
     matches_labels,
     parse_dangling_filter,
-    read_until,
+    parse_until_filter,
 )
 from engine.images.env import ImagesEnv
 from engine.images.release import release
@@ -26,13 +26,13 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
     Errors:  InvalidArgument for an unknown filter.
     """
     check_keys(filters, _FILTERS)
-    until_ns = read_until(filters, env.clock.now_ns())
+    until_ns = parse_until_filter(filters, env.clock.now_ns())
     prune_all = parse_dangling_filter(filters) is False
-    used = _used_images(env)
+    used = _find_used_image_ids(env)
     deleted: list[ImageDeleteItem] = []
     reclaimed = 0
     for image in env.store.all():
-        if env.store.find(image.id) is None or env.store.indexes.references_listing(image.id):
+        if env.store.find(image.id) is None or env.store.indexes.find_index_references(image.id):
             continue  # already deleted with its index, or still listed in an index
         names = [parse_normalized(reference) for reference in env.store.references(image.id)]
         is_dangling = not any(name.tag for name in names)
@@ -47,13 +47,13 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
         items += await delete_image(env, image, len(names))
         reclaimed += sum(sizes.get(item.Deleted, 0) for item in items)
         deleted += items
-    await release(env, [], [])
+    await release(env, [], [])  # garbage-collect the blobs of removed indexes
     env.events.publish("image", "prune", "", {"reclaimed": str(reclaimed)})
     return ImagesPruneReport(deleted or None, reclaimed)
 
 
-def _used_images(env: ImagesEnv) -> set[str]:
+def _find_used_image_ids(env: ImagesEnv) -> set[str]:
     """Return the images of containers, and the tagged images of the indexes that list them."""
-    used = {use.image_id for use in env.container_image_refs()}
+    used = {ref.image_id for ref in env.container_image_refs()}
     indexes = env.store.indexes.all().values()
     return used | {index.image for index in indexes if not used.isdisjoint(index.images)}

@@ -50,11 +50,11 @@ class PlatformMismatch(NotFound):
 class _PullRequest:
     """The options of a pull; see `pull`.
 
-    `platform` is the client's string, "" for the host's platform; `requested` is its parsed form.
+    `platform` is the string that the client sent, or "" for the host's platform.
     """
 
     platform: str
-    requested: OciPlatform
+    parsed_platform: OciPlatform
     auth: AuthConfig | None
     keep_other_platforms: bool = False
 
@@ -100,8 +100,8 @@ async def pull(
         ]
     if not references:
         raise NotFound(f"repository {base_reference.familiar_name} has no tags")
-    first = await env.registry.manifest(references[0], auth)
-    return await _pull_all(env, references, first, request, progress)
+    first_manifest = await env.registry.manifest(references[0], auth)
+    return await _pull_all(env, references, first_manifest, request, progress)
 
 
 def parse_pull_reference(reference: str, tag: str) -> Reference:
@@ -119,13 +119,13 @@ def parse_pull_reference(reference: str, tag: str) -> Reference:
 async def _pull_all(
     env: ImagesEnv,
     references: list[Reference],
-    first: FetchedManifest,
+    first_manifest: FetchedManifest,
     request: _PullRequest,
     progress: ProgressOutput,
 ) -> list[ImageRecord]:
     records: list[ImageRecord] = []
     is_newer = False
-    fetched: FetchedManifest | None = first
+    fetched: FetchedManifest | None = first_manifest
     for reference in references:
         progress.report_message(f"Pulling from {reference.path}", reference.digest or reference.tag)
         fetched = fetched or await env.registry.manifest(reference, request.auth)
@@ -152,8 +152,8 @@ async def _pull_one(
     manifest = resolved.manifest
     config = read_config(resolved.config)
     actual = OciPlatform(os=config.os, architecture=config.architecture, variant=config.variant)
-    if request.platform and not matches_platform(actual, request.requested):
-        raise PlatformMismatch(reference, request.requested, actual)
+    if request.platform and not matches_platform(actual, request.parsed_platform):
+        raise PlatformMismatch(reference, request.parsed_platform, actual)
     plans = plan_layers(
         manifest,
         config.rootfs.diff_ids,
@@ -163,7 +163,7 @@ async def _pull_one(
     names = [str(reference.bare().with_digest(fetched.digest))]
     if reference.tag and not reference.digest:
         names.append(str(reference))
-    previous_id = env.store.target(names[-1])
+    previous_id = env.store.get_image_id(names[-1])
     record = await _fetch_image(env, reference, resolved, plans, names, request, progress)
     env.events.publish(
         "image",
@@ -193,7 +193,7 @@ async def _fetch_image(
     chains = [plan.chain_id for plan in plans]
     try:
         with env.store.holding([*blobs, *chains]):
-            layer_digests = _layer_blob_digests(env, plans)
+            layer_digests = _select_layer_blobs(env, plans)
             layers = await _fetch_layers(env, reference, plans, layer_digests, request, progress)
             await env.blobs.ingest(
                 single_chunk(resolved.config), config_digest, len(resolved.config)
@@ -226,15 +226,15 @@ async def _resolve(
     check_media_type(reference.familiar, fetched.media_type, manifest)
     digest, document = fetched.digest, fetched.document
     if isinstance(manifest, ImageIndex):
-        entry = choose_manifest(manifest, request.requested)
-        inner = await env.registry.manifest(
+        entry = choose_manifest(manifest, request.parsed_platform)
+        platform_manifest = await env.registry.manifest(
             reference.bare().with_digest(entry.digest), request.auth
         )
-        manifest = read_manifest(inner.document)
-        check_media_type(reference.familiar, inner.media_type, manifest)
-        if isinstance(manifest, ImageIndex) or len(inner.document) != entry.size:
+        manifest = read_manifest(platform_manifest.document)
+        check_media_type(reference.familiar, platform_manifest.media_type, manifest)
+        if isinstance(manifest, ImageIndex) or len(platform_manifest.document) != entry.size:
             raise InvalidArgument(f"{entry.digest} does not match its entry in the manifest list")
-        digest, document = inner.digest, inner.document
+        digest, document = platform_manifest.digest, platform_manifest.document
     check_image(manifest)
     return _ResolvedImage(
         manifest, digest, document, await _fetch_config(env, reference, manifest.config, request)
@@ -255,7 +255,7 @@ async def _fetch_config(
     return document
 
 
-def _layer_blob_digests(env: ImagesEnv, plans: list[LayerPlan]) -> list[str]:
+def _select_layer_blobs(env: ImagesEnv, plans: list[LayerPlan]) -> list[str]:
     """Return the digest of the blob to use for each layer.
 
     If a layer is already unpacked from a different blob (loaded from an archive, or compressed

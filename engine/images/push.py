@@ -111,7 +111,7 @@ async def _push_all(
     for reference in (
         [base_reference] if base_reference.tag else [name for name in names if name.tag]
     ):
-        if env.store.target(str(reference)) is None:
+        if env.store.get_image_id(str(reference)) is None:
             raise NoSuchTag(reference)
         image = _select_image(env, reference, platform)
         index = None if platform else env.store.indexes.get(str(reference))
@@ -182,11 +182,17 @@ async def _push_blobs(
     compressions = [detect_layer_compression(env, digest) for digest in image.layer_digests]
     original = _read_original_manifest(env, image)
     keeps_manifest = original.manifest is not None and all(compressions)
-    config = original.manifest.config.digest if original.manifest and keeps_manifest else image.id
-    has_config = await env.registry.blob_size(target.reference, config, target.auth) is not None
+    config_digest = (
+        original.manifest.config.digest if original.manifest and keeps_manifest else image.id
+    )
+    has_config = (
+        await env.registry.blob_size(target.reference, config_digest, target.auth) is not None
+    )
     layers = [
-        PushedLayer(digest, diff_id, kind, find_mount_candidates(env, target.reference, digest))
-        for digest, diff_id, kind in zip(
+        PushedLayer(
+            digest, diff_id, compression, find_mount_candidates(env, target.reference, digest)
+        )
+        for digest, diff_id, compression in zip(
             image.layer_digests, image.diff_ids, compressions, strict=True
         )
     ]
@@ -199,7 +205,7 @@ async def _push_blobs(
                 for digest, layer in unique.items()
             }
             if not has_config:
-                group.create_task(push_blob(env, target, config))
+                group.create_task(push_blob(env, target, config_digest))
     except ExceptionGroup as failures:
         raise unwrap_group(failures) from failures
     if original.manifest is not None and keeps_manifest:
@@ -208,7 +214,7 @@ async def _push_blobs(
     manifest = build_manifest(
         (image.id, env.blobs.size(image.id)),
         [tasks[layer.digest].result() for layer in layers],
-        [layer.kind or "gzip" for layer in layers],
+        [layer.compression or "gzip" for layer in layers],
         is_oci=is_oci,
     )
     return encode_manifest(manifest), manifest.mediaType

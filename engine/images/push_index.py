@@ -19,7 +19,8 @@ from engine.images.upload import (
 )
 from process.error_groups import unwrap_group
 
-_PLAIN = "none"
+# The digests in an index must not change, so uncompressed layers are pushed without gzip.
+_UNCOMPRESSED = "none"
 
 
 async def push_index(
@@ -60,7 +61,7 @@ def _list_layers(env: ImagesEnv, target: PushTarget, entry: IndexEntry) -> Itera
     """Yield the layers of an image entry; none for an attestation, which reports no progress."""
     image = env.store.find(entry.image)
     for digest, diff_id in zip(entry.layers, image.diff_ids if image else (), strict=False):
-        kind = detect_layer_compression(env, digest) or _PLAIN
+        compression = detect_layer_compression(env, digest) or _UNCOMPRESSED
         yield PushedLayer(
-            digest, diff_id, kind, find_mount_candidates(env, target.reference, digest)
+            digest, diff_id, compression, find_mount_candidates(env, target.reference, digest)
         )

@@ -1,4 +1,4 @@
-"""The stored records of images, of indexes that list them, and of their layers."""
+"""The database records of images, multi-platform indexes and layers."""
 
 from __future__ import annotations
 
@@ -66,7 +66,10 @@ class IndexEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class IndexRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A multi-platform index. Its reference also points to `image`, the host platform's image.
+    """A multi-platform image index.
+
+    `image` is the id of the image for the host's platform, to which the index's reference also
+    points.
 
     `descriptor` describes the index's blob. If the reference points to a different image, the
     record is stale: a release without index support has moved the tag.

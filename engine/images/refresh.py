@@ -21,11 +21,11 @@ async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> Non
     if name.startswith("sha256:") or name == env.store.resolve_id(name).removeprefix("sha256:"):
         return
     reference = parse_normalized(name).with_default_tag()
-    image_id = env.store.target(str(reference))
+    image_id = env.store.get_image_id(str(reference))
     if reference.digest or image_id is None or _is_local_only(env, reference):
         return
     digest = (await inspect_distribution(env, name, auth, _TIMEOUT_S)).descriptor.digest
-    if env.store.target(str(reference.bare().with_digest(digest))) != image_id:
+    if env.store.get_image_id(str(reference.bare().with_digest(digest))) != image_id:
         await pull(env, str(reference), "", "", auth)
 
 

@@ -58,7 +58,9 @@ async def unpack_layers(
     blobs: Sequence[LayerBlob],
     progress: Callable[[int, int], None] | None = None,
 ) -> list[Layer]:
-    """Unpack a stack of layers in parallel, base first; `progress` gets (index, bytes read).
+    """Unpack an image's layers in parallel; `blobs` start with the base layer.
+
+    `progress` is called with a layer's index and the number of bytes read.
 
     Errors:  as `unpack_layer`; too many layers are InvalidArgument.
     """

@@ -33,24 +33,24 @@ async def remove(
     if by_id:
         _check_not_in_index(env, image)
     names = [parse_normalized(reference) for reference in env.store.references(image.id)]
-    removed = {image.id, *_orphaned_images(env, map(str, names))}
+    affected_ids = {image.id, *_find_orphaned_images(env, map(str, names))}
     plan = plan_removal(
         ref,
         image.id,
         names,
         [
-            ContainerUse(use.container_id, use.running)
-            for use in env.container_image_refs()
-            if use.image_id in removed
+            ContainerUse(container.container_id, container.running)
+            for container in env.container_image_refs()
+            if container.image_id in affected_ids
         ],
         force=force,
         by_id=by_id,
-        named=None if by_id else _stored_reference(env, ref),
+        requested_reference=None if by_id else _resolve_stored_reference(env, ref),
     )
     items = [ImageDeleteItem(Untagged=name.familiar) for name in plan.untag]
-    if not plan.delete or env.store.indexes.references_listing(image.id):
+    if not plan.delete or env.store.indexes.find_index_references(image.id):
         untagged = [str(name) for name in plan.untag]
-        orphans = _orphaned_images(env, untagged)
+        orphans = _find_orphaned_images(env, untagged)
         await env.store.untag(untagged)
         for _ in plan.untag:
             publish_event(env, "untag", image)
@@ -66,7 +66,7 @@ async def delete_image(
     Images that were kept only by the indexes of those references are deleted too. `untag_count` is
     the number of `untag` events to publish.
     """
-    orphans = _orphaned_images(env, env.store.references(image.id))
+    orphans = _find_orphaned_images(env, env.store.references(image.id))
     layers = image.chain_ids[::-1]
     unused = [chain for chain in layers if not _is_layer_shared(env, image, chain)]
     await env.store.drop(image.id, unused)
@@ -85,7 +85,7 @@ def _check_platforms(
 
     Errors:  NotFound, Conflict.
     """
-    index = env.store.index_of(ref)
+    index = env.store.find_index(ref)
     selected = {entry.image for entry in match_entries(index, platforms)} if index else set()
     if not index or not selected:
         check_platform(image, ref, *platforms)
@@ -98,7 +98,7 @@ def _check_platforms(
 
 def _check_not_in_index(env: ImagesEnv, image: ImageRecord) -> None:
     """Reject the removal of an image that a tagged index lists. Errors: Conflict."""
-    if index_names := env.store.indexes.references_listing(image.id):
+    if index_names := env.store.indexes.find_index_references(image.id):
         name = parse_normalized(min(index_names)).familiar
         raise Conflict(
             f"conflict: unable to delete {short_id(image.id)} (cannot be forced) - image is "
@@ -106,9 +106,9 @@ def _check_not_in_index(env: ImagesEnv, image: ImageRecord) -> None:
         )
 
 
-def _orphaned_images(env: ImagesEnv, names: Iterable[str]) -> list[str]:
+def _find_orphaned_images(env: ImagesEnv, names: Iterable[str]) -> list[str]:
     """Return the images that have no reference left once these names are removed."""
-    candidates = env.store.indexes.listed_only_by(names)
+    candidates = env.store.indexes.find_images_only_listed_by(names)
     return [image_id for image_id in candidates if not env.store.references(image_id)]
 
 
@@ -117,7 +117,7 @@ async def _delete_orphans(env: ImagesEnv, image_ids: Sequence[str]) -> list[Imag
     items: list[ImageDeleteItem] = []
     for image_id in image_ids:
         image = env.store.find(image_id)
-        is_used = any(use.image_id == image_id for use in env.container_image_refs())
+        is_used = any(container.image_id == image_id for container in env.container_image_refs())
         if image is not None and not is_used and not env.store.is_held(image_id):
             items += await delete_image(env, image, 0)
     return items
@@ -129,9 +129,9 @@ def _is_layer_shared(env: ImagesEnv, image: ImageRecord, chain: str) -> bool:
     return any(chain in other.chain_ids for other in env.store.all() if other.id != image.id)
 
 
-def _stored_reference(env: ImagesEnv, ref: str) -> Reference:
+def _resolve_stored_reference(env: ImagesEnv, ref: str) -> Reference:
     """Return the stored form of a reference; a digest takes precedence over a tag."""
     reference = parse_normalized(ref)
-    if reference.digest and env.store.target(f"{reference.name}@{reference.digest}"):
+    if reference.digest and env.store.get_image_id(f"{reference.name}@{reference.digest}"):
         return reference.bare().with_digest(reference.digest)
     return reference.with_default_tag()

@@ -15,13 +15,13 @@ from msgspec.structs import replace
 
 from api.errors import NoSuchImage
 from api.references import Reference, parse_normalized
-from engine.core.images.digest import blob_member, hex_of, is_canonical
-from engine.core.images.index_document import attested_digest, describe, filter_index
+from engine.core.images.digest import hex_of, is_canonical, layout_blob_path
+from engine.core.images.index_document import attested_digest, create_descriptor, filter_index
 from engine.core.images.manifest import OCI_INDEX, OCI_LAYER, Descriptor, OciPlatform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
-from engine.images.layer_compression import layers_to_decompress
-from engine.images.manifests import new_manifest, stored_manifest
+from engine.images.layer_compression import select_layers_to_decompress
+from engine.images.manifests import generate_manifest, read_stored_manifest
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.register import LayerBlob
 from engine.images.select_platform import choose_image, is_id, match_entries
@@ -77,7 +77,7 @@ def save(
     collection while they are streamed.
     Errors:  NoSuchImage, InvalidArgument, NotFound (an image matches none of the platforms).
     """
-    return _write(env, _select_images(env, refs, platforms))
+    return _write_and_publish_events(env, _select_images(env, refs, platforms))
 
 
 def _select_images(
@@ -98,7 +98,7 @@ def _select_images(
             saved.names.append(name)
 
     for ref in refs:
-        tags = _repository_tags(env, ref)
+        tags = _list_repository_tags(env, ref)
         if tags:
             for name, image_id in tags:
                 image = env.store.find(image_id)
@@ -131,7 +131,7 @@ def select_index(
     ]
     document = filter_index(document, {entry.descriptor.digest for entry in entries})
     blobs = [digest for entry in entries for digest in entry.blobs]
-    return SavedIndex(describe(document, index.descriptor.mediaType), document, blobs)
+    return SavedIndex(create_descriptor(document, index.descriptor.mediaType), document, blobs)
 
 
 def _with_index_blobs(image: ImageRecord, index: IndexRecord) -> ImageRecord:
@@ -140,10 +140,10 @@ def _with_index_blobs(image: ImageRecord, index: IndexRecord) -> ImageRecord:
     return replace(image, manifest_digest=entry.descriptor.digest, layer_digests=entry.layers)
 
 
-def _repository_tags(env: ImagesEnv, ref: str) -> list[tuple[Reference, str]]:
+def _list_repository_tags(env: ImagesEnv, ref: str) -> list[tuple[Reference, str]]:
     """Return the tags of a repository for a reference without a tag."""
-    bare = ref.removeprefix("sha256:")
-    if is_canonical(f"sha256:{bare}") or ref.startswith("sha256:"):
+    hex_id = ref.removeprefix("sha256:")
+    if is_canonical(f"sha256:{hex_id}") or ref.startswith("sha256:"):
         return []
     repository = parse_normalized(ref)
     if repository.tag or repository.digest:
@@ -157,7 +157,9 @@ def _repository_tags(env: ImagesEnv, ref: str) -> list[tuple[Reference, str]]:
     ]
 
 
-async def _write(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> AsyncIterator[bytes]:
+async def _write_and_publish_events(
+    env: ImagesEnv, saved_images: Sequence[SavedImage]
+) -> AsyncIterator[bytes]:
     async for chunk in write_archive(env, saved_images):
         yield chunk
     for saved in saved_images:
@@ -169,23 +171,27 @@ async def write_archive(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> A
     with env.store.holding([digest for saved in saved_images for digest in saved.blobs]):
         decompressed: dict[str, Descriptor] = {}
         entries = [await _plan_entry(env, saved, decompressed) for saved in saved_images]
-        files = _metadata_files(entries)
-        stored = {blob_member(digest): digest for entry in entries for digest in entry.stored}
-        plain = {
-            blob_member(descriptor.digest): digest for digest, descriptor in decompressed.items()
+        files = _build_metadata_files(entries)
+        stored = {layout_blob_path(digest): digest for entry in entries for digest in entry.stored}
+        to_decompress = {
+            layout_blob_path(descriptor.digest): digest
+            for digest, descriptor in decompressed.items()
         }
-        names = sorted({*files, *stored, *plain})
+        names = sorted({*files, *stored, *to_decompress})
         yield _directory_header("blobs/")
         for directory in sorted({name.rpartition("/")[0] for name in names} - {""}):
             yield _directory_header(f"{directory}/")
         for name in names:
             if name in files:
-                yield _file_member(name, files[name])
+                yield _encode_file_member(name, files[name])
                 continue
             if name in stored:
                 size, chunks = env.blobs.size(stored[name]), env.blobs.chunks(stored[name])
             else:
-                size, chunks = decompressed[plain[name]].size, env.blobs.plain_chunks(plain[name])
+                size, chunks = (
+                    decompressed[to_decompress[name]].size,
+                    env.blobs.plain_chunks(to_decompress[name]),
+                )
             yield _tar_header(name, size)
             async for chunk in chunks:
                 yield chunk
@@ -196,41 +202,49 @@ async def write_archive(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> A
 async def _plan_entry(
     env: ImagesEnv, saved: SavedImage, decompressed: dict[str, Descriptor]
 ) -> _ArchiveEntry:
-    """Plan an image's members; add the layers to decompress to `decompressed`, by stored digest."""
+    """Plan the archive entry of an image.
+
+    For each layer that must be decompressed, this adds its new descriptor to `decompressed`,
+    under the digest of the stored blob.
+    """
     image = saved.image
-    compressed = layers_to_decompress(env, map(LayerBlob, image.layer_digests, image.diff_ids))
+    compressed = select_layers_to_decompress(
+        env, map(LayerBlob, image.layer_digests, image.diff_ids)
+    )
     for digest in compressed.keys() - decompressed.keys():
         # The tar header needs the size in advance. Decompressing twice avoids a temporary file.
         size = sum([len(chunk) async for chunk in env.blobs.plain_chunks(digest)])
         decompressed[digest] = Descriptor(mediaType=OCI_LAYER, digest=compressed[digest], size=size)
     layers = [compressed.get(digest, digest) for digest in image.layer_digests]
     index = saved.index
-    original = (index.descriptor, index.document) if index else stored_manifest(env, image)
+    original = (index.descriptor, index.document) if index else read_stored_manifest(env, image)
     if original:
         # Keep the original manifest and its blobs: signatures and attestations refer to its digest.
         return _ArchiveEntry(saved, *original, layers, saved.blobs)
-    generated = new_manifest(env, image, {digest: decompressed[digest] for digest in compressed})
+    generated = generate_manifest(
+        env, image, {digest: decompressed[digest] for digest in compressed}
+    )
     return _ArchiveEntry(saved, *generated, layers, saved.blobs - compressed.keys())
 
 
-def _metadata_files(entries: Sequence[_ArchiveEntry]) -> dict[str, bytes]:
+def _build_metadata_files(entries: Sequence[_ArchiveEntry]) -> dict[str, bytes]:
     """Return the members that describe the images, by name."""
     files = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}
     descriptors: list[dict[str, Any]] = []
     for entry in entries:
-        files[blob_member(entry.descriptor.digest)] = entry.document
+        files[layout_blob_path(entry.descriptor.digest)] = entry.document
         descriptors += _annotate_names(msgspec.to_builtins(entry.descriptor), entry.saved.names)
     index = {"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": descriptors}
-    files["index.json"] = _json(index)
-    files["manifest.json"] = _json([_docker_item(entry) for entry in entries])
-    repositories = _repositories(entries)
+    files["index.json"] = _encode_json(index)
+    files["manifest.json"] = _encode_json([_build_docker_manifest_item(entry) for entry in entries])
+    repositories = _build_repositories_file(entries)
     if repositories:
-        files["repositories"] = _json(repositories)
+        files["repositories"] = _encode_json(repositories)
     return files
 
 
 def _annotate_names(descriptor: dict[str, Any], names: Sequence[Reference]) -> list[dict[str, Any]]:
-    """Return an annotated copy of the descriptor for each name; without names, the descriptor."""
+    """Return one annotated copy of the descriptor per name, or the original if it has no name."""
     return [
         {
             **descriptor,
@@ -243,15 +257,15 @@ def _annotate_names(descriptor: dict[str, Any], names: Sequence[Reference]) -> l
     ] or [descriptor]
 
 
-def _docker_item(entry: _ArchiveEntry) -> dict[str, Any]:
+def _build_docker_manifest_item(entry: _ArchiveEntry) -> dict[str, Any]:
     return {
-        "Config": blob_member(entry.saved.image.id),
+        "Config": layout_blob_path(entry.saved.image.id),
         "RepoTags": [name.familiar for name in entry.saved.names] or None,
-        "Layers": [blob_member(digest) for digest in entry.layers],
+        "Layers": [layout_blob_path(digest) for digest in entry.layers],
     }
 
 
-def _repositories(entries: Sequence[_ArchiveEntry]) -> dict[str, dict[str, str]]:
+def _build_repositories_file(entries: Sequence[_ArchiveEntry]) -> dict[str, dict[str, str]]:
     repositories: dict[str, dict[str, str]] = {}
     for entry in entries:
         for name in entry.saved.names:
@@ -260,11 +274,11 @@ def _repositories(entries: Sequence[_ArchiveEntry]) -> dict[str, dict[str, str]]
     return repositories
 
 
-def _json(value: object) -> bytes:
+def _encode_json(value: object) -> bytes:
     return msgspec.json.encode(value)
 
 
-def _file_member(name: str, content: bytes) -> bytes:
+def _encode_file_member(name: str, content: bytes) -> bytes:
     return _tar_header(name, len(content)) + content + bytes(-len(content) % _TAR_BLOCK_BYTES)
 
 

@@ -7,9 +7,9 @@ from collections.abc import Collection, Mapping
 from api.types.registry import AuthConfig
 from engine.core.images.registry_search import (
     SearchResult,
+    build_search_query,
     check_filters,
     matches_filters,
-    search_query,
     split_term,
 )
 from engine.images.env import ImagesEnv
@@ -25,9 +25,9 @@ async def search(
     """Search Docker Hub, or the registry named before the first slash.
 
     `limit` 0 means the default.
-    Errors:  InvalidArgument, NoSearch (not supported), Internal (network or registry error).
+    Errors:  InvalidArgument, SearchNotSupported, Internal (network or registry error).
     """
     check_filters(filters)
     domain, repository_term = split_term(term)
-    results = await env.registry.search(domain, search_query(repository_term, limit), auth)
+    results = await env.registry.search(domain, build_search_query(repository_term, limit), auth)
     return [result for result in results if matches_filters(result, filters)]

@@ -28,7 +28,7 @@ def choose_image(env: ImagesEnv, ref: str, *platforms: OciPlatform) -> ImageReco
 def _find_in_index(
     env: ImagesEnv, ref: str, platforms: Sequence[OciPlatform]
 ) -> ImageRecord | None:
-    index = env.store.index_of(ref)
+    index = env.store.find_index(ref)
     entries = match_entries(index, platforms) if index else []
     return env.store.find(entries[0].image) if entries else None
 
@@ -46,8 +46,8 @@ def match_entries(index: IndexRecord, platforms: Sequence[OciPlatform]) -> list[
 
 def is_id(image: ImageRecord, ref: str) -> bool:
     """Return whether a resolved reference is the image's id or a digest, and not a name."""
-    bare = ref.removeprefix("sha256:")
-    return image.id.removeprefix("sha256:").startswith(bare) or is_canonical(f"sha256:{bare}")
+    hex_id = ref.removeprefix("sha256:")
+    return image.id.removeprefix("sha256:").startswith(hex_id) or is_canonical(f"sha256:{hex_id}")
 
 
 def check_platform(image: ImageRecord, ref: str, *platforms: OciPlatform) -> None:

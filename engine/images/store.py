@@ -44,15 +44,22 @@ class ImageStore:
         self.view_cache: dict[Hashable, Any] = {}
 
     async def load(self) -> None:
-        """Read everything from the records."""
+        """Load all images, layers, references and indexes from the database."""
         images = await self._records.load("image")
         layers = await self._records.load("layer")
         references = await self._records.load("reference")
-        self._images = {k: msgspec.json.decode(v, type=ImageRecord) for k, v in images.items()}
-        self._layers = {k: msgspec.json.decode(v, type=LayerRecord) for k, v in layers.items()}
+        self._images = {
+            image_id: msgspec.json.decode(data, type=ImageRecord)
+            for image_id, data in images.items()
+        }
+        self._layers = {
+            chain_id: msgspec.json.decode(data, type=LayerRecord)
+            for chain_id, data in layers.items()
+        }
         compressed = await self._records.load("blob")
         self._compressed = {
-            k: msgspec.json.decode(v, type=CompressedForm) for k, v in compressed.items()
+            digest: msgspec.json.decode(data, type=CompressedForm)
+            for digest, data in compressed.items()
         }
         self._references = {}
         self._references_by_image = {}
@@ -94,10 +101,10 @@ class ImageStore:
 
     def resolve_id(self, ref: str) -> str:
         """Return the id that `resolve` would find. Errors: as `resolve`."""
-        bare = ref.removeprefix("sha256:")
-        full = f"sha256:{bare}"
-        if len(bare) == 64 and _HEX.fullmatch(bare):
-            resolved = self._find_by_digest(full)
+        hex_id = ref.removeprefix("sha256:")
+        digest = f"sha256:{hex_id}"
+        if len(hex_id) == 64 and _HEX.fullmatch(hex_id):
+            resolved = self._find_by_digest(digest)
             if resolved is None:
                 raise NoSuchImage(ref)
             return resolved
@@ -105,9 +112,9 @@ class ImageStore:
             resolved = self._find_by_reference(parse_normalized(ref))
             if resolved is not None:
                 return resolved
-        if not _HEX.fullmatch(bare):
+        if not _HEX.fullmatch(hex_id):
             raise NoSuchImage(_with_tag(ref))
-        matches = [image_id for image_id in self._images if image_id.startswith(full)]
+        matches = [image_id for image_id in self._images if image_id.startswith(digest)]
         if not matches:
             raise NoSuchImage(_with_tag(ref))
         if len(matches) > 1:
@@ -126,7 +133,7 @@ class ImageStore:
                 return index.image
         return None
 
-    def index_of(self, ref: str) -> IndexRecord | None:
+    def find_index(self, ref: str) -> IndexRecord | None:
         """Return the index of a reference in familiar or full form; None for an image id."""
         if ref.startswith("sha256:") or (len(ref) == 64 and _HEX.fullmatch(ref)):
             return None
@@ -139,7 +146,7 @@ class ImageStore:
         if reference.digest:
             by_digest = self._references.get(f"{reference.name}@{reference.digest}")
             if by_digest is None and reference.digest in self._images:
-                names = {parse_normalized(r).name for r in self.references(reference.digest)}
+                names = {parse_normalized(name).name for name in self.references(reference.digest)}
                 return reference.digest if reference.name in names else None
             return by_digest
         return self._references.get(str(reference.with_default_tag()))
@@ -156,8 +163,8 @@ class ImageStore:
         """Return the full references of an image, sorted: tags and digests."""
         return sorted(self._references_by_image.get(image_id, ()))
 
-    def target(self, reference: str) -> str | None:
-        """Return the image id of a full reference."""
+    def get_image_id(self, reference: str) -> str | None:
+        """Return the id of the image that a full reference points to, or None."""
         return self._references.get(reference)
 
     def layer(self, chain_id: str) -> LayerRecord | None:
@@ -178,10 +185,10 @@ class ImageStore:
         """Return the gzip digest and size of an uncompressed blob, if it was pushed before."""
         return self._compressed.get(digest)
 
-    async def record_compressed(self, digest: str, form: CompressedForm) -> None:
+    async def record_compressed(self, digest: str, compressed: CompressedForm) -> None:
         """Record the gzip digest and size of a blob; they are kept while an image uses it."""
-        await self._records.apply([RecordChange("blob", digest, msgspec.json.encode(form))])
-        self._compressed[digest] = form
+        await self._records.apply([RecordChange("blob", digest, msgspec.json.encode(compressed))])
+        self._compressed[digest] = compressed
 
     def layer_records(self) -> list[LayerRecord]:
         """Return every unpacked layer."""
@@ -238,7 +245,7 @@ class ImageStore:
         Other references whose index lists this image lose that index.
         """
         names = self.references(image_id)
-        index_names = self.indexes.references_listing(image_id)
+        index_names = self.indexes.find_index_references(image_id)
         digests_of_other_images = {
             digest
             for image in self._images.values()
@@ -292,7 +299,7 @@ class ImageStore:
         return self._held[key] > 0
 
     def held(self) -> set[str]:
-        """Return everything that is held."""
+        """Return the keys of all held blobs, layers and images."""
         return set(self._held)
 
     @contextmanager

@@ -16,9 +16,10 @@ from engine.images.remove import delete_image
 
 @asynccontextmanager
 async def rollback_on_failure(env: ImagesEnv, digests: Sequence[str] = ()) -> AsyncIterator[None]:
-    """Hold blobs while the images of an index are created; delete the new images on failure.
+    """Delete the images created in the block if it fails, and protect `digests` while it runs.
 
-    An image's id is its config digest, so holding that blob also protects the image from `prune`.
+    The blobs are held, which protects them from garbage collection. An image's id is its config
+    digest, so holding that blob also protects the image from `prune`.
     """
     existing_ids = {image.id for image in env.store.all()}
     env.store.indexes.gc_candidates.update(digests)
@@ -27,9 +28,8 @@ async def rollback_on_failure(env: ImagesEnv, digests: Sequence[str] = ()) -> As
             yield
     except BaseException:
         for image in env.store.all():
-            is_named = env.store.references(image.id) or env.store.indexes.references_listing(
-                image.id
-            )
+            index_references = env.store.indexes.find_index_references(image.id)
+            is_named = env.store.references(image.id) or index_references
             if not (image.id in existing_ids or is_named or env.store.is_held(image.id)):
                 await delete_image(env, image, 0)
         await release(env, [], [])
@@ -39,7 +39,7 @@ async def rollback_on_failure(env: ImagesEnv, digests: Sequence[str] = ()) -> As
 async def tag_index(env: ImagesEnv, index: IndexRecord, references: Sequence[str]) -> ImageRecord:
     """Point references to an index and to its image for this host's platform; return that image.
 
-    Errors:  Conflict (an image was removed meanwhile).
+    Errors:  Conflict (an image was removed concurrently).
     """
     image = env.store.find(index.image)
     if image is None or not all(map(env.store.find, index.images)):

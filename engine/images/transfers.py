@@ -30,21 +30,21 @@ class _Transfer:
     is_abandoned: bool = False
 
 
-def concurrent_downloads(settings: Settings) -> int:
+def get_download_limit(settings: Settings) -> int:
     """Return the limit of concurrent downloads."""
     return settings.max_concurrent_downloads
 
 
-def concurrent_uploads(settings: Settings) -> int:
+def get_upload_limit(settings: Settings) -> int:
     """Return the limit of concurrent uploads."""
     return settings.max_concurrent_uploads
 
 
 class Transfers:
-    """Running transfers by key; the settings limit how many run at a time."""
+    """Tracks running transfers by key, and limits how many run concurrently."""
 
     def __init__(
-        self, settings: LiveSettings, get_limit: Callable[[Settings], int] = concurrent_downloads
+        self, settings: LiveSettings, get_limit: Callable[[Settings], int] = get_download_limit
     ) -> None:
         self._settings = settings
         self._get_limit = get_limit
@@ -52,7 +52,7 @@ class Transfers:
         self._limit = 0
         self._semaphore = asyncio.Semaphore(0)
 
-    async def share(
+    async def run_or_join(
         self, key: str, work: Callable[[ReportBytes], Awaitable[None]], listener: TransferListener
     ) -> None:
         """Run `work`, or join the running transfer with the same key, and wait until it is done.

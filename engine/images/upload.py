@@ -9,28 +9,28 @@ from api.ids import short_id
 from api.references import Reference
 from api.types.registry import AuthConfig
 from engine.core.images.digest import is_canonical
-from engine.core.images.push_plan import Blob, detect_compression, mount_sources
+from engine.core.images.push_plan import Blob, detect_compression, list_mount_sources
 from engine.images.env import ImagesEnv
 from engine.images.progress import ProgressBar, ProgressOutput
 from engine.images.record import CompressedForm
 from engine.images.transfers import ReportBytes
 from engine.ports.storage import CompressedStream
 
-_HEAD_BYTES = 4
+_MAGIC_BYTES = 4
 
 
 @dataclass(frozen=True, slots=True)
 class PushedLayer:
     """A layer to push.
 
-    `digest` identifies the stored blob, and `kind` is its compression. If `kind` is "", the blob is
-    gzipped on the fly; otherwise it is sent unchanged. `origins` are the repositories to try for a
-    cross-repository mount.
+    `digest` identifies the stored blob. If `compression` is "", the blob is gzipped on the fly;
+    otherwise it is sent unchanged. `origins` are the source repositories to try for a
+    cross-repository blob mount.
     """
 
     digest: str
     diff_id: str
-    kind: str
+    compression: str
     origins: Sequence[str]
 
 
@@ -70,22 +70,22 @@ class GzipBlobSource:
         self._env = env
         self._digest = digest
         self._report = report
-        self._latest: CompressedStream | None = None
+        self._stream: CompressedStream | None = None
 
     def chunks(self) -> AsyncIterator[bytes]:
         """Yield the compressed content."""
-        self._latest = self._env.blobs.compressed(self._digest, self._report)
-        return self._latest.chunks()
+        self._stream = self._env.blobs.compressed(self._digest, self._report)
+        return self._stream.chunks()
 
     def descriptor(self) -> tuple[str, int]:
         """Return the digest and size of the compressed blob."""
-        assert self._latest is not None
-        return self._latest.digest, self._latest.size
+        assert self._stream is not None
+        return self._stream.digest, self._stream.size
 
 
 def detect_layer_compression(env: ImagesEnv, digest: str) -> str:
     """Return a stored blob's compression: "gzip", "zstd" or ""."""
-    return detect_compression(env.blobs.head(digest, _HEAD_BYTES))
+    return detect_compression(env.blobs.head(digest, _MAGIC_BYTES))
 
 
 def find_mount_candidates(env: ImagesEnv, target: Reference, digest: str) -> list[str]:
@@ -102,7 +102,7 @@ def find_mount_candidates(env: ImagesEnv, target: Reference, digest: str) -> lis
         if digest in image.layer_digests
         for name in env.store.references(image.id)
     ]
-    return mount_sources(target, names)
+    return list_mount_sources(target, names)
 
 
 async def push_layer(
@@ -112,32 +112,34 @@ async def push_layer(
 
     Errors:  the registry's errors.
     """
-    item = short_id(layer.diff_id)
-    blob = _pushed_blob(env, layer)
+    layer_id = short_id(layer.diff_id)
+    blob = _get_remote_blob(env, layer)
     if blob is not None:
         digest, _ = blob
         if await env.registry.blob_size(target.reference, digest, target.auth) is not None:
-            progress.report_step("Layer already exists", item)
+            progress.report_step("Layer already exists", layer_id)
             return blob
         origin = await env.registry.mount(target.reference, digest, layer.origins, target.auth)
         if origin:
-            progress.report_step(f"Mounted from {_familiar_path(target.reference, origin)}", item)
+            progress.report_step(
+                f"Mounted from {_familiar_path(target.reference, origin)}", layer_id
+            )
             return blob
 
-    async def work(report: ReportBytes) -> None:
-        if layer.kind:
-            stored = StoredBlobSource(env, layer.digest, report)
-            await env.registry.upload(target.reference, stored, target.auth)
+    async def upload(report: ReportBytes) -> None:
+        if layer.compression:
+            stored_source = StoredBlobSource(env, layer.digest, report)
+            await env.registry.upload(target.reference, stored_source, target.auth)
             return
-        plain = GzipBlobSource(env, layer.digest, report)
-        await env.registry.upload(target.reference, plain, target.auth)
-        await env.store.record_compressed(layer.digest, CompressedForm(*plain.descriptor()))
+        gzip_source = GzipBlobSource(env, layer.digest, report)
+        await env.registry.upload(target.reference, gzip_source, target.auth)
+        await env.store.record_compressed(layer.digest, CompressedForm(*gzip_source.descriptor()))
 
-    bar = ProgressBar(progress, item, env.blobs.size(layer.digest), "Pushing")
+    bar = ProgressBar(progress, layer_id, env.blobs.size(layer.digest), "Pushing")
     bar.on_progress(0)
-    await env.uploads.share(f"{target.reference.name}@{layer.digest}", work, bar)
-    progress.report_step("Pushed", item)
-    sent = _pushed_blob(env, layer)
+    await env.uploads.run_or_join(f"{target.reference.name}@{layer.digest}", upload, bar)
+    progress.report_step("Pushed", layer_id)
+    sent = _get_remote_blob(env, layer)
     assert sent is not None
     return sent
 
@@ -148,12 +150,12 @@ async def push_blob(env: ImagesEnv, target: PushTarget, digest: str) -> None:
     await env.registry.upload(target.reference, content, target.auth)
 
 
-def _pushed_blob(env: ImagesEnv, layer: PushedLayer) -> Blob | None:
+def _get_remote_blob(env: ImagesEnv, layer: PushedLayer) -> Blob | None:
     """Return the layer's remote digest and size; None if it must be compressed to learn them."""
-    if layer.kind:
+    if layer.compression:
         return layer.digest, env.blobs.size(layer.digest)
-    form = env.store.compressed(layer.digest)
-    return None if form is None else (form.digest, form.size)
+    compressed = env.store.compressed(layer.digest)
+    return None if compressed is None else (compressed.digest, compressed.size)
 
 
 def _familiar_path(reference: Reference, origin: str) -> str:

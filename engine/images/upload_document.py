@@ -1,4 +1,4 @@
-"""Push a small document that is in memory."""
+"""Push a small in-memory document to a registry as a blob."""
 
 from __future__ import annotations
 

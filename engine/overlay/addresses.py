@@ -14,7 +14,7 @@ from api.ids import short_id
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.networks.record import EndpointRecord, NetworkRecord
 from engine.overlay.env import OverlayEnv
-from engine.ports.attachments import AddressGrant
+from engine.ports.attachments import AssignedAddresses
 
 
 class AddressMissing(Unavailable):
@@ -101,7 +101,7 @@ def _attachments_of(env: OverlayEnv, container_id: str) -> set[tuple[str, str]]:
 
 async def _attach(
     env: OverlayEnv, container_id: str, names: Sequence[str], ref: str, settings: EndpointSettings
-) -> AddressGrant | None:
+) -> AssignedAddresses | None:
     if not _may_be_overlay(env, ref):
         return None
     network = _find_network(env, ref)
@@ -145,7 +145,7 @@ def _find_network(env: OverlayEnv, ref: str) -> NetworkRecord | None:
         return None
 
 
-def _ipam_config(grant: AddressGrant) -> EndpointIPAMConfig:
+def _ipam_config(grant: AssignedAddresses) -> EndpointIPAMConfig:
     return EndpointIPAMConfig(
         IPv4Address=next((address for address in grant.addresses if ":" not in address), UNSET),
         IPv6Address=next((address for address in grant.addresses if ":" in address), UNSET),

@@ -12,10 +12,10 @@ from engine.core.runtime.id_maps import IdMaps
 
 @dataclass(frozen=True, slots=True)
 class RunningRootfs:
-    """The rootfs as the processes of a running container see it.
+    """The rootfs of a running container, as seen from its mount namespace.
 
-    `root` is its path on the host. `hidden` are the kernel's mounts to exclude, such as /proc.
-    `ids` are the id maps of its user namespace, if any; tars then use the container's ids.
+    `root` is its path on the host. `hidden` are the virtual file systems to skip, such as /proc.
+    `ids` are the id maps of its user namespace, if any; archives then use the container's ids.
     """
 
     pid: int
@@ -35,7 +35,9 @@ class BindMount:
 
 @dataclass(frozen=True, slots=True)
 class StoppedRootfs:
-    """The mounted rootfs of a stopped container, and its other mounts, parents first.
+    """The mounted rootfs of a stopped container.
+
+    `binds` are its other mounts, ordered so that a parent directory precedes its children.
 
     For `ids`, see `RunningRootfs`.
     """
@@ -51,7 +53,10 @@ RootfsView = RunningRootfs | StoppedRootfs
 
 @dataclass(frozen=True, slots=True)
 class FileInfo:
-    """The lstat result of a path; `link_target` is a link's resolved target in the container."""
+    """The lstat result of a path.
+
+    For a symlink, `link_target` is the resolved target inside the container.
+    """
 
     size: int
     mode: int
@@ -134,10 +139,10 @@ class Archiver(Protocol):
         """
 
     async def changes(self, layers: LayerPaths) -> list[FileChange]:
-        """Return the differences from the layers below, parents first."""
+        """Return the writable layer's changes (`docker diff`); parents precede their children."""
 
     async def write_changes(self, layers: LayerPaths, file: int) -> None:
-        """Write the differences into an open file, as a layer (OCI image spec, layer.md).
+        """Write the changes to the file descriptor `file` as an OCI layer tar, with whiteouts.
 
         Errors:  NoSpaceLeft, Internal.
         """

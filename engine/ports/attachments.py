@@ -8,7 +8,7 @@ from typing import Protocol
 
 
 @dataclass(frozen=True, slots=True)
-class AddressGrant:
+class AssignedAddresses:
     """The addresses (without prefix length) that the managers assigned on one network."""
 
     network_id: str
@@ -20,12 +20,12 @@ class Attachments(Protocol):
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]
-    ) -> AddressGrant | None:
+    ) -> AssignedAddresses | None:
         """Reserve addresses on a network by id or name; return None if it does not exist.
 
         `addresses` are optional static addresses, at most one per IP version.
 
-        Errors:  SkepError if the network is not attachable or full, or no manager answers.
+        Errors:  SkepError if the network is not attachable or full, or no manager responds.
         """
         ...
 
@@ -38,7 +38,7 @@ class NoAttachments:
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]
-    ) -> AddressGrant | None:
+    ) -> AssignedAddresses | None:
         """Return None."""
         del container_id, network, names, addresses
         return None

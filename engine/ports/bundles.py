@@ -8,7 +8,10 @@ from typing import Any, Protocol
 
 
 class Bundles(Protocol):
-    """`<exec root>/containers/<id>/` with config.json, and `exec/<exec id>/` below it."""
+    """Manages the bundle directories, `<exec root>/containers/<id>/`.
+
+    A bundle contains config.json, and a subdirectory `exec/<exec id>/` for each exec process.
+    """
 
     def directory(self, container_id: str) -> Path:
         """Return the path of a container's bundle, whether it exists or not."""

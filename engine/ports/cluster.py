@@ -15,12 +15,12 @@ class ClusterProvider(Protocol):
         ...
 
     async def info(self) -> SwarmInfo:
-        """Return the field Swarm of GET /info; never raises, and never waits long."""
+        """Return the `Swarm` field of GET /info. Never raises, and returns promptly."""
         ...
 
 
 class NoCluster:
-    """Implements `ClusterProvider` without a cluster."""
+    """Implements `ClusterProvider` for an engine that is not in a swarm."""
 
     def ping_state(self) -> str:
         """Return the header's value for an engine without a cluster."""

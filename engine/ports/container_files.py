@@ -1,4 +1,7 @@
-"""A container's generated files on the host, and the host files that they are derived from."""
+"""The interface to the files that the engine generates for a container, such as /etc/hosts.
+
+It also reads the host files from which they are derived.
+"""
 
 from __future__ import annotations
 
@@ -8,10 +11,10 @@ from typing import Protocol
 
 
 class ContainerFiles(Protocol):
-    """`<data root>/containers/<id>/`: hosts, hostname, resolv.conf and the log."""
+    """Manages `<data root>/containers/<id>/`: hosts, hostname, resolv.conf and the log file."""
 
     def directory(self, container_id: str) -> Path:
-        """Return the path of a container's files, whether it exists or not."""
+        """Return the path of a container's directory, whether it exists or not."""
 
     async def write(self, container_id: str, files: Mapping[str, str]) -> None:
         """Write world-readable files, creating the directory if needed. Errors: Internal."""
@@ -55,7 +58,7 @@ class ContainerFiles(Protocol):
         """Return the host's /etc/hosts, "" if it has none."""
 
     def read_text(self, path: Path) -> str:
-        """Return a small file of the host, "" if it cannot be read."""
+        """Return the content of a small file on the host, or "" if it cannot be read."""
 
     def find_init_binary(self) -> str:
         """Return the path of a static init binary for containers, "" if the host has none."""

@@ -9,7 +9,10 @@ from api.types.overlay import OverlayUpdate
 
 
 class NodeGateway(Protocol):
-    """Serves the HTTP routes of overlay networks. Failures are returned by `report`."""
+    """Runs the HTTP proxy for the routes of overlay networks.
+
+    Failures are not raised, but included in the result of `report`.
+    """
 
     async def adopt(self) -> None:
         """Supervise the proxy that an earlier daemon left running, and keep its routes."""

@@ -8,7 +8,7 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ToolVersion:
-    """A binary that the engine runs: its version and source revision, "" if unknown."""
+    """The version and commit of a binary that the engine runs; "" if unknown."""
 
     version: str = ""
     commit: str = ""

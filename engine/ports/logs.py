@@ -18,7 +18,7 @@ class FilePosition(Struct, frozen=True, array_like=True):
 
 
 class LogCursor(Protocol):
-    """A reader of one container's log, which may grow and be rotated meanwhile."""
+    """A reader of one container's log, which may grow and be rotated while it is read."""
 
     async def seek_tail(self, lines: int) -> None:
         """Seek to the start of the log's last `lines` lines."""
@@ -47,12 +47,12 @@ class LogCursor(Protocol):
 
 
 class LogFiles(Protocol):
-    """Opens logs."""
+    """Opens container logs for reading."""
 
     async def open(self, path: Path, *, follow: bool) -> LogCursor:
         """Open a log at its oldest record, rotated files included; a missing log is empty.
 
-        `follow`: the caller will use `wait_for_change`.
+        Set `follow` if the caller will use `wait_for_change` (`docker logs --follow`).
         """
 
 

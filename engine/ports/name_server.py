@@ -12,7 +12,7 @@ QueryHandler = Callable[[bytes, bool], bytes | Forward | None]
 
 
 class NameServers(Protocol):
-    """One resolver for each network namespace that needs one."""
+    """Runs one DNS resolver per network namespace; `key` identifies the namespace."""
 
     async def open(
         self,

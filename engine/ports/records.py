@@ -26,12 +26,15 @@ RecordKind = Literal[
 SYNCED_KINDS: Final[frozenset[RecordKind]] = frozenset(
     {"container", "image", "reference", "index", "network", "volume"}
 )
-"""User-created objects, which are fsynced. Other kinds are caches, or rebuilt after a reboot."""
+"""The kinds of user-created objects, whose changes are fsynced.
+
+Records of the other kinds are caches, or are rebuilt after a reboot.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class RecordChange:
-    """One record to write; `document` None deletes it."""
+    """A change to one record. A `document` of None deletes the record."""
 
     kind: RecordKind
     key: str
@@ -39,7 +42,7 @@ class RecordChange:
 
 
 class Records(Protocol):
-    """A table of documents.
+    """A durable key-value store of JSON documents.
 
     After `apply` returns, its changes survive kill -9 of the process; changes to
     `SYNCED_KINDS` also survive a power loss.

@@ -34,7 +34,10 @@ class AuthProvider(Protocol):
 
 
 class DelegatedAuth(AuthConfig, frozen=True, kw_only=True):
-    """Credentials that stay with the client; equal credentials have the same `identity`."""
+    """Credentials that the build client keeps; the daemon requests tokens from `provider`.
+
+    `identity` is equal for equal credentials, and serves as the key of the token cache.
+    """
 
     provider: AuthProvider
     identity: str
@@ -119,7 +122,7 @@ class Registry(Protocol):
     async def search(self, domain: str, query: str, auth: AuthConfig | None) -> list[SearchResult]:
         """Return a registry's search results; `query` is a query string.
 
-        Errors:  NoSearch, Internal (network or registry error).
+        Errors:  SearchNotSupported, Internal (network or registry error).
         """
 
     async def login(self, auth: AuthConfig) -> str:

@@ -12,7 +12,9 @@ from engine.settings import RuntimeBinary
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MonitorSpec:
-    """A container to create: `bundle` holds config.json and becomes the monitor's directory.
+    """The options for creating a container under a monitor (conmon).
+
+    `bundle` is the OCI bundle, in which the monitor also keeps its sockets and state files.
 
     `log_path` None means no log. `leave_stdin_open` keeps the container's stdin open after an
     attached client disconnects (OpenStdin without StdinOnce).
@@ -45,7 +47,7 @@ class ExecSpec:
 
 @dataclass(frozen=True, slots=True)
 class MonitoredProcess:
-    """A monitor and its process, as stored on disk to find them again after a restart.
+    """The pids of a monitor and its process, saved so that a restarted daemon can find them.
 
     `monitor_start` is the monitor's start time (field 22 of /proc/PID/stat), to detect pid reuse.
     """
@@ -72,10 +74,13 @@ class MonitorStream(Protocol):
     """One client's connection to the stdio of a monitored process."""
 
     async def read(self) -> tuple[int, bytes] | None:
-        """Return (stream, payload), None at the end; stream 1 is stdout or a tty, 2 stderr."""
+        """Return the next stream number and its data, or None at EOF.
+
+        Stream 1 is stdout or the TTY, and stream 2 is stderr.
+        """
 
     async def write(self, data: bytes) -> None:
-        """Send to stdin; return once the data is handed over. An exited process ignores it."""
+        """Write to the process's stdin. The data is discarded if the process has exited."""
 
     def write_eof(self) -> None:
         """Close stdin, unless the spec has `leave_stdin_open`."""

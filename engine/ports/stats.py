@@ -32,7 +32,7 @@ class Counters:
 
 
 class StatsFiles(Protocol):
-    """Reads counters."""
+    """Reads the cgroup and network counters of containers."""
 
     async def read(self, containers: Sequence[StatsTarget]) -> dict[str, Counters]:
         """Return counters by container id, for containers whose process still runs."""

@@ -49,7 +49,10 @@ class StagedArchive(Protocol):
 
 
 class BlobStore(Protocol):
-    """Content by digest (`sha256:<64 hex>`, `sha512:…`), in the form of an OCI image layout."""
+    """A content-addressable store, laid out as an OCI image layout.
+
+    Digests have the form `sha256:<hex>` or `sha512:<hex>`.
+    """
 
     def path(self, digest: str) -> Path:
         """Return the path of a blob, whether it exists or not."""
@@ -85,7 +88,7 @@ class BlobStore(Protocol):
         """
 
     async def ingest_written(self, write: Callable[[int], Awaitable[None]]) -> tuple[str, int]:
-        """Store the data that `write` writes to the file descriptor that it receives.
+        """Call `write` with the descriptor of a new file, and store that file as a blob.
 
         Returns (digest, size).
         """
@@ -94,7 +97,7 @@ class BlobStore(Protocol):
         """Delete a blob and its partial download, if they exist."""
 
     def partial(self, digest: str) -> tuple[Path, int]:
-        """Return the file of a partly downloaded blob, and its current size.
+        """Return the path and the current size of a partially downloaded blob.
 
         The downloading caller appends to that file; only one writer at a time.
         """
@@ -165,16 +168,22 @@ class Snapshotter(Protocol):
         """Delete incomplete directories and all layers except `keep`, at startup."""
 
     async def prepare(self, container_id: str, chain_ids: Sequence[str]) -> None:
-        """Create a rootfs: an empty writable layer over these layers, base first."""
+        """Create a rootfs with an empty writable layer; `chain_ids` start with the base layer."""
 
     async def mount(self, container_id: str) -> Path:
         """Mount a container's rootfs; return its path. Idempotent."""
 
     async def hold(self, container_id: str, chain_ids: Sequence[str]) -> None:
-        """Protect additional layers that a container mounts, until its rootfs is removed."""
+        """Protect the layers of a container's image mounts from deletion.
+
+        The protection lasts until the container's rootfs is removed.
+        """
 
     async def mount_view(self, chain_ids: Sequence[str], target: Path) -> None:
-        """Mount layers, base first, read-only on an empty directory. Errors: NotFound."""
+        """Mount layers read-only on an empty directory; `chain_ids` start with the base layer.
+
+        Errors:  NotFound.
+        """
 
     async def unmount(self, container_id: str) -> None:
         """Undo `mount`, if mounted."""

@@ -28,7 +28,7 @@ from engine.builder.plan.options import (
     detect_context_kind,
 )
 from engine.builder.requests import BuildRequest, CacheEntry, Export
-from engine.core.images.image_filters import read_until
+from engine.core.images.image_filters import parse_until_filter
 from engine.core.images.image_names import check_not_ambiguous
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import parse_platform
@@ -56,7 +56,7 @@ def parse_build_request(query: Query, native_platform: OciPlatform) -> BuildRequ
     if query.text("securityopt"):
         raise InvalidArgument("The daemon on this platform does not support setting security "
                               "options on build")  # fmt: skip
-    _check_protocol(query)
+    _check_builder_parameters(query)
     remote = query.text("remote") if parse_context_source(query) is ContextSource.BODY else ""
     options = _parse_options(query, native_platform)
     attestations = parse_attestations(
@@ -81,7 +81,7 @@ def parse_build_request(query: Query, native_platform: OciPlatform) -> BuildRequ
     )
 
 
-def _check_protocol(query: Query) -> None:
+def _check_builder_parameters(query: Query) -> None:
     """Reject an unknown builder version or isolation, and a missing `session` or `buildid`."""
     if query.text("version") not in {"", "1", "2"}:
         raise InvalidArgument(f'invalid version "{query.text("version")[:64]}": use 1 or 2')
@@ -108,7 +108,7 @@ def parse_prune_rule(query: Query, now_ns: int) -> PruneRule:
     """Return the rule for pruning the build cache. Errors: InvalidArgument."""
     filters = dict(query.filters())
     time_filters = {"until": (*filters.pop("until", ()), *filters.pop("unused-for", ()))}
-    until_ns = read_until(time_filters if time_filters["until"] else {}, now_ns)
+    until_ns = parse_until_filter(time_filters if time_filters["until"] else {}, now_ns)
     return PruneRule(
         filters=filters,
         all=query.boolean("all"),
@@ -202,13 +202,13 @@ def _parse_limits(query: Query) -> StepLimits:
     )
 
 
-def _parse_json(query: Query, name: str, kind: type[T]) -> T | None:
+def _parse_json(query: Query, name: str, value_type: type[T]) -> T | None:
     """Parse a JSON parameter; return None if it is missing. Errors: InvalidArgument."""
     text = query.text(name)
     if not text:
         return None
     try:
-        value: Any = decode_like_go(text, kind | None)
+        value: Any = decode_like_go(text, value_type | None)
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"error reading {name}: {error}") from error
     return value  # type: ignore[no-any-return]  # the decoder checked the type

@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from api.errors import InvalidArgument
 from api.http.hijack import Duplex, UpgradeResponse, connection_of
-from engine.routes.buildx import count_buildkit_connection
+from engine.routes.buildx import track_buildkit_connection
 from engine.routes.envs import BuildKit
 
 router = APIRouter()
@@ -21,7 +21,7 @@ async def serve_calls(request: Request, server: BuildKit) -> Response:
     _check_upgrade(request)
 
     async def serve(duplex: Duplex) -> None:
-        with count_buildkit_connection(request):
+        with track_buildkit_connection(request):
             await server.serve(duplex)
 
     return UpgradeResponse(serve, protocol="h2c")
@@ -29,7 +29,10 @@ async def serve_calls(request: Request, server: BuildKit) -> Response:
 
 @router.post("/session")
 async def attend_session(request: Request, server: BuildKit) -> Response:
-    """Accept a BuildKit session, where the client is the gRPC server; 400 without an upgrade."""
+    """Accept a BuildKit session, in which the client acts as the gRPC server.
+
+    Responds with 400 without an upgrade request.
+    """
     _check_upgrade(request)
     return UpgradeResponse(
         partial(server.serve_session, headers=request.headers.items()), protocol="h2c"

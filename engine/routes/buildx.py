@@ -1,4 +1,8 @@
-"""Detect requests from buildx, whose `GET /info` has the same headers as other Go clients'."""
+"""Detect requests from buildx.
+
+Its `GET /info` request has the same headers as that of any other Go client, so the User-Agent
+cannot identify it.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +15,9 @@ from api.http.hijack import connection_of
 
 
 @contextmanager
-def count_buildkit_connection(request: Request) -> Iterator[None]:
-    """Count a BuildKit gRPC connection as open while the block runs."""
-    request.app.state.buildkit_connections = _buildkit_connections(request) + 1
+def track_buildkit_connection(request: Request) -> Iterator[None]:
+    """Increment the number of open BuildKit gRPC connections for the duration of the block."""
+    request.app.state.buildkit_connections = _get_buildkit_connection_count(request) + 1
     try:
         yield
     finally:
@@ -26,11 +30,11 @@ def is_from_buildx(request: Request) -> bool:
     A local client is recognized by its process name. Behind ssh, TCP or a proxy, buildx is
     recognized by its tracing header while a BuildKit connection is open.
     """
-    if "traceparent" in request.headers and _buildkit_connections(request) > 0:
+    if "traceparent" in request.headers and _get_buildkit_connection_count(request) > 0:
         return True
     connection = connection_of(request.scope)
     return connection is not None and connection.peer_process.endswith(("buildx", "compose"))
 
 
-def _buildkit_connections(request: Request) -> int:
+def _get_buildkit_connection_count(request: Request) -> int:
     return getattr(request.app.state, "buildkit_connections", 0)

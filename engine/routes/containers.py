@@ -47,7 +47,7 @@ _WAIT_CONDITION_SINCE = (1, 30)
 _SIGNAL_SINCE = (1, 42)
 _ANNOTATIONS_IN_LIST_SINCE = (1, 46)
 _HEALTH_IN_LIST_SINCE = (1, 52)
-_OLD_CONFIG_REMOVED_IN = (1, 52)
+_LEGACY_CONFIG_REMOVED_IN = (1, 52)
 # A body up to this length counts as empty: "null" or "{}" with some whitespace.
 _EMPTY_BODY_BYTES = 7
 _USER_ALIASES_ONLY_SINCE = (1, 45)
@@ -104,7 +104,7 @@ async def inspect_container(ref: str, request: Request, query: Query, env: Conta
     """Inspect a container. Returns 404 if it does not exist."""
     response = await inspect(env, ref, size=query.boolean("size"))
     version = effective_version(version_of(request), request.headers.get("user-agent", ""))
-    if version < _OLD_CONFIG_REMOVED_IN:
+    if version < _LEGACY_CONFIG_REMOVED_IN:
         response = with_legacy_config(env, response)
     return JsonResponse(
         response if version >= _USER_ALIASES_ONLY_SINCE else with_legacy_aliases(response)

@@ -29,7 +29,7 @@ router = APIRouter()
 _STREAM_SELECTION_SINCE = (1, 42)
 _BINARY_FRAMES_SINCE = (1, 28)
 
-_COUNT = re.compile(r"\+?[0-9]{1,18}")
+_TAIL_COUNT = re.compile(r"\+?[0-9]{1,18}")
 
 
 @router.get("/containers/{ref:path}/logs")
@@ -56,7 +56,7 @@ def _parse_log_query(query: Arguments) -> LogQuery:
         since_ns=_parse_time(query, "since"),
         until_ns=_parse_time(query, "until"),
         timestamps=query.boolean("timestamps"),
-        tail=int(tail) if _COUNT.fullmatch(tail) else None,
+        tail=int(tail) if _TAIL_COUNT.fullmatch(tail) else None,
     )
 
 

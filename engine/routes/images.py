@@ -25,10 +25,10 @@ from api.types.registry import AuthConfig
 from api.versions import effective_version, version_of
 from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.manifest import OciPlatform
-from engine.core.images.platform import normalized, parse_platform
+from engine.core.images.platform import normalize_platform, parse_platform
 from engine.images.credentials import parse_credentials
 from engine.images.env import ImagesEnv
-from engine.images.history import history
+from engine.images.history import list_history
 from engine.images.import_ import ImportSpec, check_source, import_image
 from engine.images.inspect import inspect
 from engine.images.list import COUNTS_CONTAINERS_SINCE, cached_image_list, list_images
@@ -56,19 +56,19 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
     """List images."""
     version = version_of(request)
     query = query.in_version(version, {"shared-size": (1, 42), "manifests": (1, 47)})
-    shared = query.boolean("shared-size")
+    shared_size = query.boolean("shared-size")
     filters = query.filters()
     if version < _FILTER_PARAMETER_REMOVED_IN and query.text("filter"):
         filters = Filters(
             {**filters, "reference": [*filters.get("reference", ()), query.text("filter")]}
         )
     manifests = query.boolean("manifests")
-    if not (filters or shared or manifests):
+    if not (filters or shared_size or manifests):
         return EncodedJsonResponse(cached_image_list(env, version))
     images = list_images(
         env,
         filters,
-        shared_size=shared,
+        shared_size=shared_size,
         manifests=manifests,
         counts_containers=version >= COUNTS_CONTAINERS_SINCE,
         version=version,
@@ -194,7 +194,7 @@ async def get_image(name: str, request: Request, env: Images, query: Query) -> J
 async def get_history(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Show an image's history."""
     query = query.in_version(version_of(request), {"platform": (1, 48)})
-    return JsonResponse(history(env, name, _parse_first_platform(query)))
+    return JsonResponse(list_history(env, name, _parse_first_platform(query)))
 
 
 @router.post("/images/{name:path}/tag")
@@ -257,6 +257,6 @@ def _parse_platforms(query: Query, name: str = "platform") -> list[OciPlatform]:
 
 def _decode_platform(text: str) -> OciPlatform:
     try:
-        return normalized(decode_like_go(text, OciPlatform))
+        return normalize_platform(decode_like_go(text, OciPlatform))
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"failed to parse platform: {error}") from error

@@ -18,7 +18,7 @@ from api.progress import (
 from engine.builder.dockerfile.errors import StepFailed
 from process.clock import Clock
 
-_INTERVAL_NS = 100_000_000
+_MIN_UPDATE_INTERVAL_NS = 100_000_000
 
 
 class ProgressFeed:
@@ -50,7 +50,11 @@ class ProgressFeed:
         """Send the progress of a layer, at most ten times a second and at the end."""
         now_ns = self._clock.now_ns()
         last_ns = self._updated_ns.get(item)
-        if last_ns is not None and 0 <= now_ns - last_ns < _INTERVAL_NS and current < total:
+        if (
+            last_ns is not None
+            and 0 <= now_ns - last_ns < _MIN_UPDATE_INTERVAL_NS
+            and current < total
+        ):
             return
         self._updated_ns[item] = now_ns
         line = progress_line(status, item, current, total)
@@ -78,7 +82,7 @@ class ProgressFeed:
         self._wakeup.set()
 
     async def batches(self) -> AsyncIterator[bytes]:
-        """Yield the collected lines, as soon as there are any, until the end."""
+        """Yield the buffered lines whenever there are any, until `end` is called."""
         while not (self._is_finished and not self._lines):
             await self._wakeup.wait()
             self._wakeup.clear()
@@ -97,7 +101,7 @@ class ProgressFeed:
 async def stream_progress(
     clock: Clock, work: Callable[[ProgressFeed], Awaitable[None]]
 ) -> AsyncIterator[bytes]:
-    """Start the work, and return its progress lines as soon as the first one exists.
+    """Start `work`, wait for its first progress line, and return an iterator over all lines.
 
     The work is cancelled if the client stops reading. An error after the first line is sent as the
     last line.

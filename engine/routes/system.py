@@ -11,7 +11,7 @@ from engine.events.stream import EventQuery, EventStream
 from engine.routes.buildx import is_from_buildx
 from engine.routes.envs import System
 from engine.system.disk_usage import disk_usage, legacy_disk_usage
-from engine.system.info import for_api_version, for_buildx, info
+from engine.system.info import adapt_for_buildx, adapt_to_api_version, info
 from engine.system.version import version
 
 router = APIRouter()
@@ -52,25 +52,25 @@ async def get_info(request: Request, env: System) -> JsonResponse:
     """Describe the engine and its host."""
     response = await info(env)
     if is_from_buildx(request):
-        response = for_buildx(response)
-    return JsonResponse(for_api_version(response, version_of(request)))
+        response = adapt_for_buildx(response)
+    return JsonResponse(adapt_to_api_version(response, version_of(request)))
 
 
 @router.get("/events")
 async def get_events(request: Request, env: System, query: Query) -> StreamResponse:
     """Stream events as JSON lines."""
     is_legacy = version_of(request) < _LEGACY_FORMATS_REMOVED_IN
-    accepted = request.headers.get("accept", "")
+    accept_header = request.headers.get("accept", "")
     default_type = "application/json" if is_legacy else _STREAM_TYPES[0]
     media_type = next(
-        (candidate for candidate in _STREAM_TYPES if candidate in accepted), default_type
+        (candidate for candidate in _STREAM_TYPES if candidate in accept_header), default_type
     )
     event_query = EventQuery(
         since_ns=query.timestamp_ns("since"),
         until_ns=query.timestamp_ns("until"),
         filters=query.filters(),
         legacy=is_legacy,
-        is_sequence=media_type == _JSON_SEQ,
+        is_json_seq=media_type == _JSON_SEQ,
         hides_image_create=version_of(request) < _IMAGE_CREATE_SINCE,
     )
     return StreamResponse(EventStream(env.events, env.clock, event_query), media_type)

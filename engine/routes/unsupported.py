@@ -28,7 +28,7 @@ async def list_plugins() -> Response:
     return JsonResponse([])
 
 
-def _unsupported_route(reason: str) -> Callable[[], Awaitable[Response]]:
+def _create_unsupported_handler(reason: str) -> Callable[[], Awaitable[Response]]:
     async def refuse() -> Response:
         raise Unsupported(reason)
 
@@ -53,4 +53,6 @@ for _method, _path, _reason in (
     ("POST", "/plugins/pull", _NO_PLUGINS_MESSAGE),
     ("POST", "/plugins/create", _NO_PLUGINS_MESSAGE),
 ):
-    router.add_api_route(_path, _unsupported_route(_reason), methods=[_method], response_model=None)
+    router.add_api_route(
+        _path, _create_unsupported_handler(_reason), methods=[_method], response_model=None
+    )

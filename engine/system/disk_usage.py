@@ -19,13 +19,15 @@ _KINDS: tuple[UsageKind, ...] = ("container", "image", "volume", "build-cache")
 async def disk_usage(
     env: SystemEnv, kinds: Collection[str], version: Version, *, is_verbose: bool = False
 ) -> SystemDataUsage:
-    """Return totals and items for `kinds` (default: all), plus the legacy fields unless verbose.
+    """Return the totals and items of the object types in `kinds`, or of all types if it is empty.
+
+    Unless `is_verbose` is set, the response also has the fields of API versions before 1.52.
 
     Errors:  InvalidArgument on an unknown kind.
     """
     by_kind = await _gather_usages(env, kinds, version)
 
-    def group(kind: UsageKind) -> UsageGroup | UnsetType:
+    def to_usage_group(kind: UsageKind) -> UsageGroup | UnsetType:
         usage = by_kind.get(kind)
         if usage is None:
             return UNSET
@@ -40,10 +42,10 @@ async def disk_usage(
     legacy = LegacyDataUsage() if is_verbose else _to_legacy(by_kind, version)
     return SystemDataUsage(
         **structs.asdict(legacy),
-        ImageUsage=group("image"),
-        ContainerUsage=group("container"),
-        VolumeUsage=group("volume"),
-        BuildCacheUsage=group("build-cache"),
+        ImageUsage=to_usage_group("image"),
+        ContainerUsage=to_usage_group("container"),
+        VolumeUsage=to_usage_group("volume"),
+        BuildCacheUsage=to_usage_group("build-cache"),
     )
 
 
@@ -79,10 +81,10 @@ async def _gather_usages(
     if unknown:
         raise InvalidArgument(f"unknown object type: {unknown[0]}")
     selected = [kind for kind in _KINDS if not kinds or kind in kinds]
-    usages = await asyncio.gather(*(_usage(env, kind, version) for kind in selected))
+    usages = await asyncio.gather(*(_compute_usage(env, kind, version) for kind in selected))
     return dict(zip(selected, usages, strict=True))
 
 
-async def _usage(env: SystemEnv, kind: UsageKind, version: Version) -> Usage:
+async def _compute_usage(env: SystemEnv, kind: UsageKind, version: Version) -> Usage:
     provider = env.usages.get(kind)
     return Usage() if provider is None else await provider(version)

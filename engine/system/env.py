@@ -41,7 +41,8 @@ UsageKind = Literal["container", "image", "volume", "build-cache"]
 class SystemEnv:
     """The dependencies of system operations; other packages provide `counts` and `usages`.
 
-    A usage function takes the client's API version, because its items are sent to the client.
+    Each function in `usages` takes the client's API version, which determines the format of
+    the items that it returns.
     """
 
     settings: LiveSettings

@@ -30,7 +30,7 @@ from engine.settings import DEFAULT_POOLS, Settings
 from engine.system.env import SystemEnv
 from process.times import to_api_time
 
-_FEATURES = "org.opencontainers.runtime-spec.features"
+_RUNTIME_FEATURES_KEY = "org.opencontainers.runtime-spec.features"
 _LOCAL_REGISTRIES = ["::1/128", "127.0.0.0/8"]
 _PLUGINS = PluginsInfo(
     Volume=["local"],
@@ -46,7 +46,7 @@ _FIREWALL_SINCE = (1, 49)
 _DEPRECATED_FIELDS_REMOVED_IN = (1, 50)
 
 
-def for_api_version(system_info: SystemInfo, version: Version) -> SystemInfo:
+def adapt_to_api_version(system_info: SystemInfo, version: Version) -> SystemInfo:
     """Convert the response to the form of an API version."""
     if version < _SECURITY_OPTION_PAIRS_SINCE:
         names = [
@@ -85,7 +85,7 @@ def without_runtime_status(system_info: SystemInfo) -> SystemInfo:
 _CONTAINERD_SNAPSHOTTER_STATUS = ["driver-type", "io.containerd.snapshotter.v1"]
 
 
-def for_buildx(system_info: SystemInfo) -> SystemInfo:
+def adapt_for_buildx(system_info: SystemInfo) -> SystemInfo:
     """Add the driver status that lets buildx load multi-platform images.
 
     Buildx assumes that only the containerd image store supports such images. Other clients use this
@@ -138,18 +138,18 @@ async def info(env: SystemEnv) -> SystemInfo:
         OperatingSystem=host.operating_system,
         OSVersion=host.os_version,
         Architecture=host.architecture,
-        RegistryConfig=_registry_config(settings),
+        RegistryConfig=_build_registry_config(settings),
         NCPU=host.cpus,
         MemTotal=host.memory_bytes,
         GenericResources=list(settings.generic_resources) or None,
         DockerRootDir=str(settings.data_root),
-        HttpProxy=_masked_proxy("HTTP_PROXY"),
-        HttpsProxy=_masked_proxy("HTTPS_PROXY"),
+        HttpProxy=_get_redacted_proxy("HTTP_PROXY"),
+        HttpsProxy=_get_redacted_proxy("HTTPS_PROXY"),
         NoProxy=_getenv("NO_PROXY"),
         Name=env.host.hostname(),
         Labels=list(settings.labels),
         ServerVersion=DOCKER_RELEASE,
-        Runtimes=await _runtimes(env, settings),
+        Runtimes=await _list_runtimes(env, settings),
         DefaultRuntime=settings.default_runtime,
         Swarm=await env.cluster.info(),
         LiveRestoreEnabled=settings.live_restore,
@@ -157,29 +157,29 @@ async def info(env: SystemEnv) -> SystemInfo:
         InitBinary=Path(host.init_path).name,
         RuncCommit=Commit(host.runtime.commit or host.runtime.version),
         InitCommit=Commit(host.init.commit or host.init.version),
-        SecurityOptions=_security_options(settings, host),
+        SecurityOptions=_list_security_options(settings, host),
         DefaultAddressPools=(
             UNSET
             if settings.address_pools == DEFAULT_POOLS
             else [AddressPoolInfo(pool.base, pool.size) for pool in settings.address_pools]
         ),
         FirewallBackend=FirewallInfo("nftables", [["Table", f"inet {settings.firewall_table}"]]),
-        Warnings=_warnings(host, is_forwarding=forwarding),
+        Warnings=_list_warnings(host, is_forwarding=forwarding),
     )
 
 
-async def _runtimes(env: SystemEnv, settings: Settings) -> dict[str, Runtime]:
+async def _list_runtimes(env: SystemEnv, settings: Settings) -> dict[str, Runtime]:
     """Return the installed runtimes; the default runtime is always included."""
     runtimes = {}
     for name, binary in settings.runtimes.items():
         if name == settings.default_runtime or env.host.has_binary(binary.path):
             features = await env.host.runtime_features((binary.path, *binary.args))
-            status = {_FEATURES: features} if features else UNSET
+            status = {_RUNTIME_FEATURES_KEY: features} if features else UNSET
             runtimes[name] = Runtime(binary.path, list(binary.args) or UNSET, status)
     return runtimes
 
 
-def _registry_config(settings: Settings) -> RegistryServiceConfig:
+def _build_registry_config(settings: Settings) -> RegistryServiceConfig:
     mirrors = list(settings.registry_mirrors)
     indexes = {"docker.io": IndexInfo("docker.io", mirrors, Secure=True, Official=True)}
     networks = list(_LOCAL_REGISTRIES)
@@ -193,7 +193,7 @@ def _registry_config(settings: Settings) -> RegistryServiceConfig:
     )
 
 
-def _security_options(settings: Settings, host: HostInfo) -> list[str]:
+def _list_security_options(settings: Settings, host: HostInfo) -> list[str]:
     profile = settings.seccomp_profile or "builtin"
     options = [f"name=seccomp,profile={profile}"]
     if settings.id_maps is not None:
@@ -205,7 +205,7 @@ def _security_options(settings: Settings, host: HostInfo) -> list[str]:
     return options
 
 
-def _warnings(host: HostInfo, *, is_forwarding: bool) -> list[str]:
+def _list_warnings(host: HostInfo, *, is_forwarding: bool) -> list[str]:
     checks: Mapping[str, bool] = {
         "No memory limit support": host.limits.memory,
         "No swap limit support": host.limits.swap,
@@ -223,7 +223,7 @@ def _getenv(name: str) -> str:
     return os.environ.get(name) or os.environ.get(name.lower(), "")
 
 
-def _masked_proxy(name: str) -> str:
+def _get_redacted_proxy(name: str) -> str:
     """Return a proxy's address with its credentials masked."""
     address = _getenv(name)
     if "@" not in address:

@@ -12,7 +12,7 @@ from api.types.system import BuildCache
 from api.types.volumes import Volume
 from engine.system.env import Usage
 
-_ACTIVE = frozenset({"running", "paused", "restarting"})
+_ACTIVE_STATES = frozenset({"running", "paused", "restarting"})
 
 
 def sum_volumes(volumes: Sequence[Volume]) -> Usage:
@@ -42,7 +42,7 @@ def sum_build_cache(entries: Sequence[BuildCache]) -> Usage:
 def sum_containers(containers: Sequence[ContainerSummary]) -> Usage:
     """Sum the writable layers of containers; the layers of stopped containers are reclaimable."""
     sizes = [
-        (container.State in _ACTIVE, 0 if container.SizeRw is UNSET else container.SizeRw)
+        (container.State in _ACTIVE_STATES, 0 if container.SizeRw is UNSET else container.SizeRw)
         for container in containers
     ]
     return Usage(

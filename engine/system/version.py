@@ -31,7 +31,7 @@ async def version(env: SystemEnv) -> SystemVersion:
         Components=[
             ComponentVersion("Engine", DOCKER_RELEASE, engine_details),
             ComponentVersion(OWN_COMPONENT, env.version, {"GitCommit": host.revision}),
-            *_tool_components(env, host),
+            *_list_tool_components(env, host),
         ],
         Version=DOCKER_RELEASE,
         ApiVersion=NEWEST_API,
@@ -43,7 +43,7 @@ async def version(env: SystemEnv) -> SystemVersion:
     )
 
 
-def _tool_components(env: SystemEnv, host: HostInfo) -> list[ComponentVersion]:
+def _list_tool_components(env: SystemEnv, host: HostInfo) -> list[ComponentVersion]:
     tools = (
         (env.settings.current.default_runtime, host.runtime),
         ("conmon", host.monitor),

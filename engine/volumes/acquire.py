@@ -1,4 +1,4 @@
-"""Reserve a volume for a container."""
+"""Add a container's reference to a volume."""
 
 from __future__ import annotations
 
@@ -12,5 +12,5 @@ def acquire(env: VolumesEnv, name: str, container_id: str) -> None:
 
     Errors:  NoSuchVolume.
     """
-    env.store.get(name)
+    env.store.get(name)  # raises if the volume does not exist
     env.store.acquire(name, container_id)

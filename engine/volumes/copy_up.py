@@ -21,6 +21,8 @@ async def copy_up(
     """
     async with env.store.lock(volume):
         record = env.store.get(volume)
+        # The copy can be atomic only if the volume is a plain directory that no other container
+        # has mounted, because the directory is then replaced by a rename.
         is_exclusive = (
             len(env.store.active_mounts(volume)) <= 1 and not record.options and not subpath
         )

@@ -22,7 +22,7 @@ class NoSuchVolumeDriver(NotFound):
         super().__init__(f"create {name}: {reason}")
 
 
-class ForeignVolume(Conflict):
+class VolumeDirectoryNotEmpty(Conflict):
     """The directory of a new volume already contains files that Skep did not create."""
 
     def __init__(self, name: str, path: str) -> None:
@@ -43,7 +43,7 @@ async def create(
     """Return the named volume, creating it if necessary; without a name, create an anonymous one.
 
     As in Docker, an existing volume is returned unchanged, and `labels` and `options` are ignored.
-    Errors:  InvalidArgument (name, options), NoSuchVolumeDriver, ForeignVolume, Internal.
+    Errors:  InvalidArgument (name, options), NoSuchVolumeDriver, VolumeDirectoryNotEmpty, Internal.
     """
     if not name:
         name = new_id()
@@ -79,7 +79,7 @@ async def _create_new(
         options=dict(options or {}),
     )
     if await env.disk.has_files(name):
-        raise ForeignVolume(name, str(env.disk.mountpoint(name).parent))
+        raise VolumeDirectoryNotEmpty(name, str(env.disk.mountpoint(name).parent))
     # Create the directory first: after a crash, an empty directory is harmless, unlike a record
     # without a directory.
     await env.disk.create(name)

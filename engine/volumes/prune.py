@@ -24,7 +24,7 @@ async def prune(
     filters.check(PRUNE_KEYS)
     includes_named = filters.flag("all") or (all_by_default and "all" not in filters)
     removed: list[str] = []
-    freed = 0
+    reclaimed_bytes = 0
     for record in env.store.all():
         is_anonymous = ANONYMOUS_LABEL in (record.labels or {})
         if not (includes_named or is_anonymous) or not passes_label_filters(
@@ -39,6 +39,6 @@ async def prune(
         except (Conflict, NotFound):
             continue
         removed.append(record.name)
-        freed += size
-    env.events.publish("volume", "prune", "", {"reclaimed": str(freed)})
-    return VolumesPruneResponse(removed, freed)
+        reclaimed_bytes += size
+    env.events.publish("volume", "prune", "", {"reclaimed": str(reclaimed_bytes)})
+    return VolumesPruneResponse(removed, reclaimed_bytes)

@@ -8,8 +8,9 @@ from msgspec import Struct, field
 class VolumeRecord(Struct, frozen=True, kw_only=True):
     """A stored volume; `created` is RFC 3339 in UTC, in whole seconds.
 
-    `labels` distinguishes None from {} only for inspect. `removing` is persisted before the
-    directory is deleted, so that an interrupted removal is finished at the next startup.
+    `labels` is None if the request had none, which `docker volume inspect` shows as null.
+    `removing` is persisted before the directory is deleted, so that an interrupted removal is
+    finished at the next startup.
     """
 
     name: str

@@ -1,4 +1,4 @@
-"""Release a container's volume."""
+"""Remove a container's reference to a volume."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The volume store: records in memory, written through to the database, and their references."""
+"""The volume store: an in-memory table of volumes, written through to the database.
+
+It also tracks the containers that reference and mount each volume.
+"""
 
 from __future__ import annotations
 
@@ -83,7 +86,7 @@ class VolumeStore:
         self._volumes.pop(name, None)
 
     def lock(self, name: str) -> asyncio.Lock:
-        """Return the lock that serialises operations on one volume's directory."""
+        """Return the lock that serializes operations on one volume's directory."""
         return self._locks.setdefault(name, asyncio.Lock())
 
     def acquire(self, name: str, container_id: str) -> None:

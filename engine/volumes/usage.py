@@ -8,7 +8,7 @@ from engine.volumes.inspect import to_api
 
 
 async def usage(env: VolumesEnv) -> list[Volume]:
-    """Return every volume with its size in bytes and its number of containers."""
+    """Return every volume with its size in bytes and its reference count."""
     volumes: list[Volume] = []
     for record in env.store.all():
         size = await env.disk.usage(record.name)

@@ -30,7 +30,7 @@ def keys(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture
 def certs_d(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Return an empty certs.d that the client reads."""
-    monkeypatch.setattr("engine.adapters.registry.registry_session.ROOTS", (tmp_path,))
+    monkeypatch.setattr("engine.adapters.registry.registry_session.CERTS_DIRECTORIES", (tmp_path,))
     return tmp_path
 
 

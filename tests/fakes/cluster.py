@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from api.errors import Internal
 from engine.overlay.networks import put_overlay
-from engine.ports.attachments import AddressGrant
+from engine.ports.attachments import AssignedAddresses
 from tests.fakes.node import Daemon
 from tests.fakes.overlay import overlay_network
 
@@ -28,7 +28,7 @@ class FakeAttachments:
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]
-    ) -> AddressGrant | None:
+    ) -> AssignedAddresses | None:
         """Create the network on the node, and return an address on it."""
         del container_id, names
         self.requested_addresses += addresses
@@ -37,7 +37,7 @@ class FakeAttachments:
         await put_overlay(self.daemon.overlay, SHOP)
         if self.failing:
             raise Internal("cut off")
-        return AddressGrant("shop", ("10.0.7.2",)) if network in {"shop", "shop_net"} else None
+        return AssignedAddresses("shop", ("10.0.7.2",)) if network in {"shop", "shop_net"} else None
 
     def detached(self) -> None:
         """Count the call."""

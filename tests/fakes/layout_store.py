@@ -11,7 +11,7 @@ from pathlib import Path
 from api.errors import NotFound
 from api.references import Reference
 from api.types.registry import AuthConfig
-from engine.core.images.digest import blob_member, digest_of
+from engine.core.images.digest import digest_of, layout_blob_path
 from engine.core.images.manifest import (
     OCI_CONFIG,
     OCI_LAYER,
@@ -63,13 +63,13 @@ class LayoutStore:
         progress: Callable[[int], None],
     ) -> None:
         """Copy a blob."""
-        shutil.copyfile(self.root / blob_member(blob.digest), path)
+        shutil.copyfile(self.root / layout_blob_path(blob.digest), path)
 
     async def blob_size(
         self, reference: Reference, digest: str, auth: AuthConfig | None
     ) -> int | None:
         """Return a blob's size, None if it is missing."""
-        path = self.root / blob_member(digest)
+        path = self.root / layout_blob_path(digest)
         return path.stat().st_size if path.exists() else None
 
     async def mount(
@@ -87,7 +87,7 @@ class LayoutStore:
 
     def _write(self, content: bytes) -> str:
         digest = digest_of(content)
-        path = self.root / blob_member(digest)
+        path = self.root / layout_blob_path(digest)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content)
         return digest
@@ -101,6 +101,6 @@ class LayoutStore:
     def read(self, digest: str) -> bytes:
         """Return a blob."""
         try:
-            return (self.root / blob_member(digest)).read_bytes()
+            return (self.root / layout_blob_path(digest)).read_bytes()
         except FileNotFoundError as error:
             raise NotFound(f"content {digest}: not found") from error

@@ -1,4 +1,4 @@
-"""Unpack an image archive (a tar of blobs and small JSON files) while it arrives.
+"""Unpack an image archive (`docker load`) into a staging directory while it is uploaded.
 
 Each member is hashed and written to its own numbered file, so it can become a blob through a hard
 link, without a copy. Member names are used only as dictionary keys, never as paths.
@@ -22,18 +22,18 @@ from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.source import StreamSource, decompressed
 from engine.adapters.unpacking.tar import TarEntry
 from engine.core.errors import NoSpaceLeft
-from engine.core.images.digest import algorithm_of, hex_of, member_algorithm
+from engine.core.images.digest import algorithm_of, hex_of, parse_blob_path_algorithm
 from process.tasks import finish_in_thread, run_to_completion
 
 _MAX_MEMBERS = 20_000
-_MAX_LINKS = 8
+_MAX_LINK_DEPTH = 8
 # A tiny sparse member can declare any size, and its holes must be hashed, so limit their total.
 _MAX_HOLES_BYTES = 32 << 30
 _ZEROS = memoryview(bytes(1 << 20))
 
 
 @dataclass(frozen=True, slots=True)
-class _File:
+class _StagedFile:
     path: Path
     digest: str
     size: int
@@ -48,7 +48,7 @@ class FileStaging:
     def __init__(self, directory: Path, blobs: Path) -> None:
         self._directory = directory
         self._blobs = blobs
-        self._files: dict[str, _File] = {}
+        self._files: dict[str, _StagedFile] = {}
         self._links: dict[str, str] = {}
         self._holes_bytes = 0
 
@@ -82,9 +82,9 @@ class FileStaging:
         """Delete the members that were not committed."""
         await finish_in_thread(shutil.rmtree, self._directory, ignore_errors=True)
 
-    def _find(self, name: str) -> _File:
+    def _find(self, name: str) -> _StagedFile:
         key = posixpath.normpath(name).lstrip("/")
-        for _ in range(_MAX_LINKS):
+        for _ in range(_MAX_LINK_DEPTH):
             target = self._links.get(key)
             if target is None:
                 break
@@ -103,7 +103,9 @@ class FileStaging:
             name = _normalize_name(entry.name)
             if entry.kind == tar.REGULAR:
                 self._links.pop(name, None)
-                self._files[name] = self._extract_file(stream, entry, count, member_algorithm(name))
+                self._files[name] = self._extract_file(
+                    stream, entry, count, parse_blob_path_algorithm(name)
+                )
             elif entry.kind == tar.SYMLINK:
                 target = posixpath.join(
                     posixpath.dirname(name), entry.link.decode(errors="replace")
@@ -115,7 +117,7 @@ class FileStaging:
 
     def _extract_file(
         self, stream: StreamSource, entry: TarEntry, number: int, algorithm: str
-    ) -> _File:
+    ) -> _StagedFile:
         """Write a member to its own file and hash it, preserving the holes of a sparse member."""
         path = self._directory / str(number)
         hasher = hashlib.new(algorithm)
@@ -134,7 +136,7 @@ class FileStaging:
             os.ftruncate(fd, entry.real_size)
         finally:
             os.close(fd)
-        return _File(path, f"{algorithm}:{hasher.hexdigest()}", entry.real_size)
+        return _StagedFile(path, f"{algorithm}:{hasher.hexdigest()}", entry.real_size)
 
 
 def _hash_zeros(hasher: hashlib._Hash, count: int) -> None:
@@ -156,12 +158,12 @@ async def stage_archive(chunks: AsyncIterator[bytes], directory: Path, blobs: Pa
         if isinstance(error, tar.TarError):
             raise InvalidArgument(f"invalid image archive: {error}") from error
         if isinstance(error, OSError):
-            raise _disk_error(error) from error
+            raise _translate_disk_error(error) from error
         raise
     return staging
 
 
-def _disk_error(error: OSError) -> Internal:
+def _translate_disk_error(error: OSError) -> Internal:
     if error.errno in {errno.ENOSPC, errno.EDQUOT}:
         return NoSpaceLeft("cannot store the archive")
     return Internal(f"image storage: {error}")

@@ -27,7 +27,7 @@ from engine.core.errors import NoSpaceLeft
 from engine.core.images.digest import algorithm_of, hex_of
 from process.tasks import cancel, finish_in_thread
 
-_CHUNK = 1 << 20
+_CHUNK_BYTES = 1 << 20
 _HASH_POLL_INTERVAL_S = 0.05
 _ALGORITHMS = tuple(DIGEST_HEX_LENGTHS)
 
@@ -84,7 +84,7 @@ class FileBlobStore:
         except FileNotFoundError as error:
             raise NotFound(f"blob {digest} not found") from error
         with file:
-            while data := await asyncio.to_thread(file.read, _CHUNK):
+            while data := await asyncio.to_thread(file.read, _CHUNK_BYTES):
                 yield data
 
     async def plain_chunks(self, digest: str) -> AsyncIterator[bytes]:
@@ -118,7 +118,7 @@ class FileBlobStore:
                     total += len(data)
                     if size is not None and total > size:
                         raise InvalidArgument(f"blob is larger than the expected {size} bytes")
-                    await finish_in_thread(_write, file.fileno(), hasher, data)
+                    await finish_in_thread(_hash_and_write, file.fileno(), hasher, data)
             actual = f"{algorithm_of(digest)}:{hasher.hexdigest()}"
             _verify(actual, total, digest, size)
             await finish_in_thread(temporary.rename, self.path(actual))
@@ -129,7 +129,10 @@ class FileBlobStore:
         return actual, total
 
     async def ingest_written(self, write: Callable[[int], Awaitable[None]]) -> tuple[str, int]:
-        """Store the data that `write` appends to the file descriptor that it receives."""
+        """Call `write` with the descriptor of a new file, and store that file as a blob.
+
+        Returns the blob's digest and size.
+        """
         temporary = self._incoming / secrets.token_hex(8)
         try:
             with await asyncio.to_thread(temporary.open, "xb+", 0) as file:
@@ -145,7 +148,9 @@ class FileBlobStore:
         """Decompress a stream if necessary and store it; return (digest, size)."""
         temporary = self._incoming / secrets.token_hex(8)
         try:
-            actual, total = await read_in_thread(chunks, lambda read: _write_plain(temporary, read))
+            actual, total = await read_in_thread(
+                chunks, lambda read: _write_decompressed(temporary, read)
+            )
             await finish_in_thread(temporary.rename, self.path(actual))
         except TarError as error:
             raise InvalidArgument(f"invalid archive: {error}") from error
@@ -167,7 +172,7 @@ class FileBlobStore:
         await finish_in_thread(_unlink, [trash_path, self.partial(digest)[0]])
 
     def partial(self, digest: str) -> tuple[Path, int]:
-        """Return the file of a partly downloaded blob, and its current size."""
+        """Return the path and the current size of a partially downloaded blob."""
         path = self._partial / self.path(digest).name
         try:
             return path, path.stat().st_size
@@ -202,7 +207,7 @@ class FileBlobStore:
         }
 
     async def sweep(self, keep: set[str]) -> None:
-        """Delete partial files, truncated blobs and all blobs except `keep`, at startup."""
+        """Delete partial files, truncated blobs and every blob not in `keep`. Called at startup."""
         await finish_in_thread(self._sweep, keep)
 
     def _sweep(self, keep: set[str]) -> None:
@@ -238,26 +243,26 @@ async def _coalesce(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     async for chunk in chunks:
         pending.append(chunk)
         size += len(chunk)
-        if size >= _CHUNK:
+        if size >= _CHUNK_BYTES:
             yield b"".join(pending)
             pending, size = [], 0
     if size:
         yield b"".join(pending)
 
 
-def _write(fd: int, hasher: hashlib._Hash, data: bytes) -> None:
+def _hash_and_write(fd: int, hasher: hashlib._Hash, data: bytes) -> None:
     hasher.update(data)
     view = memoryview(data)
     while view:
         view = view[os.write(fd, view) :]
 
 
-def _write_plain(path: Path, read: Callable[[int], bytes]) -> tuple[str, int]:
+def _write_decompressed(path: Path, read: Callable[[int], bytes]) -> tuple[str, int]:
     hasher = hashlib.sha256()
     total = 0
     with path.open("xb", 0) as file:
         for data in decompressed(read):
-            _write(file.fileno(), hasher, data)
+            _hash_and_write(file.fileno(), hasher, data)
             total += len(data)
     return f"sha256:{hasher.hexdigest()}", total
 
@@ -265,11 +270,11 @@ def _write_plain(path: Path, read: Callable[[int], bytes]) -> tuple[str, int]:
 async def _hash_while_writing(fd: int, write_task: Awaitable[None]) -> tuple[str, int]:
     """Return digest and size of a file, hashed in another thread while it is written."""
     algorithm = algorithm_of(None)
-    hasher, total = hashlib.new(algorithm), 0
+    hasher, hashed_bytes = hashlib.new(algorithm), 0
 
-    def catch_up(offset: int) -> int:
+    def hash_new_data(offset: int) -> int:
         end = os.fstat(fd).st_size
-        while offset < end and (chunk := os.pread(fd, min(_CHUNK, end - offset), offset)):
+        while offset < end and (chunk := os.pread(fd, min(_CHUNK_BYTES, end - offset), offset)):
             hasher.update(chunk)
             offset += len(chunk)
         return offset
@@ -277,12 +282,12 @@ async def _hash_while_writing(fd: int, write_task: Awaitable[None]) -> tuple[str
     writer = asyncio.ensure_future(write_task)
     try:
         while not (await asyncio.wait([writer], timeout=_HASH_POLL_INTERVAL_S))[0]:
-            total = await finish_in_thread(catch_up, total)
+            hashed_bytes = await finish_in_thread(hash_new_data, hashed_bytes)
         writer.result()
-        total = await finish_in_thread(catch_up, total)
+        hashed_bytes = await finish_in_thread(hash_new_data, hashed_bytes)
     finally:
         await cancel(writer)
-    return f"{algorithm}:{hasher.hexdigest()}", total
+    return f"{algorithm}:{hasher.hexdigest()}", hashed_bytes
 
 
 def _hash_file(path: Path, algorithm: str) -> tuple[str, int]:

@@ -56,7 +56,9 @@ class ByteQueue:
         return not self._is_reader_closed
 
     def read(self, count: int) -> bytes:
-        """Return whole chunks up to `count` bytes, but at least one; b"" at EOF. Reader only.
+        """Return at least one chunk, and further whole chunks up to `count` bytes; b"" at EOF.
+
+        Only the reader thread may call this.
 
         Errors:  Internal if the writer was aborted.
         """
@@ -77,7 +79,7 @@ class ByteQueue:
         return batch[0] if len(batch) == 1 else b"".join(batch)
 
     def close_reader(self) -> None:
-        """Stop reading; later chunks are dropped. Reader only."""
+        """Stop reading and drop all later chunks. Only the reader thread may call this."""
         with self._changed:
             self._is_reader_closed = True
             self._chunks.clear()
@@ -106,5 +108,5 @@ async def read_in_thread(
     except BaseException:
         await run_to_completion(asyncio.wait([reader]))
         if not reader.cancelled():
-            reader.exception()
+            reader.exception()  # mark it as retrieved, so that asyncio does not log it
         raise

@@ -23,5 +23,5 @@ def measure_usage(directory: Path) -> int:
                         seen_inodes.add(info.st_ino)
                         total += info.st_size
         except FileNotFoundError:
-            continue  # a running container may delete files meanwhile
+            continue  # a running container may delete files during the walk
     return total

@@ -1,9 +1,9 @@
 """Emulate Docker's overlay2 paths to a container's writable layer, for cAdvisor and similar tools.
 
 cAdvisor ignores a container unless it can read `image/overlay2/layerdb/mounts/<id>/mount-id`, and
-measures `overlay2/<mount id>/diff`. Both parent directories are symbolic links to `roots`, so the
-paths exist as long as the container's rootfs. The links are relative, because cAdvisor sees the
-data root below `/rootfs`.
+measures `overlay2/<mount id>/diff`. Both parent directories are symbolic links to `roots`, the
+directory in which Skep stores each container's rootfs, so the paths exist as long as the rootfs
+does. The links are relative, because cAdvisor sees the data root below `/rootfs`.
 
 cAdvisor does not follow `diff` if it is a symlink. So in a new rootfs, `diff` is the real writable
 layer, and `upper`, the name that releases up to 0.2.0 use, is a symlink to it. In a rootfs that
@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 
-def link_roots(roots: Path) -> None:
+def create_overlay2_symlinks(roots: Path) -> None:
     """Create Docker's directories in the data root, as symlinks to `roots`, if they are missing."""
     (roots.parent / "image").mkdir(mode=0o700, exist_ok=True)
     layerdb = roots.parent / "image/overlay2/layerdb"
@@ -43,6 +43,6 @@ def adapt_existing_rootfs(directory: Path) -> None:
         mount_id.write_text(directory.name)
 
 
-def writable_layer(directory: Path) -> Path:
+def get_upper_dir(directory: Path) -> Path:
     """Return the real directory of the writable layer, not the symlink to it."""
     return directory / ("diff" if (directory / "upper").is_symlink() else "upper")

@@ -18,18 +18,21 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
-_BLOCK = 1 << 20
-_WINDOW = 32 << 10
+_BLOCK_BYTES = 1 << 20
+_WINDOW_BYTES = 32 << 10
 _LEVEL = 3
-_STORED = 0
-_SAMPLE = 16 << 10
+_NO_COMPRESSION = 0
+_SAMPLE_BYTES = 16 << 10
 _MAX_USEFUL_RATIO = 0.97
 _MAX_PARALLEL = max(2, min(4, os.cpu_count() or 1))
-_HEADER = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"
+_GZIP_HEADER = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"
 
 
 class GzipStream:
-    """One pass over a file; afterwards, `digest` and `size` describe the compressed bytes."""
+    """A single-use gzip stream of a file.
+
+    Once the stream has been read, `digest` and `size` describe the compressed data.
+    """
 
     def __init__(self, path: Path, progress: Callable[[int], None]) -> None:
         self._path = path
@@ -43,20 +46,20 @@ class GzipStream:
         return f"sha256:{self._hasher.hexdigest()}"
 
     async def chunks(self) -> AsyncIterator[bytes]:
-        """Yield the compressed bytes; `progress` gets the uncompressed bytes consumed."""
+        """Yield the compressed data, and call `progress` with the number of input bytes read."""
         with await asyncio.to_thread(self._path.open, "rb", 0) as file:
             pending: deque[asyncio.Task[tuple[bytes, int]]] = deque()
             window, crc, total, consumed, is_eof = b"", 0, 0, 0, False
-            yield await self._record_output(_HEADER)
+            yield await self._record_output(_GZIP_HEADER)
             try:
                 while pending or not is_eof:
                     while not is_eof and len(pending) < _MAX_PARALLEL:
                         block, crc = await asyncio.to_thread(_read_block, file.fileno(), crc)
-                        is_eof = len(block) < _BLOCK
+                        is_eof = len(block) < _BLOCK_BYTES
                         total += len(block)
                         work = asyncio.to_thread(_deflate, block, window, is_last=is_eof)
                         pending.append(asyncio.create_task(work))
-                        window = block[-_WINDOW:]
+                        window = block[-_WINDOW_BYTES:]
                     chunk, count = await pending.popleft()
                     consumed += count
                     yield await self._record_output(chunk)
@@ -75,17 +78,17 @@ class GzipStream:
 def _read_block(fd: int, crc: int) -> tuple[bytes, int]:
     """Read the next block, which is short only at EOF; return it and the updated CRC-32."""
     parts: list[bytes] = []
-    missing = _BLOCK
-    while missing and (part := os.read(fd, missing)):
+    remaining = _BLOCK_BYTES
+    while remaining and (part := os.read(fd, remaining)):
         parts.append(part)
-        missing -= len(part)
+        remaining -= len(part)
     block = b"".join(parts)
     return block, zlib.crc32(block, crc)
 
 
 def _deflate(block: bytes, window: bytes, *, is_last: bool) -> tuple[bytes, int]:
     """Return the deflated block, flushed to a byte boundary, and its uncompressed size."""
-    level = _LEVEL if _is_compressible(block) else _STORED
+    level = _LEVEL if _is_compressible(block) else _NO_COMPRESSION
     if window:
         compressor = zlib.compressobj(level, zlib.DEFLATED, -zlib.MAX_WBITS, zdict=window)
     else:
@@ -96,8 +99,10 @@ def _deflate(block: bytes, window: bytes, *, is_last: bool) -> tuple[bytes, int]
 
 def _is_compressible(block: bytes) -> bool:
     """Estimate from three samples whether a block compresses; many image files do not."""
-    if len(block) < 8 * _SAMPLE:
+    if len(block) < 8 * _SAMPLE_BYTES:
         return True
     middle = len(block) // 2
-    samples = block[:_SAMPLE] + block[middle : middle + _SAMPLE] + block[-_SAMPLE:]
+    samples = (
+        block[:_SAMPLE_BYTES] + block[middle : middle + _SAMPLE_BYTES] + block[-_SAMPLE_BYTES:]
+    )
     return len(zlib.compress(samples, 1)) < _MAX_USEFUL_RATIO * len(samples)

@@ -1,13 +1,19 @@
 """The overlayfs snapshotter: layers and containers' root filesystems.
 
-<data root>/layers/<chain hex>/diff   a layer's files; the sibling file `link` has its short name;
-                                      `unlisted` is explained in unlisted.py
-<data root>/layers/l/<short name>     symbolic link to `diff`, to keep the `lowerdir` option short
-<data root>/roots/<container>/        upper, work, merged, and `layers`: short names, top first;
-                                      `views`: short names of the layers of its image mounts;
-                                      `diff` and `mount-id` are explained in docker_layout.py
-<data root>/{layers,roots}/new-*      layers and roots being created; a rename completes them
-<data root>/trash/                    files being deleted
+<data root>/layers/<chain hex>/
+    diff              the layer's files
+    link              the layer's short name
+    unlisted          its implicit directories; see unlisted.py
+<data root>/layers/l/<short name>
+                      a symlink to the layer's `diff`, which keeps the `lowerdir` option short
+<data root>/roots/<container id>/
+    upper, work, merged   the directories of the container's overlay mount
+    layers            the short names of its lower layers, top first
+    views             the short names of the layers used by its `--mount type=image` mounts
+    diff, mount-id    see docker_layout.py
+<data root>/{layers,roots}/new-*
+                      staging directories, which are renamed when they are complete
+<data root>/trash/    files being deleted
 
 With `userns-remap`, all owners in these directories are host ids. The remapped root user can
 traverse down to a container's rootfs, but cannot read or modify the directories above it.
@@ -34,10 +40,10 @@ from engine.adapters.ext4_topdir import set_topdir_flag
 from engine.adapters.images import docker_layout
 from engine.adapters.images.disk_usage import measure_usage
 from engine.adapters.images.rootfs_directory import allow_traversal, stage_rootfs
-from engine.adapters.images.unlisted import has_inherited, inherit_attributes
+from engine.adapters.images.unlisted import has_inherited_attributes, inherit_attributes
 from engine.adapters.images.unpack_process import UnpackProcesses
 from engine.adapters.mounts import detach, unshare_mounts, unshare_working_directory
-from engine.adapters.own_thread import in_own_thread
+from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.trash import Trash
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.chain import chain_id
@@ -52,15 +58,18 @@ log = structlog.get_logger(__name__)
 Args = TypeVarTuple("Args")
 Result = TypeVar("Result")
 
-_OPTIONS = {"index": "off", "metacopy": "off", "redirect_dir": "off"}
-_PARAMETERS = Path("/sys/module/overlay/parameters")
+_MOUNT_OPTIONS = {"index": "off", "metacopy": "off", "redirect_dir": "off"}
+_MODULE_PARAMETERS = Path("/sys/module/overlay/parameters")
 _MAX_THREADS = 4
 _DOCKERENV = ".dockerenv"
-_STAGING = "new-"
+_STAGING_PREFIX = "new-"
 
 
 class OverlaySnapshotter:
-    """Implements `Snapshotter`. Its threads run in `layers`, so mounts can use relative paths."""
+    """Implements `Snapshotter`.
+
+    The working directory of its threads is `layers`, so that mount options can use relative paths.
+    """
 
     def __init__(self, data_root: Path, ids: IdMaps | None = None) -> None:
         self._owner = ids.root if ids else (0, 0)
@@ -75,7 +84,9 @@ class OverlaySnapshotter:
         self._processes = UnpackProcesses(ids)
         self._executor = ThreadPoolExecutor(_MAX_THREADS, "overlay", self._init_thread)
         self._options = "".join(
-            f",{name}={value}" for name, value in _OPTIONS.items() if (_PARAMETERS / name).exists()
+            f",{name}={value}"
+            for name, value in _MOUNT_OPTIONS.items()
+            if (_MODULE_PARAMETERS / name).exists()
         )
         # Held while a mount resolves the short links, because the builder renames layers.
         self._rename_lock = Lock()
@@ -133,7 +144,7 @@ class OverlaySnapshotter:
         return True
 
     async def prepare(self, container_id: str, chain_ids: Sequence[str]) -> None:
-        """Create a rootfs: an empty writable layer over these layers, base first."""
+        """Create a rootfs with an empty writable layer; `chain_ids` start with the base layer."""
         links = [self._get_link(chain) for chain in reversed(chain_ids)]
         await self._prepare(container_id, links, [_DOCKERENV], durable=True)
 
@@ -141,19 +152,25 @@ class OverlaySnapshotter:
         """Mount a container's rootfs; return its path. Idempotent."""
         try:
             await self._inherit_attributes(self._rootfs_links.get(container_id, ()))
-        except SkepError as error:  # not fatal: the container ran without the fix before
+        except SkepError as error:  # not fatal: only implicit directories' attributes are affected
             log.warning("layers.not_settled", container_id=container_id, reason=error.message)
         await self._run(self._mount, container_id)
         return self.root(container_id)
 
     async def hold(self, container_id: str, chain_ids: Sequence[str]) -> None:
-        """Protect additional layers that a container mounts, until its rootfs is removed."""
+        """Protect the layers of a container's image mounts from deletion.
+
+        The protection lasts until the container's rootfs is removed.
+        """
         links = [self._get_link(chain) for chain in chain_ids]
         self._views[container_id] = links
         await self._run(self._write_views, container_id, links)
 
     async def mount_view(self, chain_ids: Sequence[str], target: Path) -> None:
-        """Mount layers, base first, read-only on an empty directory. Errors: NotFound."""
+        """Mount layers read-only on an empty directory; `chain_ids` start with the base layer.
+
+        Errors:  NotFound.
+        """
         links = [self._get_link(chain_id) for chain_id in reversed(chain_ids)]
         await self._inherit_attributes(links)
         await self._run(self._mount_view, links, target)
@@ -179,13 +196,13 @@ class OverlaySnapshotter:
         return {
             "LowerDir": lower,
             "MergedDir": str(directory / "merged"),
-            "UpperDir": str(docker_layout.writable_layer(directory)),
+            "UpperDir": str(docker_layout.get_upper_dir(directory)),
             "WorkDir": str(directory / "work"),
         }
 
     def rootfs_paths(self, container_id: str, chain_ids: Sequence[str]) -> tuple[Path, list[Path]]:
         """Return the writable layer's directory, and the lower layers' directories, top first."""
-        upper = docker_layout.writable_layer(self._roots / container_id)
+        upper = docker_layout.get_upper_dir(self._roots / container_id)
         return upper, [self.layer_path(chain) for chain in reversed(chain_ids)]
 
     def layer_path(self, chain_id: str) -> Path:
@@ -201,7 +218,7 @@ class OverlaySnapshotter:
         return set(self._rootfs_links)
 
     async def sweep(self, keep: set[str]) -> None:
-        """Delete incomplete directories, and all layers except `keep` and containers' layers."""
+        """Delete staging directories, and every layer that is not in `keep` or in use."""
         await self._run(self._sweep_staging)
         await self._run(self._add_docker_paths, self.container_ids())
         for chain in self.layers() - keep:
@@ -239,13 +256,13 @@ class OverlaySnapshotter:
         """Set the attributes of implicit directories (see unlisted.py); `links` are top first."""
         if not self._pending_inherit.isdisjoint(links):
             with _translate_errors():
-                await in_own_thread(partial(self._inherit_attributes_blocking, links))
+                await run_in_new_thread(partial(self._inherit_attributes_blocking, links))
 
     def _inherit_attributes_blocking(self, links: Sequence[str]) -> None:
-        """Fix the layers from the base up, in this thread's private mount namespace."""
+        """Set the attributes layer by layer, from the base up, in a private mount namespace."""
         with self._inherit_lock:
             if self._pending_inherit.isdisjoint(links):
-                return  # another thread has already fixed these layers
+                return  # another thread has already processed these layers
             self._init_thread()
             unshare_mounts()
             for index in reversed(range(len(links))):
@@ -271,7 +288,7 @@ class OverlaySnapshotter:
                     self._trash.discard(directory)
                     continue
                 links[f"sha256:{directory.name}"] = link
-                if not has_inherited(directory):
+                if not has_inherited_attributes(directory):
                     self._pending_inherit.add(link)
         return links
 
@@ -279,7 +296,7 @@ class OverlaySnapshotter:
         """Return each container's layers; skip directories that lack a `layers` file."""
         links: dict[str, list[str]] = {}
         for directory in self._roots.iterdir():
-            if directory.name.startswith(_STAGING):
+            if directory.name.startswith(_STAGING_PREFIX):
                 continue
             if (directory / "layers").is_file():
                 links[directory.name] = _read_links(directory / "layers")
@@ -299,7 +316,7 @@ class OverlaySnapshotter:
         (staging / "link").write_text(link)
         self._trash.discard(final)
         staging.rename(final)
-        if not has_inherited(final):
+        if not has_inherited_attributes(final):
             self._pending_inherit.add(link)
         return link
 
@@ -328,7 +345,7 @@ class OverlaySnapshotter:
         directory = self._roots / container_id
         merged = directory / "merged"
         if merged.stat().st_dev != directory.stat().st_dev:
-            return
+            return  # already mounted
         links = self._rootfs_links.get(container_id)
         if links is None:
             raise NotFound(f"container {container_id} has no writable layer")
@@ -368,7 +385,7 @@ class OverlaySnapshotter:
         self._trash.sweep()
         self._repair_links()
         for path in (*self._layers.iterdir(), *self._roots.iterdir()):
-            if path.name.startswith(_STAGING):
+            if path.name.startswith(_STAGING_PREFIX):
                 self._trash.discard(path)
         for link in self._links.iterdir():
             if not link.exists():
@@ -376,7 +393,7 @@ class OverlaySnapshotter:
 
     def _add_docker_paths(self, container_ids: set[str]) -> None:
         try:
-            docker_layout.link_roots(self._roots)
+            docker_layout.create_overlay2_symlinks(self._roots)
             for container_id in container_ids:
                 docker_layout.adapt_existing_rootfs(self._roots / container_id)
         except OSError as error:  # the daemon must start on a full disk too
@@ -406,7 +423,7 @@ def _read_links(file: Path) -> list[str]:
 
 def new_staging_path(directory: Path) -> Path:
     """Return a new path for an unfinished directory, which `sweep` deletes after a crash."""
-    return directory / f"{_STAGING}{secrets.token_hex(8)}"
+    return directory / f"{_STAGING_PREFIX}{secrets.token_hex(8)}"
 
 
 def _create_staging(staging: Path, owner: tuple[int, int]) -> None:

@@ -29,14 +29,14 @@ def stage_rootfs(
 
 
 def allow_traversal(directory: Path, owner: tuple[int, int]) -> None:
-    """Let a user namespace's root traverse a directory, which the OCI runtime needs."""
+    """Let the root user of a user namespace traverse a directory, as the OCI runtime requires."""
     if owner != (0, 0):
         os.chown(directory, 0, owner[1])
         directory.chmod(0o710)
 
 
 def _create_marker_file(path: Path, owner: tuple[int, int]) -> None:
-    """Create an empty file by which programs detect that they run in a container."""
+    """Create an empty file that programs use to detect that they run in a container."""
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o755)
     try:
         os.fchmod(fd, 0o755)

@@ -22,10 +22,10 @@ from engine.adapters.tree_copy import copy_metadata
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY
 _NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG})
 _IMPLICIT_DIRECTORY_MODE = 0o755
-_CHUNK = 1 << 16
+_CHUNK_BYTES = 1 << 16
 
 
-def has_inherited(layer: Path) -> bool:
+def has_inherited_attributes(layer: Path) -> bool:
     """Return whether a layer's unlisted directories already have their attributes."""
     try:
         return (layer / "unlisted").stat().st_size == 0
@@ -65,7 +65,7 @@ def _read_names(list_file: Path) -> Iterator[bytes]:
     """Yield the names incrementally: an untrusted image can have any number of them."""
     rest = b""
     with list_file.open("rb") as file:
-        while chunk := file.read(_CHUNK):
+        while chunk := file.read(_CHUNK_BYTES):
             *complete, rest = (rest + chunk).split(b"\0")
             yield from complete
 
@@ -105,19 +105,15 @@ def _find_unlisted(tree: Path, owner: tuple[int, int]) -> Iterator[bytes]:
     top = os.fsencode(tree)
     pending = [top]
     while pending:
-        for path, info in _subdirectories(pending.pop()):
-            has_default_attributes = stat.S_IMODE(
-                info.st_mode
-            ) == _IMPLICIT_DIRECTORY_MODE and owner == (
-                info.st_uid,
-                info.st_gid,
-            )
+        for path, info in _list_subdirectories(pending.pop()):
+            has_default_mode = stat.S_IMODE(info.st_mode) == _IMPLICIT_DIRECTORY_MODE
+            has_default_attributes = has_default_mode and owner == (info.st_uid, info.st_gid)
             if has_default_attributes and info.st_mtime_ns == info.st_ctime_ns:
                 yield path[len(top) + 1 :]
             pending.append(path)
 
 
-def _subdirectories(path: bytes) -> list[tuple[bytes, os.stat_result]]:
+def _list_subdirectories(path: bytes) -> list[tuple[bytes, os.stat_result]]:
     """Return a directory's subdirectories with their lstat results; [] if the path is too long."""
     try:
         with os.scandir(path) as items:

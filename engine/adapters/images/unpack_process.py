@@ -25,10 +25,12 @@ from engine.core.errors import NoSpaceLeft
 from engine.core.runtime.id_maps import IdMaps
 
 _TIMEOUT_S = 3600.0
-_CANONICAL_DIGITS = 64
+_SHA256_HEX_LENGTH = 64
 
 
 class _WorkerMessage(msgspec.Struct, frozen=True):
+    """A progress report (`read` bytes), or the final result if `read` is None."""
+
     read: int | None = None
     diff_id: str = ""
     size: int = 0
@@ -52,7 +54,7 @@ class UnpackProcesses:
         self._ids = ids.text() if ids else ""
         max_processes = max(2, os.cpu_count() or 1)
         self._executor = ThreadPoolExecutor(max_processes, thread_name_prefix="unpack")
-        self._zstd = find_package_path("zstandard")
+        self._zstd_path = find_package_path("zstandard")
 
     async def unpack(
         self,
@@ -70,7 +72,7 @@ class UnpackProcesses:
         """
         loop = asyncio.get_running_loop()
         report = progress and partial(_report_in_loop, loop, progress)
-        arguments = [str(target), "1" if over_lower else "0", self._ids, self._zstd]
+        arguments = [str(target), "1" if over_lower else "0", self._ids, self._zstd_path]
         async with asyncio.timeout(_TIMEOUT_S):
             return await run_with_processes(
                 self._executor, partial(_unpack, blob, arguments, report)
@@ -83,9 +85,9 @@ def _unpack(
     """Run the worker on a blob and relay its progress. Blocks: call it in a thread."""
     result = None
     with blob.open("rb", 0) as file:
-        is_canonical = len(blob.name) == _CANONICAL_DIGITS
-        is_plain = is_canonical and detect_compression(os.pread(file.fileno(), 6, 0)) == ""
-        command = worker_command("unpack", *arguments, "0" if is_plain else "1")
+        is_sha256 = len(blob.name) == _SHA256_HEX_LENGTH
+        is_diff_id_known = is_sha256 and detect_compression(os.pread(file.fileno(), 6, 0)) == ""
+        command = worker_command("unpack", *arguments, "0" if is_diff_id_known else "1")
         with runner.spawn(command, stdin=file) as process:
             assert process.stdout is not None
             assert process.stderr is not None
@@ -97,7 +99,7 @@ def _unpack(
                     report(message.read)
             if result is None:
                 raise _parse_error(parse_worker_error(process.stderr.read()))
-    return UnpackResult(f"sha256:{blob.name if is_plain else result.diff_id}", result.size)
+    return UnpackResult(f"sha256:{blob.name if is_diff_id_known else result.diff_id}", result.size)
 
 
 def _report_in_loop(

@@ -22,7 +22,7 @@ from engine.adapters.network.dns_forwarder import DnsForwarder
 from engine.adapters.network.dns_probe import probe_resolver
 from engine.adapters.network.netns import enter_network
 from engine.adapters.network.nftables import run_in_current_namespace
-from engine.adapters.own_thread import in_own_thread
+from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.dns import ADDRESS, Forward, error_response
 from engine.core.networks.dns_message import REFUSED
 from engine.ports.name_server import QueryHandler
@@ -85,7 +85,7 @@ class DnsServers:
         self.close(key)
         sockets: list[socket.socket] = []
         try:
-            await in_own_thread(lambda: _listen(Path(namespace_path), sockets))
+            await run_in_new_thread(lambda: _listen(Path(namespace_path), sockets))
             resolver = _Resolver(sockets[0], sockets[1], handler, upstreams, set())
             resolver.server = await asyncio.start_server(
                 lambda reader, writer: self._serve_connection(resolver, reader, writer),
@@ -115,7 +115,7 @@ class DnsServers:
 
     async def probe(self, namespace_path: str) -> list[str]:
         """Return the protocols on which the resolver does not reply. Errors: Internal."""
-        return await in_own_thread(lambda: probe_resolver(Path(namespace_path)))
+        return await run_in_new_thread(lambda: probe_resolver(Path(namespace_path)))
 
     def close_all(self) -> None:
         """Stop serving DNS in all namespaces."""

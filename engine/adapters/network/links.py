@@ -21,7 +21,7 @@ from engine.adapters.network.overlay_links import plug_into_overlay
 from engine.adapters.network.sandbox_routes import route_by_source, set_default_routes
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import create_namespaces
-from engine.adapters.own_thread import in_own_thread
+from engine.adapters.own_thread import run_in_new_thread
 from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, UserNamespace
 
 T = TypeVar("T")
@@ -174,7 +174,7 @@ class KernelLinks:
 
     async def _run(self, work: Callable[[], T]) -> T:
         async with self._threads:
-            return await in_own_thread(work)
+            return await run_in_new_thread(work)
 
     def _open(self, key: str, links: Sequence[LinkSpec], owner: UserNamespace | None) -> None:
         path = self._directory / key

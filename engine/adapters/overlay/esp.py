@@ -19,7 +19,7 @@ from engine.adapters.network.nftables import (
     NftContext,
     run_in_current_namespace,
 )
-from engine.adapters.own_thread import in_own_thread
+from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.nft_batch import delete_table_script
 from engine.core.overlay.esp import Associations, AssociationsChange, encryption_filter_script
 
@@ -43,7 +43,7 @@ class KernelEsp:
 
         Support is probed by creating and deleting a dummy XFRM state.
         """
-        return await in_own_thread(lambda: _probe_support(version))
+        return await run_in_new_thread(lambda: _probe_support(version))
 
     async def require_encryption(self, vnis: Collection[int], ports: Collection[int]) -> None:
         """Set the tunnels whose unencrypted packets are dropped. Errors: Internal."""
@@ -52,24 +52,24 @@ class KernelEsp:
             if vnis
             else delete_table_script(self._table)
         )
-        await in_own_thread(lambda: run_in_current_namespace(script))
+        await run_in_new_thread(lambda: run_in_current_namespace(script))
 
     async def encrypted_vnis(self) -> set[int]:
         """Return the VNIs of the tunnels that require encryption. Errors: Internal."""
-        return await in_own_thread(lambda: _read_encrypted_vnis(self._table))
+        return await run_in_new_thread(lambda: _read_encrypted_vnis(self._table))
 
     async def read_associations(self) -> Associations:
         """Return our XFRM states and policies. Errors: Internal."""
-        return await in_own_thread(_read_associations)
+        return await run_in_new_thread(_read_associations)
 
     async def max_packets_sent(self) -> int:
         """Return the highest packet count of our sending states. Errors: Internal."""
-        return await in_own_thread(_max_packets_sent)
+        return await run_in_new_thread(_max_packets_sent)
 
     async def change(self, change: AssociationsChange) -> None:
         """Apply a change. Deleting an absent entry is not an error. Errors: Internal."""
         if change:
-            await in_own_thread(lambda: _apply_change(change))
+            await run_in_new_thread(lambda: _apply_change(change))
 
 
 def _probe_support(version: int) -> str:

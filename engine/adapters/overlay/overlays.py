@@ -16,7 +16,7 @@ from engine.adapters.network.host_links import delete, require_link_kind, transl
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
 from engine.adapters.network.sysctl import write_sysctl
-from engine.adapters.own_thread import in_own_thread
+from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.link_names import OVERLAY_BRIDGE, mac_from_bytes
 from engine.core.overlay.overlay import (
     KernelTables,
@@ -87,7 +87,7 @@ class KernelOverlayNamespaces:
 
     async def _run(self, work: Callable[[], T]) -> T:
         async with self._threads:
-            return await in_own_thread(work)
+            return await run_in_new_thread(work)
 
     def _open(self, spec: OverlayNamespaceSpec) -> None:
         path = self._directory / spec.key

@@ -15,7 +15,7 @@ from api.errors import SkepError
 from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netns import enter_network
 from engine.adapters.network.nftables import ENOENT_TEXT, FirewallFailed, NftContext
-from engine.adapters.own_thread import in_own_thread
+from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.nft_batch import BRIDGE, INET
 from engine.ports.overlay import NftTransaction
 
@@ -38,9 +38,9 @@ class SandboxNft:
         async with self._locks.setdefault(key, asyncio.Lock()):
             context = self._take(key)
             if context is None:
-                context = await in_own_thread(lambda: _open(Path(namespace_path)))
+                context = await run_in_new_thread(lambda: _open(Path(namespace_path)))
             try:
-                await in_own_thread(lambda: context.run(script))
+                await run_in_new_thread(lambda: context.run(script))
             except BaseException:
                 context.close()
                 raise
@@ -58,7 +58,7 @@ class SandboxNft:
                 if (context := self._take(transaction.key)) is not None
             }
             try:
-                failed = await in_own_thread(lambda: _run_all(transactions, used))
+                failed = await run_in_new_thread(lambda: _run_all(transactions, used))
             except BaseException:
                 for context in used.values():
                     context.close()
@@ -68,7 +68,7 @@ class SandboxNft:
 
     async def slots(self, namespace_path: str, table: str) -> dict[str, dict[str, int]]:
         """Return the targets and their numbers of slots, by virtual address or published port."""
-        listed = await in_own_thread(lambda: _list(Path(namespace_path), table))
+        listed = await run_in_new_thread(lambda: _list(Path(namespace_path), table))
         slots_by_key: dict[str, dict[str, int]] = {}
         for item in listed:
             for element in item.get("map", {}).get("elem", []):
@@ -90,7 +90,7 @@ class SandboxNft:
 
         Skips interval sets.
         """
-        listed = await in_own_thread(lambda: _list(Path(namespace_path), table, family))
+        listed = await run_in_new_thread(lambda: _list(Path(namespace_path), table, family))
         mapped = {
             f"{item['map']['name']} {_format_element(key)} : {_format_element(value)}"
             for item in (listed if with_maps else ())
@@ -107,7 +107,7 @@ class SandboxNft:
         self, namespace_path: str, table: str, sets: Sequence[str]
     ) -> dict[str, dict[tuple[str, int], int]]:
         """Return the packet counts of a bridge-family table, by set name and (address, port)."""
-        listed = await in_own_thread(lambda: _list_sets(Path(namespace_path), table, sets))
+        listed = await run_in_new_thread(lambda: _list_sets(Path(namespace_path), table, sets))
         return {name: dict(map(_parse_counter, elements)) for name, elements in listed.items()}
 
     def close(self, key: str) -> None:

@@ -17,7 +17,7 @@ from api.errors import SkepError
 from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netns import enter_network
 from engine.adapters.overlay.conntrack import Conntrack, TrackedFlow, conntrack
-from engine.adapters.own_thread import in_own_thread
+from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.dns import ADDRESS
 from engine.core.overlay.stuck_flows import StuckFlowDetector
 from engine.core.overlay.syn_ack import build_syn_ack
@@ -84,7 +84,7 @@ class KernelFlows:
                         failed[path] = error
             return failed
 
-        return await in_own_thread(work)
+        return await run_in_new_thread(work)
 
     def _enter(self, path: str) -> bool:
         try:

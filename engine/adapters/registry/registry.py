@@ -1,4 +1,4 @@
-"""The registry client, which loads its HTTP library at first use.
+"""A lazy wrapper that imports and creates the registry client on first use.
 
 A node may run for months without a pull; importing aiohttp would cost memory and startup time.
 """
@@ -26,7 +26,7 @@ class LazyRegistry:
         self._settings = settings
         self._delegate: Registry | None = None
 
-    async def _client(self) -> Registry:
+    async def _get_client(self) -> Registry:
         if self._delegate is None:
             module = await asyncio.to_thread(
                 importlib.import_module, "engine.adapters.registry.registry_http"
@@ -37,13 +37,13 @@ class LazyRegistry:
 
     async def manifest(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
         """Implement `Registry.manifest`."""
-        return await (await self._client()).manifest(reference, auth)
+        return await (await self._get_client()).manifest(reference, auth)
 
     async def read_blob(
         self, reference: Reference, blob: Descriptor, auth: AuthConfig | None
     ) -> bytes:
         """Implement `Registry.read_blob`."""
-        return await (await self._client()).read_blob(reference, blob, auth)
+        return await (await self._get_client()).read_blob(reference, blob, auth)
 
     async def download(
         self,
@@ -54,43 +54,43 @@ class LazyRegistry:
         progress: Callable[[int], None],
     ) -> None:
         """Implement `Registry.download`."""
-        await (await self._client()).download(reference, blob, auth, path, progress)
+        await (await self._get_client()).download(reference, blob, auth, path, progress)
 
     async def tags(self, reference: Reference, auth: AuthConfig | None) -> list[str]:
         """Implement `Registry.tags`."""
-        return await (await self._client()).tags(reference, auth)
+        return await (await self._get_client()).tags(reference, auth)
 
     async def blob_size(
         self, reference: Reference, digest: str, auth: AuthConfig | None
     ) -> int | None:
         """Implement `Registry.blob_size`."""
-        return await (await self._client()).blob_size(reference, digest, auth)
+        return await (await self._get_client()).blob_size(reference, digest, auth)
 
     async def mount(
         self, reference: Reference, digest: str, origins: Sequence[str], auth: AuthConfig | None
     ) -> str:
         """Implement `Registry.mount`."""
-        return await (await self._client()).mount(reference, digest, origins, auth)
+        return await (await self._get_client()).mount(reference, digest, origins, auth)
 
     async def upload(
         self, reference: Reference, content: BlobSource, auth: AuthConfig | None
     ) -> None:
         """Implement `Registry.upload`."""
-        await (await self._client()).upload(reference, content, auth)
+        await (await self._get_client()).upload(reference, content, auth)
 
     async def put_manifest(
         self, reference: Reference, media_type: str, document: bytes, auth: AuthConfig | None
     ) -> None:
         """Implement `Registry.put_manifest`."""
-        await (await self._client()).put_manifest(reference, media_type, document, auth)
+        await (await self._get_client()).put_manifest(reference, media_type, document, auth)
 
     async def search(self, domain: str, query: str, auth: AuthConfig | None) -> list[SearchResult]:
         """Implement `Registry.search`."""
-        return await (await self._client()).search(domain, query, auth)
+        return await (await self._get_client()).search(domain, query, auth)
 
     async def login(self, auth: AuthConfig) -> str:
         """Implement `Registry.login`."""
-        return await (await self._client()).login(auth)
+        return await (await self._get_client()).login(auth)
 
     async def close(self) -> None:
         """Implement `Registry.close`, if the client was created."""

@@ -20,12 +20,12 @@ from engine.core.images.auth import (
     BearerToken,
     Challenge,
     basic_auth_header,
+    build_refresh_form,
+    build_token_query,
     check_realm,
     parse_challenges,
-    read_token,
-    refresh_form,
+    parse_token_response,
     select_scopes,
-    token_query,
 )
 from engine.core.images.registry_endpoints import RegistryEndpoint
 from engine.core.images.registry_errors import (
@@ -64,7 +64,9 @@ class Authorizer:
         headers: list[str],
         url: str,
     ) -> str:
-        """Return the Authorization header that satisfies a 401's WWW-Authenticate headers.
+        """Return an Authorization header for the challenges of a 401 response.
+
+        `headers` are the values of the response's WWW-Authenticate headers.
 
         Errors:  NoCredentials, Forbidden (the realm's address is not allowed), RegistryRefused
                  (TokenRefused by the token server), RegistryUnreachable.
@@ -89,7 +91,7 @@ class Authorizer:
     async def fetch_identity_token(
         self, endpoint: RegistryEndpoint, headers: list[str], auth: AuthConfig
     ) -> str:
-        """Return the refresh token that a token server issues for a password, "" for none."""
+        """Exchange a password for a refresh token; return "" if the token server issues none."""
         for challenge in parse_challenges(headers):
             if challenge.scheme == "bearer" and challenge.parameters.get("realm"):
                 token = await self._fetch_token(endpoint, challenge, "", auth, offline=True)
@@ -106,7 +108,7 @@ class Authorizer:
         offline: bool = False,
     ) -> BearerToken:
         realm = challenge.parameters["realm"]
-        check_realm(realm, endpoint.url, may_be_plain=not endpoint.verify)
+        check_realm(realm, endpoint.url, allow_http=not endpoint.verify)
         if isinstance(auth, DelegatedAuth):
             service = challenge.parameters.get("service", "")
             return await auth.provider.token(realm, service, select_scopes(challenge, scope))
@@ -114,28 +116,30 @@ class Authorizer:
         headers: Mapping[str, str] = {}
         form: Mapping[str, str] | None = None
         if auth is not None and auth.identitytoken:
-            form = refresh_form(challenge, scope, auth.identitytoken)
-            target = realm
+            form = build_refresh_form(challenge, scope, auth.identitytoken)
+            token_url = realm
         else:
-            query = token_query(challenge, scope, auth)
+            query = build_token_query(challenge, scope, auth)
             if offline:
                 query += "&client_id=skep&offline_token=true"
             query = "&".join(part for part in (parts.query, query.lstrip("&")) if part)
-            target = urlunsplit(parts._replace(query=query, fragment=""))
+            token_url = urlunsplit(parts._replace(query=query, fragment=""))
             headers = {"Authorization": basic_auth_header(auth)} if auth and auth.username else {}
         method = "POST" if form else "GET"
-        async with await self._session.request(endpoint, method, target, headers, form) as response:
+        async with await self._session.request(
+            endpoint, method, token_url, headers, form
+        ) as response:
             if response.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
                 raise TokenRefused
             if response.status != HTTPStatus.OK:
-                is_busy = response.status >= 500 or response.status == 429
-                kind = RegistryBusy if is_busy else RegistryRefused
-                failure = kind(f"the token server {parts.netloc} answered {response.status}")
+                is_temporary = response.status >= 500 or response.status == 429
+                error_class = RegistryBusy if is_temporary else RegistryRefused
+                failure = error_class(f"the token server {parts.netloc} answered {response.status}")
                 raise with_retry_after(failure, response)
             with translate_errors(realm):
                 body = await read_limited(response, _MAX_RESPONSE_BYTES, "token")
         try:
-            return read_token(body)
+            return parse_token_response(body)
         except InvalidArgument as error:
             raise RegistryRefused(error.message) from error
 

@@ -19,13 +19,13 @@ from api.trust import add_ca_certificates, allow_partial_chain
 
 log = structlog.get_logger(__name__)
 
-ROOTS = (Path("/etc/skep/certs.d"), Path("/etc/docker/certs.d"))
+CERTS_DIRECTORIES = (Path("/etc/skep/certs.d"), Path("/etc/docker/certs.d"))
 
 _FileMtimes = tuple[tuple[str, int], ...]
 
 
 class UnusableCertificate(Internal):
-    """A file of certs.d cannot be used."""
+    """A file in `certs.d` cannot be loaded."""
 
 
 class RegistryCertificates:
@@ -43,7 +43,7 @@ class RegistryCertificates:
         return await asyncio.to_thread(self._load_context, host, verify)
 
     def _load_context(self, host: str, verify: bool) -> ssl.SSLContext:
-        files = self._files(host)
+        files = self._list_files(host)
         if not files:
             host = ""
         try:
@@ -57,7 +57,7 @@ class RegistryCertificates:
         self._contexts[host, verify] = (mtimes, context)
         return context
 
-    def _files(self, host: str) -> list[Path]:
+    def _list_files(self, host: str) -> list[Path]:
         if not host or host.startswith(".") or "/" in host:
             return []
         paths: list[Path] = []
@@ -80,15 +80,15 @@ def _create_context(files: Sequence[Path], *, verify: bool) -> ssl.SSLContext:
                 if not add_ca_certificates(context, file.read_bytes()):
                     log.warning("registry.no_certificate_in_file", file=str(file))
             elif file.suffix == ".cert":
-                context.load_cert_chain(file, _paired_file(file, ".key", files))
+                context.load_cert_chain(file, _find_paired_file(file, ".key", files))
             else:
-                _paired_file(file, ".cert", files)
+                _find_paired_file(file, ".cert", files)
         except OSError as error:
             raise UnusableCertificate(f"{file}: {error.strerror or error}") from error
     return context
 
 
-def _paired_file(file: Path, suffix: str, files: Sequence[Path]) -> Path:
+def _find_paired_file(file: Path, suffix: str, files: Sequence[Path]) -> Path:
     """Return the key of a certificate, or the certificate of a key. Errors: UnusableCertificate."""
     partner = file.with_suffix(suffix)
     if partner not in files:

@@ -1,4 +1,4 @@
-"""Write a downloading blob to its partial file, in large batches from a thread."""
+"""Write a blob to its partial file during a download. Writes are batched and run in a thread."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ _MAX_BUFFERS = 512
 
 
 class BlobFile:
-    """Appends to a file, for a single writer. `size` counts the bytes written."""
+    """An append-only file for one download.
+
+    `size` is the number of bytes written so far, and `total` the size of the whole blob.
+    """
 
     def __init__(self, path: Path, total: int, progress: Callable[[int], None]) -> None:
         self._path = path
@@ -58,7 +61,7 @@ class BlobFile:
         """
         pending: list[bytes] = []
         pending_bytes = 0
-        writing: asyncio.Future[None] | None = None
+        write_future: asyncio.Future[None] | None = None
         loop = asyncio.get_running_loop()
         try:
             async for chunk in chunks:
@@ -68,19 +71,19 @@ class BlobFile:
                 if received > self._total:
                     raise InvalidArgument(f"size mismatch: received more than {self._total} bytes")
                 if pending_bytes >= _BATCH_BYTES or len(pending) >= _MAX_BUFFERS:
-                    if writing is not None:
-                        await writing
-                    writing = loop.run_in_executor(None, self._write, pending)
+                    if write_future is not None:
+                        await write_future
+                    write_future = loop.run_in_executor(None, self._write, pending)
                     self.size += pending_bytes
                     pending, pending_bytes = [], 0
                     self._progress(received)
         finally:
-            await self._finish(writing, pending)
+            await self._flush(write_future, pending)
 
-    async def _finish(self, writing: asyncio.Future[None] | None, pending: list[bytes]) -> None:
+    async def _flush(self, write_future: asyncio.Future[None] | None, pending: list[bytes]) -> None:
         """Flush the buffered chunks, even after a broken connection, so the download can resume."""
-        if writing is not None:
-            await run_to_completion(writing)
+        if write_future is not None:
+            await run_to_completion(write_future)
         if pending and self.size + sum(map(len, pending)) <= self._total:
             await finish_in_thread(self._write, pending)
             self.size += sum(map(len, pending))

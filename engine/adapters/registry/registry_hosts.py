@@ -18,7 +18,7 @@ from engine.settings import LiveSettings
 
 log = structlog.get_logger(__name__)
 
-_HUB_SEARCH = "https://index.docker.io"
+_DOCKER_HUB_SEARCH_URL = "https://index.docker.io"
 _FAILURE_TTL_S = 300
 
 
@@ -29,24 +29,24 @@ class RegistryHosts:
         self, settings: LiveSettings, lookup: Callable[[str], Awaitable[list[str]]]
     ) -> None:
         self._settings = settings
-        self._lookup = lookup
+        self._resolve_host = lookup
         self._last_working: dict[str, RegistryEndpoint] = {}
-        self._failed: TtlCache[str, bool] = TtlCache(_FAILURE_TTL_S)
+        self._failed_mirrors: TtlCache[str, bool] = TtlCache(_FAILURE_TTL_S)
 
     async def get_endpoints(self, domain: str, *, mirrors: bool = True) -> list[RegistryEndpoint]:
         """Return the endpoints to try: mirrors first, then the last working endpoint, if known."""
-        current = self._settings.current
+        settings = self._settings.current
         usable_mirrors = [
             url
-            for url in current.registry_mirrors
-            if mirrors and not self._failed.get(url.rstrip("/"))
+            for url in settings.registry_mirrors
+            if mirrors and not self._failed_mirrors.get(url.rstrip("/"))
         ]
-        insecure = [
+        insecure_hosts = [
             host
             for host in list_hosts(domain, usable_mirrors)
-            if await self._is_insecure(host, current.insecure_registries)
+            if await self._is_insecure(host, settings.insecure_registries)
         ]
-        candidates = list_endpoints(domain, insecure, usable_mirrors)
+        candidates = list_endpoints(domain, insecure_hosts, usable_mirrors)
         last_working = self._last_working.get(domain)
         if last_working in candidates:
             return [endpoint for endpoint in candidates if endpoint.is_mirror] + [last_working]
@@ -55,7 +55,7 @@ class RegistryHosts:
     async def get_search_endpoints(self, domain: str) -> list[RegistryEndpoint]:
         """Return the endpoints for a search: Docker Hub has a separate host for it."""
         return (
-            [RegistryEndpoint(_HUB_SEARCH)]
+            [RegistryEndpoint(_DOCKER_HUB_SEARCH_URL)]
             if domain == DEFAULT_DOMAIN
             else await self.get_endpoints(domain)
         )
@@ -76,9 +76,9 @@ class RegistryHosts:
             return
         log.warning("registry.mirror_failed", mirror=endpoint.url, reason=reason,
                     ignored_s=_FAILURE_TTL_S)  # fmt: skip
-        self._failed.put(endpoint.url, value=True)
+        self._failed_mirrors.put(endpoint.url, value=True)
 
-    async def _is_insecure(self, host: str, listed: tuple[str, ...]) -> bool:
+    async def _is_insecure(self, host: str, insecure_registries: tuple[str, ...]) -> bool:
         is_any_port = self._settings.current.is_insecure_on_any_port
-        is_listed = is_insecure(host, listed, [], is_any_port=is_any_port)
-        return is_listed or is_insecure(host, listed, await self._lookup(host))
+        is_listed = is_insecure(host, insecure_registries, [], is_any_port=is_any_port)
+        return is_listed or is_insecure(host, insecure_registries, await self._resolve_host(host))

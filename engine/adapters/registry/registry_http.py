@@ -21,7 +21,7 @@ from engine.adapters.registry.registry_session import read_limited, translate_er
 from engine.adapters.registry.registry_upload import Uploader
 from engine.core.images.auth import basic_auth_header, registry_domain
 from engine.core.images.digest import algorithm_of, digest_of
-from engine.core.images.link_header import next_query
+from engine.core.images.link_header import parse_next_page_query
 from engine.core.images.manifest import MAX_MANIFEST_BYTES, Descriptor
 from engine.core.images.media_types import ACCEPTED_MANIFESTS, parse_media_type
 from engine.core.images.registry_endpoints import RegistryEndpoint
@@ -31,14 +31,18 @@ from engine.core.images.registry_errors import (
     RegistryUnreachable,
 )
 from engine.core.images.registry_retry import is_temporary, is_temporary_for_manifest
-from engine.core.images.registry_search import NoSearch, SearchResult, read_results
+from engine.core.images.registry_search import (
+    SearchNotSupported,
+    SearchResult,
+    parse_search_results,
+)
 from engine.ports.registry import FetchedManifest
 from engine.settings import LiveSettings
 
 Result = TypeVar("Result")
 
-_TAGS_LIMIT = 8 << 20
-_SEARCH_LIMIT = 1 << 20
+_MAX_TAG_LIST_BYTES = 8 << 20
+_MAX_SEARCH_BYTES = 1 << 20
 _MANIFEST_ATTEMPTS = 3
 _CONTENT_RANGE = re.compile(r"bytes (\d+)-\d+/(?:\d+|\*)")
 
@@ -63,10 +67,12 @@ class HttpRegistry:
         """Implement `Registry.manifest`."""
         attempts = min(_MANIFEST_ATTEMPTS, self._settings.current.max_download_attempts)
         return await with_retries(
-            lambda: self._manifest(reference, auth), attempts, is_temporary_for_manifest
+            lambda: self._fetch_manifest(reference, auth), attempts, is_temporary_for_manifest
         )
 
-    async def _manifest(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
+    async def _fetch_manifest(
+        self, reference: Reference, auth: AuthConfig | None
+    ) -> FetchedManifest:
         tag_or_digest = reference.digest or reference.tag
         headers = {"Accept": ", ".join(ACCEPTED_MANIFESTS)}
         async with self._requests.get(
@@ -93,11 +99,11 @@ class HttpRegistry:
     async def tags(self, reference: Reference, auth: AuthConfig | None) -> list[str]:
         """Implement `Registry.tags`."""
         tags: dict[str, None] = {}
-        path, remaining_bytes = "tags/list", _TAGS_LIMIT
+        path, remaining_bytes = "tags/list", _MAX_TAG_LIST_BYTES
         while path:
             async with self._requests.get(reference, path, auth, {}) as response:
                 document = await read_limited(response, remaining_bytes, "list of tags")
-                query = next_query(response.headers.getall("Link", []))
+                query = parse_next_page_query(response.headers.getall("Link", []))
             try:
                 page = msgspec.json.decode(document, type=_TagList).tags or []
             except (msgspec.MsgspecError, RecursionError) as error:
@@ -118,13 +124,13 @@ class HttpRegistry:
     ) -> None:
         """Implement `Registry.download`."""
         async with BlobFile.open(path, blob.size, progress) as file:
-            await self._retry(lambda: self._download_rest(reference, blob, auth, file))
+            await self._retry(lambda: self._resume_download(reference, blob, auth, file))
 
     async def _retry(self, request: Callable[[], Awaitable[Result]]) -> Result:
         attempts = self._settings.current.max_download_attempts
         return await with_retries(request, attempts, is_temporary)
 
-    async def _download_rest(
+    async def _resume_download(
         self, reference: Reference, blob: Descriptor, auth: AuthConfig | None, file: BlobFile
     ) -> None:
         if file.is_complete:  # the connection broke after the last byte
@@ -149,14 +155,14 @@ class HttpRegistry:
                     endpoint, "GET", url, headers
                 ) as response:
                     with translate_errors(url):
-                        document = await read_limited(response, _SEARCH_LIMIT, "list of images")
+                        document = await read_limited(response, _MAX_SEARCH_BYTES, "list of images")
             except RegistryUnreachable as error:
                 failure = error
                 continue
             if response.status != HTTPStatus.OK:
-                raise NoSearch(domain, response.status)
+                raise SearchNotSupported(domain, response.status)
             try:
-                return read_results(document)
+                return parse_search_results(document)
             except InvalidArgument as error:
                 raise RegistryRefused(error.message) from error
         assert failure is not None
@@ -164,6 +170,7 @@ class HttpRegistry:
 
     async def login(self, auth: AuthConfig) -> str:
         """Implement `Registry.login`."""
+        # Normalize the domain by parsing a reference with a dummy repository name.
         domain = parse_normalized(f"{registry_domain(auth.serveraddress)}/x").domain
         failure: RegistryUnreachable | None = None
         for endpoint in await self._requests.hosts.get_endpoints(domain, mirrors=False):

@@ -90,7 +90,7 @@ class RegistryRequests:
                 response = await self._read(endpoint, reference, request, auth)
             except RegistryUnreachable as error:
                 self.hosts.record_failure(reference.domain, endpoint, error.message)
-                failure = _error_to_report(failure, error, path)
+                failure = _select_error(failure, error, path)
                 continue
             except SkepError as error:
                 if not endpoint.is_mirror:
@@ -120,7 +120,7 @@ class RegistryRequests:
 
         Errors:  RegistryUnreachable; for an unexpected status, the errors of `push_error`.
         """
-        endpoint = await self._push_endpoint(reference.domain)
+        endpoint = await self._find_push_endpoint(reference.domain)
         url = urljoin(f"{endpoint.url}/v2/{reference.path}/", request.target)
         if request.target.startswith(("http:", "https:")):
             _check_redirect(url, endpoint)
@@ -138,7 +138,7 @@ class RegistryRequests:
         finally:
             response.release() if response.content.at_eof() else response.close()
 
-    async def _push_endpoint(self, domain: str) -> RegistryEndpoint:
+    async def _find_push_endpoint(self, domain: str) -> RegistryEndpoint:
         """Return the registry's first endpoint that responds at all."""
         failure: SkepError | None = None
         for endpoint in await self.hosts.get_endpoints(domain, mirrors=False):
@@ -179,10 +179,10 @@ class RegistryRequests:
         request: RegistryRequest,
         auth: AuthConfig | None,
     ) -> aiohttp.ClientResponse:
-        """Send a request, and retry it once after a 401 challenge from the registry's origin."""
+        """Send a request. If the registry itself responds with 401, authenticate and retry once."""
         is_same_origin = endpoint.is_same_origin(url)
         initial_header = (
-            await self._initial_authorization(endpoint, request.scope, auth)
+            await self._get_initial_authorization(endpoint, request.scope, auth)
             if is_same_origin
             else None
         )
@@ -197,10 +197,10 @@ class RegistryRequests:
             raise NotLoggedIn("unauthorized: authentication required")
         return await self._follow_redirects(endpoint, url, request, header)
 
-    async def _initial_authorization(
+    async def _get_initial_authorization(
         self, endpoint: RegistryEndpoint, scope: str, auth: AuthConfig | None
     ) -> str | None:
-        """Return the Authorization header for a first request, None to send it without.
+        """Return the Authorization header for the first attempt, or None to send no header.
 
         A registry that allows anonymous access may report a private repository as missing instead
         of sending a challenge. So the challenge is fetched from `/v2/` in advance, and the first
@@ -225,10 +225,12 @@ class RegistryRequests:
 
         Errors:  RegistryUnreachable.
         """
-        async with await self.session.request(endpoint, "GET", f"{endpoint.url}/v2/", {}) as root:
-            needs_auth = root.status == HTTPStatus.UNAUTHORIZED
-            challenges = root.headers.getall("WWW-Authenticate", []) if needs_auth else []
-        if root.status < HTTPStatus.INTERNAL_SERVER_ERROR:
+        async with await self.session.request(
+            endpoint, "GET", f"{endpoint.url}/v2/", {}
+        ) as response:
+            needs_auth = response.status == HTTPStatus.UNAUTHORIZED
+            challenges = response.headers.getall("WWW-Authenticate", []) if needs_auth else []
+        if response.status < HTTPStatus.INTERNAL_SERVER_ERROR:
             self._challenges.put(endpoint, challenges)
         return challenges
 
@@ -250,10 +252,10 @@ class RegistryRequests:
                 endpoint, request.method, target, headers, content, request.read_timeout_s
             )
             location = response.headers.get("Location")
-            followed = _REDIRECTS_FOR_ANY_METHOD | (
+            redirect_statuses = _REDIRECTS_FOR_ANY_METHOD | (
                 _REDIRECTS_FOR_READS if request.method in {"GET", "HEAD"} else set()
             )
-            if response.status not in followed or not location:
+            if response.status not in redirect_statuses or not location:
                 return response
             response.close()
             target = urljoin(target, location)
@@ -261,7 +263,7 @@ class RegistryRequests:
         raise RegistryRefused(f'stopped after {_MAX_REDIRECTS} redirects of "{url}"')
 
 
-def _error_to_report(earlier: SkepError | None, error: RegistryUnreachable, path: str) -> SkepError:
+def _select_error(earlier: SkepError | None, error: RegistryUnreachable, path: str) -> SkepError:
     """Return the error to report: a mirror's 404 for a manifest outranks a later network error.
 
     For blobs, the network error is reported instead, so that the download is retried.

@@ -39,7 +39,7 @@ async def with_retries(
 
 
 def with_retry_after(error: SkepError, response: aiohttp.ClientResponse) -> SkepError:
-    """Return the error of a response, with the delay that its Retry-After header requests."""
+    """Copy the delay of the response's Retry-After header to the error, and return the error."""
     if isinstance(error, RegistryBusy):
         header = response.headers.get("Retry-After", "")
         error.retry_after_s = parse_retry_after(header, time.time())

@@ -15,9 +15,9 @@ import aiohttp
 from api.errors import InvalidArgument
 from api.exact_url import exact_url
 from api.url_credentials import redact_credentials
-from engine.adapters.registry.registry_certificates import ROOTS, RegistryCertificates
+from engine.adapters.registry.registry_certificates import CERTS_DIRECTORIES, RegistryCertificates
 from engine.adapters.ttl_cache import TtlCache
-from engine.core.images.proxies import proxy_for, read_proxies
+from engine.core.images.proxies import read_proxies, select_proxy
 from engine.core.images.registry_endpoints import RegistryEndpoint
 from engine.core.images.registry_errors import RegistryRefused, RegistryUnreachable
 
@@ -27,7 +27,7 @@ _CONNECT_TIMEOUT_S = 15
 _LOOKUP_TIMEOUT_S = 10
 _ADDRESSES_TTL_S = 60
 _NO_ADDRESS_TTL_S = 5
-_READ_BUFFER = 1 << 20
+_READ_BUFFER_BYTES = 1 << 20
 
 
 class RegistrySession:
@@ -42,10 +42,10 @@ class RegistrySession:
             cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=False,
             trust_env=False,
-            read_bufsize=_READ_BUFFER,
+            read_bufsize=_READ_BUFFER_BYTES,
             headers={"User-Agent": "skep", "Accept-Encoding": "identity"},
         )
-        self._certificates = RegistryCertificates(ROOTS)
+        self._certificates = RegistryCertificates(CERTS_DIRECTORIES)
         self._proxies = read_proxies(os.environ)
         self._addresses: TtlCache[str, list[str]] = TtlCache(_ADDRESSES_TTL_S)
 
@@ -78,18 +78,18 @@ class RegistrySession:
                 data=content,
                 allow_redirects=False,
                 ssl=tls,
-                proxy=self._proxy(url),
+                proxy=self._select_proxy(url),
                 timeout=aiohttp.ClientTimeout(
                     total=None, sock_connect=_CONNECT_TIMEOUT_S, sock_read=read_timeout_s
                 ),
             )
 
     async def addresses(self, host: str) -> list[str]:
-        """Return the addresses of `host[:port]`; [] if requests to it go through a proxy.
+        """Resolve `host[:port]` to IP addresses.
 
-        Also [] if the name cannot be resolved in time.
+        Returns [] if requests to the host go through a proxy, or if the lookup fails or times out.
         """
-        if self._proxy(f"https://{host}"):
+        if self._select_proxy(f"https://{host}"):
             return []
         addresses = self._addresses.get(host)
         if addresses is None:
@@ -106,9 +106,9 @@ class RegistrySession:
             )
         return addresses
 
-    def _proxy(self, url: str) -> str | None:
+    def _select_proxy(self, url: str) -> str | None:
         try:
-            return proxy_for(self._proxies, url) or None
+            return select_proxy(self._proxies, url) or None
         except InvalidArgument as error:
             raise RegistryUnreachable(url, error.message) from error
 
@@ -119,17 +119,17 @@ def translate_errors(url: str) -> Iterator[None]:
     try:
         yield
     except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
-        raise RegistryUnreachable(url, _reason(error)) from error
+        raise RegistryUnreachable(url, _describe_error(error)) from error
 
 
-def _reason(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     match error:
         case aiohttp.ClientConnectorCertificateError():
             return f"tls: failed to verify certificate: x509: {error.certificate_error}"
         case aiohttp.ClientHttpProxyError():
             return f"the proxy answered {error.status} {error.message}"
         case aiohttp.ClientConnectorError():
-            return _connect_reason(error)
+            return _describe_connect_error(error)
         case TimeoutError():
             return "context deadline exceeded"
         case aiohttp.ClientPayloadError() | aiohttp.ServerDisconnectedError():
@@ -138,7 +138,7 @@ def _reason(error: Exception) -> str:
             return redact_credentials(str(error)) or type(error).__name__
 
 
-def _connect_reason(error: aiohttp.ClientConnectorError) -> str:
+def _describe_connect_error(error: aiohttp.ClientConnectorError) -> str:
     os_error = error.os_error
     if isinstance(error, aiohttp.ClientConnectorDNSError):
         return f"dial tcp: lookup {error.host}: no such host"

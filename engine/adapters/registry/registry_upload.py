@@ -35,7 +35,7 @@ _COMMIT_TIMEOUT_S = 300
 
 
 class Uploader:
-    """The part of the registry client that uploads."""
+    """Implements the push methods of `Registry`."""
 
     def __init__(self, requests: RegistryRequests) -> None:
         self._requests = requests
@@ -47,8 +47,10 @@ class Uploader:
 
         An error response also gives None: a user may be allowed to push, but not to read.
         """
-        request = RegistryRequest("HEAD", f"blobs/{digest}", _scope(reference), {HTTPStatus.OK})
-        with _push_error_messages():
+        request = RegistryRequest(
+            "HEAD", f"blobs/{digest}", _format_push_scope(reference), {HTTPStatus.OK}
+        )
+        with _translate_push_errors():
             try:
                 async with self._requests.write(reference, request, auth) as response:
                     return response.content_length or 0
@@ -61,12 +63,14 @@ class Uploader:
     async def mount(
         self, reference: Reference, digest: str, origins: Sequence[str], auth: AuthConfig | None
     ) -> str:
-        """Mount a blob from another repository; return that repository, or "".
+        """Try a cross-repository blob mount from each repository in `origins`.
+
+        Returns the repository that the blob was mounted from, or "" if every attempt failed.
 
         A failed mount is not an error: the source repository may have been deleted, or be private.
         """
         for origin in origins:
-            scope = f"{_scope(reference)} repository:{origin}:pull"
+            scope = f"{_format_push_scope(reference)} repository:{origin}:pull"
             path = f"blobs/uploads/?mount={quote(digest)}&from={quote(origin, safe='')}"
             request = RegistryRequest(
                 "POST", path, scope, {HTTPStatus.CREATED, HTTPStatus.ACCEPTED}
@@ -75,7 +79,9 @@ class Uploader:
                 async with self._requests.write(reference, request, auth) as response:
                     if response.status == HTTPStatus.CREATED:
                         return origin
-                    upload_url = _location(response.headers.get("Location"), str(response.url))
+                    upload_url = _resolve_location(
+                        response.headers.get("Location"), str(response.url)
+                    )
             except SkepError as error:
                 log.debug("push.not_mounted", digest=digest, origin=origin, error=error.message)
                 continue
@@ -86,7 +92,7 @@ class Uploader:
         self, reference: Reference, content: BlobSource, auth: AuthConfig | None
     ) -> None:
         """Upload a blob; after a broken connection, retry from the start."""
-        with _push_error_messages():
+        with _translate_push_errors():
             await with_retries(
                 lambda: self._upload(reference, content, auth), _ATTEMPTS, is_temporary
             )
@@ -98,7 +104,7 @@ class Uploader:
         request = RegistryRequest(
             "PUT",
             f"manifests/{reference.digest or reference.tag}",
-            _scope(reference),
+            _format_push_scope(reference),
             {200, 201, 202},
             headers={"Content-Type": media_type},
             content=lambda: document,
@@ -108,16 +114,16 @@ class Uploader:
             async with self._requests.write(reference, request, auth):
                 pass
 
-        with _push_error_messages():
+        with _translate_push_errors():
             await with_retries(put, _ATTEMPTS, is_temporary)
 
     async def _upload(
         self, reference: Reference, content: BlobSource, auth: AuthConfig | None
     ) -> None:
-        scope = _scope(reference)
+        scope = _format_push_scope(reference)
         start_request = RegistryRequest("POST", "blobs/uploads/", scope, {202})
         async with self._requests.write(reference, start_request, auth) as response:
-            upload_url = _location(response.headers.get("Location"), str(response.url))
+            upload_url = _resolve_location(response.headers.get("Location"), str(response.url))
         try:
             upload_url = await self._send(reference, upload_url, content, auth)
             digest, _ = content.descriptor()
@@ -141,14 +147,14 @@ class Uploader:
                 request = RegistryRequest(
                     "PATCH",
                     upload_url,
-                    _scope(reference),
+                    _format_push_scope(reference),
                     {202, 204},
                     headers={"Content-Type": "application/octet-stream"},
                     content=lambda: _extend_timeout(content.chunks(), timeout),
                     read_timeout_s=None,
                 )
                 async with self._requests.write(reference, request, auth) as response:
-                    return _location(response.headers.get("Location"), upload_url)
+                    return _resolve_location(response.headers.get("Location"), upload_url)
         except TimeoutError as error:
             raise RegistryUnreachable(upload_url, "context deadline exceeded") from error
 
@@ -157,7 +163,7 @@ class Uploader:
     ) -> None:
         """Cancel an upload session, which the registry would otherwise keep for days."""
         request = RegistryRequest(
-            "DELETE", upload_url, _scope(reference), {200, 202, 204}, read_timeout_s=5
+            "DELETE", upload_url, _format_push_scope(reference), {200, 202, 204}, read_timeout_s=5
         )
         try:
             async with self._requests.write(reference, request, auth):
@@ -166,11 +172,11 @@ class Uploader:
             log.debug("push.abandoned_upload_stays", error=error.message)
 
 
-def _scope(reference: Reference) -> str:
+def _format_push_scope(reference: Reference) -> str:
     return f"repository:{reference.path}:pull,push"
 
 
-def _location(header: str | None, url: str) -> str:
+def _resolve_location(header: str | None, url: str) -> str:
     if not header:
         raise RegistryRefused(f'the registry sent no Location header for the upload: "{url}"')
     return urljoin(url, header)
@@ -188,8 +194,8 @@ async def _extend_timeout(
 
 
 @contextmanager
-def _push_error_messages() -> Iterator[None]:
-    """Report missing credentials with the message of `docker push`, which has no address."""
+def _translate_push_errors() -> Iterator[None]:
+    """Report missing credentials with the same message as `docker push`, which omits the URL."""
     try:
         yield
     except NoCredentials as error:

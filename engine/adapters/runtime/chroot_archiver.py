@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from api.errors import Conflict, Internal, InvalidArgument, SkepError
 from engine.adapters.mounts import unshare_working_directory
-from engine.adapters.own_thread import in_own_thread
+from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime.mount_namespace import ContainerGone, OpenView, open_view
 from engine.adapters.runtime.rootfs import RootfsFiles
 from engine.adapters.trees.changes import ChangeScanner, pack_changes
@@ -150,7 +150,7 @@ class ChrootArchiver:
 
     async def write_changes(self, layers: LayerPaths, file: int) -> None:
         """Write the differences into an open file, as a layer (OCI image spec, layer.md)."""
-        is_written = await in_own_thread(lambda: _write_small_layer(layers, file))
+        is_written = await run_in_new_thread(lambda: _write_small_layer(layers, file))
         if is_written:
             return
         process = await _start_worker(
@@ -187,7 +187,7 @@ class ChrootArchiver:
                 raise
 
         try:
-            return await in_own_thread(run, discard=lambda result: result[0].close())
+            return await run_in_new_thread(run, discard=lambda result: result[0].close())
         except OSError as error:
             raise _translate_os_error(error, path) from error
 

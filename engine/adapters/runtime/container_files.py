@@ -15,7 +15,7 @@ import structlog
 
 from api.errors import Internal
 from engine.adapters.mounts import detach
-from engine.adapters.own_thread import in_own_thread
+from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime.socket_mount import remount_socket
 from process.linux import mount
 from process.tasks import finish_in_thread
@@ -104,7 +104,7 @@ class DiskContainerFiles:
     ) -> None:
         """Mount a host socket in the container of `pid`, if not yet mounted. Errors: Internal."""
         try:
-            await in_own_thread(
+            await run_in_new_thread(
                 lambda: remount_socket(pid, source, destination, read_only=read_only)
             )
         except OSError as error:

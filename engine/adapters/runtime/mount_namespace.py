@@ -46,7 +46,7 @@ class OpenView:
 def open_view(view: RootfsView) -> OpenView:
     """Make the rootfs the calling thread's root, and return descriptors of it.
 
-    Call it only in a separate thread (`in_own_thread`), since it cannot be reversed.
+    Call it only in a separate thread (`run_in_new_thread`), since it cannot be reversed.
     Errors:  OSError, ContainerGone.
     """
     proc = os.open("/proc", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)

@@ -24,17 +24,17 @@ if TYPE_CHECKING:
 else:
     Protocol = object
 
-_WHITEOUT = b".wh."
-_OPAQUE = b".wh..wh..opq"
-_META = b".wh..wh."
+_WHITEOUT_PREFIX = b".wh."
+_WHITEOUT_OPAQUE_DIR = b".wh..wh..opq"
+_WHITEOUT_META_PREFIX = b".wh..wh."
 _OVERLAY_XATTRS = (b"trusted.overlay.", b"user.overlay.")
-_CAPABILITY = b"security.capability"
+_CAPABILITY_XATTR = b"security.capability"
 _PARENT_MODE = 0o755
 _NEW_FILE = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 class CopyingSource(TarSource, Protocol):
-    """A source that can write its next bytes to a file."""
+    """A tar input stream that can copy its next bytes directly to a file."""
 
     def copy_to(self, fd: int, count: int) -> None:
         """Write exactly `count` bytes to a file, at its position."""
@@ -53,7 +53,7 @@ class LayerApplier:
         self._source = source
         self._over_lower = over_lower
         self._ids = ids
-        self._root = ids.root if ids else None
+        self._root_owner = ids.root if ids else None
         self._directory_times: dict[bytes, int] = {}
         self._implicit_parents: set[bytes] = set()
         self._opaque: set[bytes] = set()
@@ -64,7 +64,7 @@ class LayerApplier:
         """Create one entry. Errors: TarError, OSError."""
         path = clean_path(entry.name)
         base = path.rpartition(b"/")[2]
-        if base.startswith(_WHITEOUT):
+        if base.startswith(_WHITEOUT_PREFIX):
             self._apply_whiteout(path, base)
         elif path == b".":
             if entry.kind == tar.DIRECTORY:
@@ -74,7 +74,7 @@ class LayerApplier:
             self.create_entry(path, entry)
 
     def finish(self) -> None:
-        """Set the directories' mtimes, last, because creating their entries changes them.
+        """Set the mtimes of directories. This runs last, because creating entries changes them.
 
         Whiteouts in opaque directories are deleted, since overlayfs would list them.
         """
@@ -110,9 +110,9 @@ class LayerApplier:
             entry.uid, entry.gid = self._ids.to_host(entry.uid, entry.gid)
         except NotMapped as error:
             raise TarError(f"{_printable(entry.name)}: {error}") from None
-        if _CAPABILITY in entry.xattrs:
-            capability = capability_to_host(entry.xattrs[_CAPABILITY], self._ids.root[0])
-            entry.xattrs = {**entry.xattrs, _CAPABILITY: capability}
+        if _CAPABILITY_XATTR in entry.xattrs:
+            capability = capability_to_host(entry.xattrs[_CAPABILITY_XATTR], self._ids.root[0])
+            entry.xattrs = {**entry.xattrs, _CAPABILITY_XATTR: capability}
 
     def _create(self, path: bytes, entry: TarEntry) -> None:
         kind = entry.kind
@@ -121,12 +121,12 @@ class LayerApplier:
         elif kind == tar.DIRECTORY:
             self._create_directory(path, entry)
         elif kind == tar.SYMLINK:
-            _replace(path, lambda: os.symlink(entry.link, path))
+            _create_or_replace(path, lambda: os.symlink(entry.link, path))
             self._set_attributes(path, entry)
         elif kind == tar.HARD_LINK:
             _create_hard_link(path, clean_path(entry.link))
         elif kind in {tar.CHAR, tar.BLOCK_DEVICE, tar.FIFO}:
-            _replace(path, lambda: _create_node(path, entry))
+            _create_or_replace(path, lambda: _create_node(path, entry))
             os.chmod(path, entry.mode)
             self._set_attributes(path, entry)
         else:
@@ -182,14 +182,14 @@ class LayerApplier:
 
     def _apply_whiteout(self, path: bytes, base: bytes) -> None:
         parent = path.rpartition(b"/")[0] or b"."
-        if base == _OPAQUE:
+        if base == _WHITEOUT_OPAQUE_DIR:
             if self._over_lower:
                 self._create_parents(path)
                 self._set_opaque(parent)
             return
-        if base.startswith(_META):
+        if base.startswith(_WHITEOUT_META_PREFIX):
             return
-        name = base[len(_WHITEOUT) :]
+        name = base[len(_WHITEOUT_PREFIX) :]
         if name in {b"", b".", b".."}:
             raise TarError(f"invalid whiteout name: {_printable(path)}")
         if self._over_lower:
@@ -225,7 +225,7 @@ class LayerApplier:
                 os.mkdir(ancestor, _PARENT_MODE)
                 self._set_opaque(ancestor)
             # Reset the group and the setgid bit, which may be inherited from the parent.
-            os.chown(ancestor, *(self._root or (0, 0)), follow_symlinks=False)
+            os.chown(ancestor, *(self._root_owner or (0, 0)), follow_symlinks=False)
             os.chmod(ancestor, _PARENT_MODE)
 
 
@@ -291,7 +291,10 @@ def _remove_tree(path: bytes) -> None:
 
 
 def _move(directory: bytes, moved_path: bytes) -> bytes:
-    """Rename a directory and return its new path; if overlayfs refuses (EXDEV), the old path."""
+    """Rename a directory and return its new path.
+
+    If overlayfs refuses the rename (EXDEV), the old path is returned.
+    """
     try:
         os.rename(directory, moved_path)
     except OSError as error:
@@ -317,7 +320,7 @@ def _create_hard_link(path: bytes, target: bytes) -> None:
     if path == target:
         return
     try:
-        _replace(path, lambda: os.link(target, path, follow_symlinks=False))
+        _create_or_replace(path, lambda: os.link(target, path, follow_symlinks=False))
     except FileNotFoundError:
         if not os.path.lexists(target):
             raise TarError(
@@ -328,7 +331,7 @@ def _create_hard_link(path: bytes, target: bytes) -> None:
         raise TarError(f"hard link to {_printable(target)}, which is a directory") from None
 
 
-def _replace(path: bytes, create: object) -> None:
+def _create_or_replace(path: bytes, create: object) -> None:
     """Call `create`, replacing an existing entry at the path."""
     assert callable(create)
     try:
@@ -341,6 +344,7 @@ def _replace(path: bytes, create: object) -> None:
 def _create_node(path: bytes, entry: TarEntry) -> None:
     kinds = {tar.CHAR: stat.S_IFCHR, tar.BLOCK_DEVICE: stat.S_IFBLK, tar.FIFO: stat.S_IFIFO}
     major, minor = entry.device
+    # Linux has 12 bits for the major number and 20 for the minor.
     if not (0 <= major < 1 << 12 and 0 <= minor < 1 << 20):
         raise TarError(f"device number out of range: {_printable(path)}")
     os.mknod(path, kinds[entry.kind] | 0o600, os.makedev(major, minor))
@@ -357,7 +361,7 @@ def _set_xattrs(file: int | bytes, entry: TarEntry) -> None:
                 os.setxattr(file, name, value, follow_symlinks=False)
         except OSError as error:
             ignored = error.errno == errno.ENOTSUP or (
-                error.errno == errno.EPERM and name != _CAPABILITY
+                error.errno == errno.EPERM and name != _CAPABILITY_XATTR
             )
             if error.errno in {errno.ENOSPC, errno.E2BIG, errno.ERANGE, errno.EINVAL}:
                 message = (

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 CHUNK = 1 << 20
+MAGIC_BYTES = 6  # the longest magic number that `detect_compression` checks
 _WINDOW_BYTES = 128 << 20
 _UNEXPECTED_EOF = "unexpected end of the tar"
 
@@ -73,7 +74,7 @@ class MappedFileSource:
 
 
 class StreamSource:
-    """A tar that arrives in chunks; the hash object `digest` is updated with every byte."""
+    """A tar stream that is read in chunks. If `digest` is given, it hashes every byte."""
 
     def __init__(self, chunks: Iterator[bytes], digest: _Hash | None = None) -> None:
         self._chunks = chunks
@@ -147,6 +148,7 @@ def detect_compression(head: bytes) -> str:
     """Return the compression of a stream by its first bytes: gzip, zstd, bzip2, xz or ""."""
     if head.startswith(b"\x1f\x8b\x08"):
         return "gzip"
+    # A zstd stream starts with a regular frame or a skippable frame.
     if head.startswith(b"\x28\xb5\x2f\xfd") or (
         head[1:4] == b"\x2a\x4d\x18" and head[0] & 0xF0 == 0x50
     ):
@@ -172,7 +174,7 @@ def decompressed(read: Callable[[int], bytes], zstd_path: str = "") -> Iterator[
     Errors:  TarError if the compressed data is corrupt.
     """
     head = b""
-    while len(head) < 6 and (more := read(CHUNK)):
+    while len(head) < MAGIC_BYTES and (more := read(CHUNK)):
         head += more
     kind = detect_compression(head)
     if kind == "":
@@ -218,7 +220,7 @@ def _decompress_chunk(decompressor: Any, data: bytes, kind: str) -> bytes:
 
 def _new_decompressor(kind: str) -> Any:
     if kind == "gzip":
-        return zlib.decompressobj(31)
+        return zlib.decompressobj(16 + zlib.MAX_WBITS)  # 16 selects the gzip format
     if kind == "bzip2":
         import bz2  # noqa: PLC0415 rare, and slow to import
 

@@ -9,9 +9,8 @@ from __future__ import annotations
 
 import struct
 
-TYPE_CHECKING = (
-    False  # importing `typing` and `dataclasses` would add 15 ms to the worker's startup
-)
+# Importing `typing` and `dataclasses` would add 15 ms to the worker's startup.
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Protocol
@@ -25,11 +24,11 @@ MAX_SPARSE_REGIONS = 100_000
 REGULAR, HARD_LINK, SYMLINK, CHAR, BLOCK_DEVICE, DIRECTORY, FIFO = b"0", b"1", b"2", b"3", b"4", b"5", b"6"  # fmt: skip  # noqa: E501 one row of the standard's table
 _SPARSE, _LONG_NAME, _LONG_LINK = b"S", b"L", b"K"
 _PAX, _PAX_OLD, _PAX_GLOBAL, _VOLUME = b"x", b"X", b"g", b"V"
-_DATALESS = frozenset((HARD_LINK, SYMLINK, CHAR, BLOCK_DEVICE, DIRECTORY, FIFO))
+_HEADER_ONLY_KINDS = frozenset((HARD_LINK, SYMLINK, CHAR, BLOCK_DEVICE, DIRECTORY, FIFO))
 
 _HEADER = struct.Struct("100s8s8s8s12s12s8s1s100s6s2s32s32s8s8s155s12x")
 _ZEROS = bytes(BLOCK)
-_XATTR = b"SCHILY.xattr."
+_PAX_XATTR_PREFIX = b"SCHILY.xattr."
 _MAX_SECONDS = 1 << 40
 _MAX_ID = (1 << 32) - 2
 
@@ -93,7 +92,7 @@ class TarEntry:
 
 
 def entries(source: TarSource) -> Iterator[TarEntry]:
-    """Yield the members in order; the caller may read a member's data from `source` meanwhile.
+    """Yield the members in order. The caller may read each member's data from `source`.
 
     Errors:  TarError.
     """
@@ -110,12 +109,12 @@ def entries(source: TarSource) -> Iterator[TarEntry]:
             continue
         if entry.kind == _VOLUME:
             extensions = {}
-            source.skip(_padded(entry.size))
+            source.skip(_round_up_to_block(entry.size))
             continue
         _complete_entry(entry, extensions, header, source)
         extensions = {}
         end = source.tell() + entry.size  # any sparse map has already been consumed
-        padding = _padded(entry.size) - entry.size
+        padding = _round_up_to_block(entry.size) - entry.size
         yield entry
         source.skip(end - source.tell())
         source.read_some(padding)  # the Docker CLI omits the padding after the last file
@@ -124,13 +123,14 @@ def entries(source: TarSource) -> Iterator[TarEntry]:
 def _parse_header(header: bytes) -> TarEntry:
     (name, mode, uid, gid, size, mtime, checksum, kind, link, magic, _version, _user, _group,
      major, minor, prefix) = _HEADER.unpack(header)  # fmt: skip
+    # The checksum is computed as if its own field contained eight spaces.
     total = sum(header) - sum(checksum) + 8 * 0x20
     if _parse_number(checksum) != total:
         raise TarError("invalid tar header")
     name = name.partition(b"\0")[0]
     if magic == b"ustar\0" and prefix[0]:
         name = prefix.partition(b"\0")[0] + b"/" + name
-    if kind in {b"\0", b"7"}:
+    if kind in {b"\0", b"7"}:  # a pre-POSIX regular file, or a contiguous file
         kind = REGULAR
     is_device = kind in {CHAR, BLOCK_DEVICE}
     return TarEntry(
@@ -139,7 +139,7 @@ def _parse_header(header: bytes) -> TarEntry:
         mode=_parse_number(mode) & 0o7777,
         uid=_parse_number(uid),
         gid=_parse_number(gid),
-        size=0 if kind in _DATALESS else _parse_number(size),
+        size=0 if kind in _HEADER_ONLY_KINDS else _parse_number(size),
         mtime_ns=_parse_number(mtime) * 1_000_000_000,
         link=link.partition(b"\0")[0],
         device=(_parse_number(major), _parse_number(minor)) if is_device else (0, 0),
@@ -147,6 +147,7 @@ def _parse_header(header: bytes) -> TarEntry:
 
 
 def _parse_number(field: bytes) -> int:
+    """Parse a numeric field: octal, or GNU base-256 if the high bit is set."""
     if field and field[0] & 0x80:
         if field[0] & 0x40:
             return int.from_bytes(field, "big", signed=True)
@@ -166,14 +167,14 @@ def _raise_not_a_number(text: bytes) -> int:
     raise TarError(f"invalid tar header: {text[:24]!r} is not a number")
 
 
-def _padded(size: int) -> int:
+def _round_up_to_block(size: int) -> int:
     return (size + BLOCK - 1) // BLOCK * BLOCK
 
 
 def _read_extension(source: TarSource, size: int) -> bytes:
     if not 0 <= size <= MAX_EXTENSION_BYTES:
         raise TarError(f"tar extension header of {size} bytes: at most {MAX_EXTENSION_BYTES}")
-    return source.read(_padded(size))[:size]
+    return source.read(_round_up_to_block(size))[:size]
 
 
 def _add_extension(extensions: dict[bytes, bytes], kind: bytes, payload: bytes) -> None:
@@ -237,11 +238,11 @@ def _complete_entry(
 def _apply_extensions(entry: TarEntry, extensions: dict[bytes, bytes]) -> None:
     """Override header fields with the non-empty PAX records and GNU long names."""
     for key, value in extensions.items():
-        if key.startswith(_XATTR):
-            entry.xattrs[key[len(_XATTR) :]] = value
+        if key.startswith(_PAX_XATTR_PREFIX):
+            entry.xattrs[key[len(_PAX_XATTR_PREFIX) :]] = value
     overrides = {key: value for key, value in extensions.items() if value}
     entry.link = overrides.get(b"linkpath", entry.link)
-    if b"size" in overrides and entry.kind not in _DATALESS:
+    if b"size" in overrides and entry.kind not in _HEADER_ONLY_KINDS:
         entry.size = _parse_decimal(overrides[b"size"])
     if b"uid" in overrides:
         entry.uid = _parse_decimal(overrides[b"uid"])
@@ -302,7 +303,10 @@ def _parse_regions(regions: list[tuple[int, int]], table: bytes) -> bool:
 
 
 def _read_pax_sparse(entry: TarEntry, extensions: dict[bytes, bytes], source: TarSource) -> None:
-    """Read a PAX sparse map: from the records (formats 0.0, 0.1) or the data's start (1.0)."""
+    """Read a PAX sparse map.
+
+    Formats 0.0 and 0.1 store it in the PAX records, and format 1.0 at the start of the file data.
+    """
     real_size = extensions.get(b"GNU.sparse.realsize") or extensions.get(b"GNU.sparse.size")
     if real_size is None:
         raise TarError("sparse file without a size")

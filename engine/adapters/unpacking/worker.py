@@ -52,15 +52,17 @@ def main(arguments: list[str]) -> str | None:
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 needs sys.path
 
     resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
-    head = os.pread(0, 6, 0)
-    kind = sources.detect_compression(head)
+    head = os.pread(0, sources.MAGIC_BYTES, 0)
+    compression = sources.detect_compression(head)
     digest = None
     if with_hash == "1":
         import hashlib  # noqa: PLC0415 takes 5 ms; uncompressed layers skip it
 
         digest = hashlib.sha256()
-    sources.load_decompressor(kind, zstd_path)
-    unlisted = os.open(f"{directory}/../unlisted", os.O_CREAT | os.O_WRONLY | os.O_CLOEXEC, 0o600)
+    sources.load_decompressor(compression, zstd_path)
+    unlisted_fd = os.open(
+        f"{directory}/../unlisted", os.O_CREAT | os.O_WRONLY | os.O_CLOEXEC, 0o600
+    )
     os.chroot(directory)
     os.chdir("/")
     os.umask(0)
@@ -70,20 +72,20 @@ def main(arguments: list[str]) -> str | None:
             source = sources.MappedFileSource(0)
         else:
             source = sources.StreamSource(sources.decompressed(_ProgressReader().read), digest)
-        layer = applier.LayerApplier(
+        layer_applier = applier.LayerApplier(
             source, over_lower=over_lower == "1", ids=IdMaps.from_text(ids)
         )
-        _unpack(source, layer, report_progress=digest is None)
+        _unpack(source, layer_applier, report_progress=digest is None)
         if over_lower == "1":
-            with open(unlisted, "wb") as file:
-                file.writelines(name + b"\0" for name in layer.unlisted())
+            with open(unlisted_fd, "wb") as file:
+                file.writelines(name + b"\0" for name in layer_applier.unlisted())
     except TarError as error:
         return _format_error("invalid", str(error))
     except MemoryError:
         return _format_error("invalid", "the layer needs too much memory to unpack")
     except OSError as error:
-        return _format_error(_error_kind(error), _error_text(error))
-    send(diff_id=digest.hexdigest() if digest else "", size=layer.size)
+        return _format_error(_classify_error(error), _describe_error(error))
+    send(diff_id=digest.hexdigest() if digest else "", size=layer_applier.size)
     return None
 
 
@@ -107,22 +109,22 @@ class _ProgressReader:
 
 
 def _unpack(
-    source: MappedFileSource | StreamSource, layer: LayerApplier, *, report_progress: bool
+    source: MappedFileSource | StreamSource, layer_applier: LayerApplier, *, report_progress: bool
 ) -> None:
-    """Apply all entries, with progress reports if the source sends none itself."""
+    """Apply all entries. Set `report_progress` if the source does not report progress itself."""
     from engine.adapters.unpacking import tar  # noqa: PLC0415 loaded by main before chroot
 
     next_report = _PROGRESS_BYTES
     for entry in tar.entries(source):
-        layer.apply(entry)
+        layer_applier.apply(entry)
         if report_progress and source.tell() >= next_report:
             next_report = source.tell() + _PROGRESS_BYTES
             send(read=source.tell())
-    layer.finish()
+    layer_applier.finish()
     source.drain()
 
 
-def _error_kind(error: OSError) -> str:
+def _classify_error(error: OSError) -> str:
     if error.errno in _NO_SPACE_ERRNOS:
         return "space"
     if error.errno in {errno.EPERM, errno.ENOSYS, errno.ENOTSUP}:
@@ -130,7 +132,7 @@ def _error_kind(error: OSError) -> str:
     return "invalid" if error.errno in _INVALID_LAYER_ERRNOS else "io"
 
 
-def _error_text(error: OSError) -> str:
+def _describe_error(error: OSError) -> str:
     name = error.filename
     if isinstance(name, bytes):
         name = name[:200].decode(errors="replace")

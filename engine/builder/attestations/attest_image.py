@@ -15,7 +15,7 @@ from engine.builder.attestations.core.purl import format_image_purl
 from engine.builder.attestations.core.statement import to_subject
 from engine.builder.env import BuildEnv
 from engine.builder.requests import BuildResult, BuiltImage
-from engine.core.images.index_document import as_attestation, describe, encode_index
+from engine.core.images.index_document import as_attestation, create_descriptor, encode_index
 from engine.core.images.manifest import (
     OCI_INDEX,
     OCI_MANIFEST,
@@ -87,14 +87,18 @@ class Attester:
         manifest = to_oci_manifest(original)
         document = document if manifest is original else encode_manifest(manifest)
         platform = self._image.target.platform
-        image = replace(describe(document, manifest.mediaType or media_type), platform=platform)
+        image = replace(
+            create_descriptor(document, manifest.mediaType or media_type), platform=platform
+        )
         attestation, blobs = await self._ensure_manifest(image, manifest)
         for blob in blobs:
             await upload_document(registry, target, blob)
         attestation_bytes = encode_manifest(attestation)
-        attestation_entry = as_attestation(describe(attestation_bytes, OCI_MANIFEST), image)
+        attestation_entry = as_attestation(
+            create_descriptor(attestation_bytes, OCI_MANIFEST), image
+        )
         index = encode_index([image, attestation_entry], {})
-        index_descriptor = describe(index, OCI_INDEX)
+        index_descriptor = create_descriptor(index, OCI_INDEX)
         for descriptor, content in (
             (image, document),
             (attestation_entry, attestation_bytes),

@@ -26,7 +26,7 @@ from engine.builder.requests import BuildResult, BuiltImage, Export
 from engine.builder.sources.blob_stores import open_client_store
 from engine.core.images.manifest import Descriptor
 from engine.images.env import ImagesEnv
-from engine.images.layer_compression import layers_to_decompress
+from engine.images.layer_compression import select_layers_to_decompress
 from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord
 from engine.images.release import release
@@ -105,7 +105,7 @@ async def _create_image(
     layers = [blob for _, blob in await prepare_image_layers(env, built_image.layers, leases)]
     config = await write_config(env, built_image, layers, leases)
     blobs.append(config)
-    if not compression and layers_to_decompress(env.images, layers):
+    if not compression and select_layers_to_decompress(env.images, layers):
         compression = GZIP  # readers of archives expect one compression for all layers
     conversions = [await convert_blob(env, layer.digest, compression, leases) for layer in layers]
     blobs += [digest for digests in conversions for digest in digests]

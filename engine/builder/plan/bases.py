@@ -30,7 +30,7 @@ from engine.builder.plan.steps import (
 from engine.builder.plan.unset import apply_reset
 from engine.core.images.image_config import ConfigRootFS, ImageConfigFile
 from engine.core.images.manifest import OciPlatform
-from engine.core.images.platform import normalized
+from engine.core.images.platform import normalize_platform
 
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -100,7 +100,8 @@ def _check_platform(state: StageState, image: BaseImage) -> None:
     expected = state.resolved.platform
     if actual.os and actual.architecture:
         names = [
-            f"{platform.os}/{platform.architecture}" for platform in (expected, normalized(actual))
+            f"{platform.os}/{platform.architecture}"
+            for platform in (expected, normalize_platform(actual))
         ]
         check_base_platform(state.scope.linter, state.lines, state.resolved.stage.image, *names)
 

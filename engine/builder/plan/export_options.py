@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from api.errors import InvalidArgument, Unsupported
 from api.go_text import parse_bool
 from engine.core.images.manifest import OciPlatform
-from engine.core.images.platform import normalized, parse_platform
+from engine.core.images.platform import normalize_platform, parse_platform
 
 _ANNOTATION = re.compile(r"annotation(?:-([a-z-]+))?(?:\[([\w/.-]+)\])?\.(\S+)")
 _LEVELS = frozenset({"manifest", "index", "manifest-descriptor", "index-descriptor"})
@@ -177,7 +177,7 @@ def _is_supported_annotation(name: str) -> bool:
 
 
 def _is_same_platform(text: str, platform: OciPlatform) -> bool:
-    return normalized(parse_platform(text, platform)) == normalized(platform)
+    return normalize_platform(parse_platform(text, platform)) == normalize_platform(platform)
 
 
 def _format_warning(subject: str, name: str, attributes: Mapping[str, str]) -> str:

@@ -15,7 +15,7 @@ from engine.builder.plan.export_options import parse_epoch_s
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import BaseImage, ImageRequest
 from engine.core.images.manifest import OciPlatform
-from engine.core.images.platform import format_platform, normalized
+from engine.core.images.platform import format_platform, normalize_platform
 
 _EPOCH = "SOURCE_DATE_EPOCH"
 
@@ -52,7 +52,7 @@ def create_scopes(
     build_platform: OciPlatform,
 ) -> list[PlatformScope]:
     """Return a scope for each target platform. Errors: DockerfileError."""
-    build_platform, budget = normalized(build_platform), ExpansionBudget()
+    build_platform, budget = normalize_platform(build_platform), ExpansionBudget()
     return [
         PlatformScope(
             dockerfile=dockerfile,
@@ -62,7 +62,7 @@ def create_scopes(
             arguments=_compute_global_args(dockerfile, options, platform, build_platform, budget),
             budget=budget,
         )
-        for platform in map(normalized, options.platforms or (build_platform,))
+        for platform in map(normalize_platform, options.platforms or (build_platform,))
     ]
 
 

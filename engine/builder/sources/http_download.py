@@ -28,7 +28,7 @@ from engine.builder.plan.git_url import compute_url_cache_key
 from engine.builder.plan.steps import RemoteFile
 from engine.builder.sources.provider import DownloadProgress, SourceLease
 from engine.builder.sources.source_cache import SourceCache, SourceMetadata
-from engine.core.images.proxies import proxy_for, read_proxies
+from engine.core.images.proxies import read_proxies, select_proxy
 from process.tasks import finish_in_thread
 
 _KIND = "source.http"
@@ -125,7 +125,7 @@ class HttpDownloader:
             response = await session.get(
                 request_url,
                 headers=request_headers,
-                proxy=proxy_for(read_proxies(os.environ), target) or None,
+                proxy=select_proxy(read_proxies(os.environ), target) or None,
                 ssl=await self._get_tls_context() if request_url.scheme == "https" else True,
                 allow_redirects=False,
             )

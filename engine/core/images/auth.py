@@ -19,10 +19,11 @@ from api.errors import Forbidden, InvalidArgument
 from api.references import DEFAULT_DOMAIN
 from api.types.registry import AuthConfig
 
-_HEADER_LIMIT = 64 << 10
+_MAX_HEADER_LENGTH = 64 << 10
 _HUB_HOSTS = frozenset({"", "index.docker.io", "registry-1.docker.io", "auth.docker.io"})
 _DEFAULT_TTL_S = 60
 _MAX_TTL_S = 86_400
+# The `token` rule of RFC 9110, section 5.6.2.
 _TCHARS = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 _SCHEME = re.compile(rf"\s*({_TCHARS})(?:\s+|$)")
 _PARAMETER = re.compile(rf'\s*,?\s*({_TCHARS})\s*=\s*(?:"((?:[^"\\]|\\.)*)"|({_TCHARS}))\s*')
@@ -91,7 +92,7 @@ def registry_domain(address: str) -> str:
 def _decode_header(header: str) -> dict[str, Any]:
     """Return the JSON object of a header, {} for an empty one. Errors: MalformedAuth."""
     header = header.strip()
-    if len(header) > _HEADER_LIMIT:
+    if len(header) > _MAX_HEADER_LENGTH:
         raise MalformedAuth("too long")
     try:
         return msgspec.json.decode(_from_base64(header) or b"{}", type=dict[str, Any] | None) or {}
@@ -124,15 +125,15 @@ def expand_auth_field(auth: AuthConfig) -> AuthConfig:
 
 def _from_base64(text: str) -> bytes:
     """Decode standard or URL-safe base64, with or without padding. Errors: ValueError."""
-    plain = text.strip().rstrip("=").replace("+", "-").replace("/", "_")
-    return base64.b64decode(plain + "=" * (-len(plain) % 4), altchars=b"-_", validate=True)
+    unpadded = text.strip().rstrip("=").replace("+", "-").replace("/", "_")
+    return base64.b64decode(unpadded + "=" * (-len(unpadded) % 4), altchars=b"-_", validate=True)
 
 
 def parse_challenges(headers: Sequence[str]) -> list[Challenge]:
     """Parse WWW-Authenticate headers, in order. Malformed parts are skipped."""
     challenges: list[Challenge] = []
     for header in headers:
-        rest = header[:_HEADER_LIMIT]
+        rest = header[:_MAX_HEADER_LENGTH]
         while match := _SCHEME.match(rest):
             rest = rest[match.end() :]
             parameters: dict[str, str] = {}
@@ -152,25 +153,25 @@ def basic_auth_header(auth: AuthConfig) -> str:
     return f"Basic {base64.b64encode(pair).decode()}"
 
 
-def check_realm(realm: str, registry_url: str, *, may_be_plain: bool) -> None:
+def check_realm(realm: str, registry_url: str, *, allow_http: bool) -> None:
     """Reject a token server URL (the challenge's `realm`) that is unsafe to contact.
 
     The URL must use http or https, and must not contain userinfo. It must not downgrade from https
-    to http unless `may_be_plain` is set. It must not be loopback or link-local (as cloud metadata
+    to http unless `allow_http` is set. It must not be loopback or link-local (as cloud metadata
     services are), unless the registry is too.
 
     Errors:  Forbidden.
     """
     try:
-        target, origin = urlsplit(realm), urlsplit(registry_url)
-        host, _ = target.hostname or "", target.port
+        realm_parts, registry_parts = urlsplit(realm), urlsplit(registry_url)
+        host, _ = realm_parts.hostname or "", realm_parts.port
     except ValueError as error:
         raise Forbidden(f"the registry names a malformed token server: {realm[:200]!r}") from error
-    if target.scheme not in {"http", "https"} or not host or target.username is not None:
+    if realm_parts.scheme not in {"http", "https"} or not host or realm_parts.username is not None:
         raise Forbidden(f"the registry names a malformed token server: {realm[:200]!r}")
-    if target.scheme == "http" and origin.scheme == "https" and not may_be_plain:
+    if realm_parts.scheme == "http" and registry_parts.scheme == "https" and not allow_http:
         raise Forbidden(f"refusing to send credentials to {host} without TLS")
-    if is_local_host(host) and not is_local_host(origin.hostname or ""):
+    if is_local_host(host) and not is_local_host(registry_parts.hostname or ""):
         raise Forbidden(f"refusing the token server {host}: it is an address of this machine")
 
 
@@ -186,7 +187,7 @@ def is_local_host(host: str) -> bool:
     return bool(mapped.is_loopback or mapped.is_link_local or mapped.is_unspecified)
 
 
-def token_query(challenge: Challenge, scope: str, auth: AuthConfig | None) -> str:
+def build_token_query(challenge: Challenge, scope: str, auth: AuthConfig | None) -> str:
     """Return the query string of a token request, with one `scope` parameter per scope."""
     fields = [("account", auth.username)] if auth is not None and auth.username else []
     fields += [("scope", name) for name in select_scopes(challenge, scope)]
@@ -195,8 +196,8 @@ def token_query(challenge: Challenge, scope: str, auth: AuthConfig | None) -> st
     return urlencode(fields)
 
 
-def refresh_form(challenge: Challenge, scope: str, refresh_token: str) -> dict[str, str]:
-    """Return the form of an OAuth2 request that exchanges a refresh token for a bearer token."""
+def build_refresh_form(challenge: Challenge, scope: str, refresh_token: str) -> dict[str, str]:
+    """Return the form fields of an OAuth2 request that uses a refresh token."""
     return {
         "grant_type": "refresh_token",
         "service": challenge.parameters.get("service", ""),
@@ -211,7 +212,7 @@ def select_scopes(challenge: Challenge, scope: str) -> list[str]:
     return (scope or challenge.parameters.get("scope", "")).split()
 
 
-def read_token(document: bytes) -> BearerToken:
+def parse_token_response(document: bytes) -> BearerToken:
     """Return the token of a token server's response. Errors: InvalidArgument."""
     try:
         response = msgspec.json.decode(document, type=_TokenResponse)

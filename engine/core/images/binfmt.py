@@ -15,8 +15,8 @@ from engine.core.images.manifest import OciPlatform
 HEADER_BYTES = 128
 """The number of leading bytes of a binary that the kernel compares with a handler's magic."""
 
-_ELF = b"\x7fELF"
-_LITTLE = 1
+_ELF_MAGIC = b"\x7fELF"
+_LITTLE_ENDIAN = 1
 # Maps (EI_CLASS, EI_DATA, e_machine) to an OCI architecture and its variants.
 # EI_CLASS: 1 is 32-bit, 2 is 64-bit. EI_DATA: 1 is little-endian, 2 is big-endian.
 _MACHINES = {
@@ -78,9 +78,10 @@ def read_handlers(files: Iterable[str]) -> list[BinfmtHandler]:
 
 def detect_platform(header: bytes) -> OciPlatform | None:
     """Return a binary's platform from its header; None for scripts and unknown formats."""
-    if len(header) < 20 or not header.startswith(_ELF):
+    # EI_CLASS is at offset 4, EI_DATA at offset 5, and the 16-bit e_machine at offset 18.
+    if len(header) < 20 or not header.startswith(_ELF_MAGIC):
         return None
-    byte_order = "<" if header[5] == _LITTLE else ">"
+    byte_order = "<" if header[5] == _LITTLE_ENDIAN else ">"
     (machine,) = struct.unpack_from(f"{byte_order}H", header, 18)
     architecture, variants = _MACHINES.get((header[4], header[5], machine), ("", ("",)))
     if not architecture:
@@ -102,6 +103,7 @@ def emulated_platforms(handlers: Sequence[BinfmtHandler]) -> list[OciPlatform]:
 
 def _build_elf_header(elf_class: int, byte_order: int, machine: int) -> bytes:
     """Build a minimal ELF executable header for an architecture."""
-    ident = _ELF + bytes([elf_class, byte_order, 1]) + bytes(9)
-    rest = struct.pack(f"{'<' if byte_order == _LITTLE else '>'}HHI", 2, machine, 1)
+    # e_ident, then e_type (ET_EXEC), e_machine and e_version.
+    ident = _ELF_MAGIC + bytes([elf_class, byte_order, 1]) + bytes(9)
+    rest = struct.pack(f"{'<' if byte_order == _LITTLE_ENDIAN else '>'}HHI", 2, machine, 1)
     return (ident + rest).ljust(HEADER_BYTES, b"\0")

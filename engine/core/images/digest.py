@@ -34,12 +34,12 @@ def hex_of(digest: str) -> str:
     return digest.partition(":")[2]
 
 
-def blob_member(digest: str) -> str:
+def layout_blob_path(digest: str) -> str:
     """Return a blob's path in an OCI image layout."""
     return f"blobs/{algorithm_of(digest)}/{hex_of(digest)}"
 
 
-def member_algorithm(name: str) -> str:
+def parse_blob_path_algorithm(name: str) -> str:
     """Return the digest algorithm in a blob's path; the canonical algorithm for other paths."""
     algorithm, _, digits = name.removeprefix("blobs/").partition("/")
     is_blob = name.startswith("blobs/") and is_digest(f"{algorithm}:{digits}")

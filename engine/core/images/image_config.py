@@ -60,7 +60,9 @@ def read_config(document: bytes) -> ImageConfigFile:
     if len(document) > MAX_CONFIG_BYTES:
         raise InvalidArgument(f"image configuration is larger than {MAX_CONFIG_BYTES} bytes")
     try:
-        config = msgspec.convert(_cleaner()(msgspec.json.decode(document)), ImageConfigFile)
+        config = msgspec.convert(
+            _get_json_normalizer()(msgspec.json.decode(document)), ImageConfigFile
+        )
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"malformed image configuration: {error}") from error
     if config.os not in {"", "linux"}:
@@ -79,5 +81,5 @@ def encode_config(config: ImageConfigFile) -> bytes:
 
 
 @cache
-def _cleaner() -> Cleaner:
+def _get_json_normalizer() -> Cleaner:
     return go_cleaner(ImageConfigFile)

@@ -52,7 +52,7 @@ def matches_labels(fields: ImageFilterFields, filters: Mapping[str, Collection[s
     return passes_label_filters(fields.labels, filters)
 
 
-def read_until(filters: Mapping[str, Collection[str]], now_ns: int) -> int | None:
+def parse_until_filter(filters: Mapping[str, Collection[str]], now_ns: int) -> int | None:
     """Return the `until` filter in nanoseconds, or None if absent. Errors: InvalidArgument."""
     values = list(filters.get("until", ()))
     if len(values) > 1:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.errors import InvalidArgument
 from api.references import Reference, parse_normalized
 
-_ALGORITHM = "sha256"
+_DIGEST_ALGORITHM = "sha256"
 
 
 def parse_new_tag(repository: str, tag: str) -> Reference:
@@ -23,6 +23,6 @@ def parse_new_tag(repository: str, tag: str) -> Reference:
 
 def check_not_ambiguous(reference: Reference) -> Reference:
     """Reject the repository `sha256`, which looks like an image id. Errors: InvalidArgument."""
-    if reference.familiar_name == _ALGORITHM:
+    if reference.familiar_name == _DIGEST_ALGORITHM:
         raise InvalidArgument("refusing to create an ambiguous tag using digest algorithm as name")
     return reference

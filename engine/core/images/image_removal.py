@@ -37,13 +37,16 @@ def plan_removal(
     *,
     force: bool,
     by_id: bool,
-    named: Reference | None = None,
+    requested_reference: Reference | None = None,
 ) -> RemovalPlan:
-    """Plan a removal; `named` is the reference that `ref` resolves to, unless it is an id.
+    """Plan the removal of an image.
+
+    `ref` is the name or id that the user gave. `requested_reference` is the stored reference
+    that matches `ref`, or None if `ref` is an id.
 
     Errors:  Conflict.
     """
-    if by_id or named is None:
+    if by_id or requested_reference is None:
         if is_single_reference(references):
             _check_conflicts(image_id, references, uses, force=force, reject_multiple_names=False)
         else:
@@ -54,11 +57,13 @@ def plan_removal(
             f'conflict: unable to remove repository reference "{ref}" (must force) - container '
             f"{short_id(uses[0].container_id)} is using its referenced image {short_id(image_id)}"
         )
-    untagged = [named]
-    remaining = [reference for reference in references if reference != named]
-    if not named.digest and not any(other.tag and other.name == named.name for other in remaining):
-        untagged += [other for other in remaining if other.name == named.name]
-        remaining = [other for other in remaining if other.name != named.name]
+    untagged = [requested_reference]
+    remaining = [reference for reference in references if reference != requested_reference]
+    if not requested_reference.digest and not any(
+        other.tag and other.name == requested_reference.name for other in remaining
+    ):
+        untagged += [other for other in remaining if other.name == requested_reference.name]
+        remaining = [other for other in remaining if other.name != requested_reference.name]
     if remaining or any(use.running for use in uses) or (uses and not force):
         return RemovalPlan(untagged, delete=False)
     return RemovalPlan(untagged, delete=True)
@@ -88,7 +93,7 @@ def _check_conflicts(
 ) -> None:
     running = next((use for use in uses if use.running), None)
     if running is not None:
-        raise _conflict(
+        raise _conflict_error(
             image_id,
             "cannot be forced",
             f"image is being used by running container {short_id(running.container_id)}",
@@ -96,14 +101,16 @@ def _check_conflicts(
     if force:
         return
     if reject_multiple_names and len(references) > 1:
-        raise _conflict(image_id, "must be forced", "image is referenced in multiple repositories")
+        raise _conflict_error(
+            image_id, "must be forced", "image is referenced in multiple repositories"
+        )
     if uses:
-        raise _conflict(
+        raise _conflict_error(
             image_id,
             "must be forced",
             f"image is being used by stopped container {short_id(uses[0].container_id)}",
         )
 
 
-def _conflict(image_id: str, force_hint: str, reason: str) -> Conflict:
+def _conflict_error(image_id: str, force_hint: str, reason: str) -> Conflict:
     return Conflict(f"conflict: unable to delete {short_id(image_id)} ({force_hint}) - {reason}")

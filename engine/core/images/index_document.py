@@ -36,7 +36,7 @@ def filter_index(document: bytes, digests: Collection[str]) -> bytes:
     return msgspec.json.encode({**index, "manifests": entries})
 
 
-def describe(document: bytes, media_type: str) -> Descriptor:
+def create_descriptor(document: bytes, media_type: str) -> Descriptor:
     """Return the descriptor of a document."""
     return Descriptor(mediaType=media_type, digest=digest_of(document), size=len(document))
 

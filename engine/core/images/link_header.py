@@ -14,7 +14,7 @@ _LINK = re.compile(r"<([^<>]*)>((?:[^,\"]|\"[^\"]*\")*)")
 _NEXT = re.compile(r";\s*rel\s*=\s*(?:\"(?:[^\"]*\s)?next(?:\s[^\"]*)?\"|next\b)", re.IGNORECASE)
 
 
-def next_query(headers: Iterable[str]) -> str:
+def parse_next_page_query(headers: Iterable[str]) -> str:
     """Return the query string of the next page from Link headers, "" on the last page.
 
     The rest of the link is ignored: the next page is requested from the same address.

@@ -27,7 +27,7 @@ MAX_LAYERS = 125
 MAX_MANIFEST_BYTES = 4 << 20
 
 _SIZE_LIMIT = 1 << 63
-_VERSIONS = frozenset({0, 2})  # some tools omit schemaVersion, and other readers ignore it
+_SCHEMA_VERSIONS = frozenset({0, 2})  # some tools omit schemaVersion, and other readers ignore it
 
 
 class OciPlatform(Struct, frozen=True, omit_defaults=True, kw_only=True):
@@ -94,11 +94,11 @@ def read_manifest(document: bytes) -> Manifest | ImageIndex:
         raw["layers"] = []
     kind: type[ImageIndex | Manifest] = ImageIndex if is_index else Manifest
     try:
-        manifest: Manifest | ImageIndex = msgspec.convert(_cleaner(kind)(raw), kind)
+        manifest: Manifest | ImageIndex = msgspec.convert(_get_json_normalizer(kind)(raw), kind)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"malformed image manifest: {error}") from error
     expected = (OCI_INDEX, DOCKER_LIST, "") if is_index else (OCI_MANIFEST, DOCKER_MANIFEST, "")
-    if manifest.mediaType not in expected or manifest.schemaVersion not in _VERSIONS:
+    if manifest.mediaType not in expected or manifest.schemaVersion not in _SCHEMA_VERSIONS:
         raise InvalidArgument(f"unsupported image manifest: {manifest.mediaType or 'schema 1'}")
     _check_descriptors(
         manifest.manifests
@@ -118,7 +118,7 @@ def _decode(document: bytes) -> dict[str, Any]:
 
 
 @cache
-def _cleaner(kind: type) -> Cleaner:
+def _get_json_normalizer(kind: type) -> Cleaner:
     return go_cleaner(kind)
 
 

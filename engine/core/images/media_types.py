@@ -1,4 +1,4 @@
-"""Media types requested from registries, and accepted in images."""
+"""The media types that the engine requests from registries and accepts in images."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from engine.core.images.manifest import (
 )
 
 ACCEPTED_MANIFESTS = (DOCKER_MANIFEST, DOCKER_LIST, OCI_INDEX, OCI_MANIFEST)
-INDEXES = frozenset({DOCKER_LIST, OCI_INDEX})
-SCHEMA_1 = frozenset(
+INDEX_MEDIA_TYPES = frozenset({DOCKER_LIST, OCI_INDEX})
+SCHEMA_1_MEDIA_TYPES = frozenset(
     {
         "application/vnd.docker.distribution.manifest.v1+json",
         "application/vnd.docker.distribution.manifest.v1+prettyjws",

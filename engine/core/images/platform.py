@@ -14,7 +14,7 @@ from api.errors import InvalidArgument
 from engine.core.images.manifest import Descriptor, OciPlatform
 
 _PART = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
-_ARCHITECTURES = {
+_ARCHITECTURE_ALIASES = {
     "x86_64": ("amd64", ""),
     "x86-64": ("amd64", ""),
     "i386": ("386", ""),
@@ -28,7 +28,7 @@ _ARCHITECTURES = {
     "mips64el": ("mips64le", ""),
 }
 # GOOS values.
-_SYSTEMS = frozenset({
+_OPERATING_SYSTEMS = frozenset({
     "aix", "android", "darwin", "dragonfly", "freebsd", "illumos", "ios", "js", "linux", "netbsd",
     "openbsd", "plan9", "solaris", "wasip1", "windows",
 })  # fmt: skip
@@ -39,11 +39,11 @@ _KNOWN_ARCHITECTURES = frozenset({
 _ARM_VARIANTS = ("v8", "v7", "v6", "v5")
 
 
-def normalized(platform: OciPlatform) -> OciPlatform:
+def normalize_platform(platform: OciPlatform) -> OciPlatform:
     """Return the platform with the canonical spelling of its architecture and variant."""
     architecture = platform.architecture.lower()
-    architecture, implied = _ARCHITECTURES.get(architecture, (architecture, ""))
-    variant = platform.variant.lower() or implied
+    architecture, default_variant = _ARCHITECTURE_ALIASES.get(architecture, (architecture, ""))
+    variant = platform.variant.lower() or default_variant
     if architecture == "arm64" and variant in {"8", "v8"}:
         variant = ""
     if architecture == "amd64" and variant == "v1":
@@ -61,21 +61,21 @@ def parse_platform(text: str, default: OciPlatform) -> OciPlatform:
     Errors:  InvalidArgument.
     """
     if not text:
-        return normalized(default)
+        return normalize_platform(default)
     parts = text.split("/")
     if len(parts) > 3 or not all(_PART.fullmatch(part) for part in parts):
         raise InvalidArgument(
             f'"{text}" is an invalid platform: it is written OS[/architecture[/variant]]'
         )
     if len(parts) == 1:
-        if parts[0].lower() in _SYSTEMS:
-            return normalized(replace(default, os=parts[0]))
-        platform = normalized(OciPlatform(os=default.os, architecture=parts[0]))
+        if parts[0].lower() in _OPERATING_SYSTEMS:
+            return normalize_platform(replace(default, os=parts[0]))
+        platform = normalize_platform(OciPlatform(os=default.os, architecture=parts[0]))
         if platform.architecture not in _KNOWN_ARCHITECTURES:
             raise InvalidArgument(f'"{text}": unknown operating system or architecture')
         return platform
     variant = parts[2] if len(parts) == 3 else ""
-    return normalized(OciPlatform(os=parts[0], architecture=parts[1], variant=variant))
+    return normalize_platform(OciPlatform(os=parts[0], architecture=parts[1], variant=variant))
 
 
 def format_platform(platform: OciPlatform) -> str:
@@ -85,7 +85,7 @@ def format_platform(platform: OciPlatform) -> str:
 
 def compatible_platforms(requested: OciPlatform) -> list[tuple[str, str, str]]:
     """Return (os, architecture, variant) of the images that a platform can run, best first."""
-    requested = normalized(requested)
+    requested = normalize_platform(requested)
     system, architecture, variant = requested.os, requested.architecture, requested.variant
     candidates = [(system, architecture, variant)]
     if architecture == "arm" and variant in _ARM_VARIANTS:
@@ -99,14 +99,14 @@ def compatible_platforms(requested: OciPlatform) -> list[tuple[str, str, str]]:
 
 
 def best_match(manifests: Sequence[Descriptor], requested: OciPlatform) -> Descriptor | None:
-    """Return the index entry that matches a platform best, the first on a tie; None if none does.
+    """Return the index entry that best matches a platform, or None if no entry matches.
 
-    An entry without a platform matches any, but ranks last.
+    The first entry wins a tie. An entry without a platform matches any platform, but ranks last.
     """
     by_platform: dict[tuple[str, str, str], Descriptor] = {}
     for entry in manifests:
         if entry.platform is not None:
-            actual = normalized(entry.platform)
+            actual = normalize_platform(entry.platform)
             by_platform.setdefault((actual.os, actual.architecture, actual.variant), entry)
     for candidate in compatible_platforms(requested):
         if candidate in by_platform:
@@ -123,5 +123,5 @@ def matches_platform(image: OciPlatform, requested: OciPlatform) -> bool:
     """Return whether an image runs on a platform; an image without an architecture always does."""
     if not image.architecture:
         return True
-    actual = normalized(image)
+    actual = normalize_platform(image)
     return (actual.os, actual.architecture, actual.variant) in compatible_platforms(requested)

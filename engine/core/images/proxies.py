@@ -12,14 +12,17 @@ from urllib.parse import urlsplit
 
 from api.errors import InvalidArgument
 
-_PORTS = {"http": 80, "https": 443}
+_DEFAULT_PORTS = {"http": 80, "https": 443}
 
 _Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 @dataclass(frozen=True, slots=True)
 class Proxies:
-    """The values of HTTP_PROXY and HTTPS_PROXY ("" if unset); `direct` holds NO_PROXY's entries.
+    """The proxy environment variables.
+
+    `http` and `https` are the values of HTTP_PROXY and HTTPS_PROXY, or "" if unset. `direct` lists
+    the entries of NO_PROXY.
 
     A proxy's URL may contain a password, so `repr` omits it.
     """
@@ -36,14 +39,16 @@ class Proxies:
 def read_proxies(environment: Mapping[str, str]) -> Proxies:
     """Read HTTP_PROXY, HTTPS_PROXY and NO_PROXY, or their lower-case forms."""
 
-    def value(name: str) -> str:
+    def get_variable(name: str) -> str:
         return (environment.get(name) or environment.get(name.lower()) or "").strip()
 
-    entries = (entry.strip().lower() for entry in value("NO_PROXY").split(","))
-    return Proxies(value("HTTP_PROXY"), value("HTTPS_PROXY"), tuple(filter(None, entries)))
+    entries = (entry.strip().lower() for entry in get_variable("NO_PROXY").split(","))
+    return Proxies(
+        get_variable("HTTP_PROXY"), get_variable("HTTPS_PROXY"), tuple(filter(None, entries))
+    )
 
 
-def proxy_for(proxies: Proxies, url: str) -> str:
+def select_proxy(proxies: Proxies, url: str) -> str:
     """Return the URL of the proxy for a URL, "" for none.
 
     Requests to loopback addresses never use a proxy.
@@ -53,14 +58,14 @@ def proxy_for(proxies: Proxies, url: str) -> str:
     parts = urlsplit(url)
     proxy = proxies.https if parts.scheme == "https" else proxies.http
     host = (parts.hostname or "").lower()
-    port = parts.port or _PORTS.get(parts.scheme, 0)
+    port = parts.port or _DEFAULT_PORTS.get(parts.scheme, 0)
     address = _parse_address(host)
     if not proxy or host == "localhost" or (address is not None and address.is_loopback):
         return ""
     if any(_matches_no_proxy(entry, host, port, address) for entry in proxies.direct):
         return ""
     scheme, separator, _ = proxy.partition("://")
-    if separator and scheme.lower() not in _PORTS:
+    if separator and scheme.lower() not in _DEFAULT_PORTS:
         raise InvalidArgument(f"{scheme} proxies are not supported: name an HTTP proxy")
     return proxy if separator else f"http://{proxy}"
 

@@ -8,7 +8,12 @@ from dataclasses import dataclass
 from api.errors import InvalidArgument, NotFound
 from engine.core.images.chain import chain_ids
 from engine.core.images.manifest import MAX_LAYERS, Descriptor, ImageIndex, Manifest, OciPlatform
-from engine.core.images.media_types import INDEXES, SCHEMA_1, is_config, is_layer
+from engine.core.images.media_types import (
+    INDEX_MEDIA_TYPES,
+    SCHEMA_1_MEDIA_TYPES,
+    is_config,
+    is_layer,
+)
 from engine.core.images.platform import best_match, format_platform
 
 
@@ -53,12 +58,12 @@ def check_media_type(name: str, content_type: str, manifest: Manifest | ImageInd
 
     Errors:  InvalidArgument.
     """
-    if content_type in SCHEMA_1:
+    if content_type in SCHEMA_1_MEDIA_TYPES:
         raise SchemaOneRefused(name)
     if not content_type.startswith("application/vnd."):
         return
-    is_announced_index = content_type in INDEXES
-    if is_announced_index != isinstance(manifest, ImageIndex) or (
+    is_declared_index = content_type in INDEX_MEDIA_TYPES
+    if is_declared_index != isinstance(manifest, ImageIndex) or (
         manifest.mediaType and manifest.mediaType != content_type
     ):
         kind = "index" if isinstance(manifest, ImageIndex) else "manifest"
@@ -76,7 +81,7 @@ def choose_manifest(index: ImageIndex, platform: OciPlatform) -> Descriptor:
 
 
 def check_image(manifest: Manifest) -> None:
-    """Reject artifacts that are not container images, such as charts, and too many layers.
+    """Reject non-image artifacts, such as Helm charts, and images with too many layers.
 
     Errors:  InvalidArgument.
     """

@@ -21,23 +21,23 @@ from engine.core.images.manifest import (
 
 _DOCKER_CONFIG = "application/vnd.docker.container.image.v1+json"
 _DOCKER_LAYER = "application/vnd.docker.image.rootfs.diff.tar.gzip"
-_GZIP = b"\x1f\x8b"
-_ZSTD = b"\x28\xb5\x2f\xfd"
+_GZIP_MAGIC = b"\x1f\x8b"
+_ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 
-Blob = tuple[str, int]
+Blob = tuple[str, int]  # digest and size
 
 
 def detect_compression(head: bytes) -> str:
     """Detect a blob's compression from its first bytes: "gzip", "zstd" or ""."""
-    if head.startswith(_GZIP):
+    if head.startswith(_GZIP_MAGIC):
         return "gzip"
-    return "zstd" if head.startswith(_ZSTD) else ""
+    return "zstd" if head.startswith(_ZSTD_MAGIC) else ""
 
 
 def build_manifest(
     config: Blob, layers: Sequence[Blob], compressions: Sequence[str], *, is_oci: bool
 ) -> Manifest:
-    """Return the manifest of an image; blobs are (digest, size), `compressions` their compressions.
+    """Build an image manifest; `compressions` lists the compression of each layer.
 
     Docker's schema 2 has no zstd media type, so an image with such a layer gets an OCI manifest.
     """
@@ -63,7 +63,7 @@ def encode_manifest(manifest: Manifest) -> bytes:
     return msgspec.json.encode(manifest)
 
 
-def mount_sources(target: Reference, names: Iterable[str]) -> list[str]:
+def list_mount_sources(target: Reference, names: Iterable[str]) -> list[str]:
     """Return the repositories from which a cross-repository mount may succeed.
 
     A digest reference in another repository of the target's registry means that the image was

@@ -9,14 +9,16 @@ from urllib.parse import urlsplit
 
 from api.references import DEFAULT_DOMAIN
 
-_HUB = "registry-1.docker.io"
-_PORTS = {"http": 80, "https": 443}
+_DOCKER_HUB_HOST = "registry-1.docker.io"
+_DEFAULT_PORTS = {"http": 80, "https": 443}
 _LOOPBACK = ("127.0.0.0/8", "::1/128")
 
 
 @dataclass(frozen=True, slots=True)
 class RegistryEndpoint:
-    """One base URL to try, without a trailing slash; `verify` requires a valid certificate.
+    """The base URL of a registry or mirror, without a trailing slash.
+
+    If `verify` is set, the server's TLS certificate must be valid.
 
     The registry's credentials are never sent to a mirror.
     """
@@ -27,7 +29,7 @@ class RegistryEndpoint:
 
     def is_same_origin(self, url: str) -> bool:
         """Return whether a URL is at the same scheme, host and port, after normalization."""
-        return _origin(url) == _origin(self.url)
+        return _parse_origin(url) == _parse_origin(self.url)
 
     def is_same_host(self, url: str) -> bool:
         """Return whether a URL is at the same host, at any port."""
@@ -48,7 +50,7 @@ def list_endpoints(
             )
             for url in mirrors
         ]
-        return [*mirror_endpoints, RegistryEndpoint(f"https://{_HUB}")]
+        return [*mirror_endpoints, RegistryEndpoint(f"https://{_DOCKER_HUB_HOST}")]
     if domain in insecure:
         return [
             RegistryEndpoint(f"https://{domain}", verify=False),
@@ -93,6 +95,6 @@ def is_cidr(entry: str) -> bool:
     return True
 
 
-def _origin(url: str) -> tuple[str, str | None, int | None]:
+def _parse_origin(url: str) -> tuple[str, str | None, int | None]:
     parts = urlsplit(url)
-    return parts.scheme, parts.hostname, parts.port or _PORTS.get(parts.scheme)
+    return parts.scheme, parts.hostname, parts.port or _DEFAULT_PORTS.get(parts.scheme)

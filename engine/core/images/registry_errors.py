@@ -108,7 +108,7 @@ class _ErrorBody(Struct):
 
 def registry_error(reference: Reference, status: int, url: str, body: bytes) -> SkepError:
     """Return the exception for an error response; `body` may be truncated."""
-    code, cause = _first_error(body)
+    code, cause = _parse_first_error(body)
     if code and (status >= 500 or status == 429):
         return TooManyRequests(cause) if status == 429 else RegistryBusy(cause)
     match code:
@@ -126,7 +126,7 @@ def registry_error(reference: Reference, status: int, url: str, body: bytes) -> 
 
 def push_error(status: int, url: str, body: bytes) -> SkepError:
     """Return the exception for an error response to a push; `body` may be truncated."""
-    code, cause = _first_error(body)
+    code, cause = _parse_first_error(body)
     if status >= 500 or status == 429:
         return RegistryBusy(
             cause or f'received unexpected HTTP status {status} of "{_redact_url(url)}"'
@@ -156,9 +156,9 @@ def _error_for_status(reference: Reference, status: int, url: str, body: bytes) 
         case 429:
             return TooManyRequests("toomanyrequests: You have reached your pull rate limit.")
         case _:
-            kind = RegistryBusy if status >= 500 else RegistryRefused
+            error_class = RegistryBusy if status >= 500 else RegistryRefused
             body_text = body[:_MAX_MESSAGE_LENGTH].decode(errors="replace").strip()
-            return kind(
+            return error_class(
                 f'received unexpected HTTP status {status} of "{_redact_url(url)}": {body_text}'
             )
 
@@ -168,8 +168,11 @@ def _redact_url(url: str) -> str:
     return url.partition("?")[0]
 
 
-def _first_error(body: bytes) -> tuple[str, str]:
-    """Return (code, "code in lower case: message") of the first error; ("", "") without one."""
+def _parse_first_error(body: bytes) -> tuple[str, str]:
+    """Return the code and Docker-style message of the first error in a response body.
+
+    The message looks like "name unknown: details". Both are "" if the body has no error.
+    """
     try:
         items = msgspec.json.decode(body, type=_ErrorBody).errors or []
     except (msgspec.MsgspecError, RecursionError):

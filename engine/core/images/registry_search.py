@@ -20,7 +20,7 @@ _MAX_LIMIT = 100
 _FILTERS = frozenset({"is-automated", "is-official", "stars"})
 
 
-class NoSearch(Unsupported):
+class SearchNotSupported(Unsupported):
     """The registry does not support search."""
 
     def __init__(self, domain: str, status: int) -> None:
@@ -61,14 +61,14 @@ def split_term(term: str) -> tuple[str, str]:
     return domain, rest.removeprefix("library/") if domain == DEFAULT_DOMAIN else rest
 
 
-def search_query(term: str, limit: int) -> str:
+def build_search_query(term: str, limit: int) -> str:
     """Return the query string. Errors: InvalidArgument when the limit is out of range."""
     if not 0 <= limit <= _MAX_LIMIT:
         raise InvalidArgument(f"limit {limit} is outside the range of [1, {_MAX_LIMIT}]")
     return urlencode({"q": term, "n": limit or _DEFAULT_LIMIT})
 
 
-def read_results(document: bytes) -> list[SearchResult]:
+def parse_search_results(document: bytes) -> list[SearchResult]:
     """Parse a search response. Errors: InvalidArgument."""
     try:
         return msgspec.json.decode(document, type=_SearchResponse).results or []

@@ -30,14 +30,14 @@ class InvalidRegistry(InvalidArgument):
         )
 
 
-def read_mirrors(urls: Iterable[str]) -> tuple[str, ...]:
+def parse_mirrors(urls: Iterable[str]) -> tuple[str, ...]:
     """Return the valid mirrors, without duplicates."""
-    return _parse_valid(_parse_mirror, urls)
+    return _parse_skipping_invalid(_parse_mirror, urls)
 
 
-def read_insecure(entries: Iterable[str]) -> tuple[str, ...]:
+def parse_insecure_registries(entries: Iterable[str]) -> tuple[str, ...]:
     """Return the valid insecure registries and CIDR ranges, without duplicates or schemes."""
-    return _parse_valid(_parse_insecure, entries)
+    return _parse_skipping_invalid(_parse_insecure, entries)
 
 
 def registry_warnings(
@@ -61,7 +61,7 @@ def registry_warnings(
             yield f"{error.message}; it is ignored"
 
 
-def _parse_valid(parse: Callable[[str], str], entries: Iterable[str]) -> tuple[str, ...]:
+def _parse_skipping_invalid(parse: Callable[[str], str], entries: Iterable[str]) -> tuple[str, ...]:
     names: dict[str, None] = {}
     for entry in entries:
         with suppress(InvalidMirror, InvalidRegistry):

@@ -14,7 +14,7 @@ import structlog
 from api.errors import SkepError
 from api.types.gateway import TaskProtocol
 from engine.adapters.network.netns import enter_network
-from engine.adapters.own_thread import in_own_thread
+from engine.adapters.own_thread import run_in_new_thread
 from engine.gateway.core.haproxy.slots import Slot
 from process.backoff import Backoff
 from process.clock import Clock
@@ -101,7 +101,7 @@ async def _send_request(namespace: Path, address: str, port: int, request: bytes
         return socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
 
     loop = asyncio.get_running_loop()
-    with await in_own_thread(open_socket) as connection:
+    with await run_in_new_thread(open_socket) as connection:
         connection.settimeout(0)
         async with asyncio.timeout(_TIMEOUT_S):
             await loop.sock_connect(connection, (address, port))

@@ -20,7 +20,7 @@ import structlog
 
 from api.errors import Internal
 from api.types.gateway import GatewayReport
-from engine.adapters.own_thread import in_own_thread
+from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime import pidfd
 from engine.gateway.core.haproxy.config import render_static_files
 from engine.gateway.core.haproxy.counts import SHOW_TABLES, clear_commands, parse_counts
@@ -284,7 +284,7 @@ class HaProxy:
         deadline_s = self._clock.now_s() + _START_TIMEOUT_S
         while self._clock.now_s() < deadline_s:
             if not process.is_running(self._directory):
-                await in_own_thread(ensure_running)
+                await run_in_new_thread(ensure_running)
             with contextlib.suppress(ConnectionError, FileNotFoundError):
                 pid, actual = parse_info((await self._api.run(["show info"]))[0])
                 if description in ("", actual) and pid in await self._api.workers():

@@ -17,7 +17,7 @@ from engine.core.images.manifest import OciPlatform
 from engine.events.bus import EventBus
 from engine.images.env import ContainerImageRef, ImagesEnv
 from engine.images.store import ImageStore
-from engine.images.transfers import Transfers, concurrent_uploads
+from engine.images.transfers import Transfers, get_upload_limit
 from engine.routes.images import stream_load
 from engine.settings import LiveSettings, Settings
 from process.clock import SystemClock
@@ -48,7 +48,7 @@ class ImageStoreHarness:
             container_image_refs=lambda: self.uses,
             registry=LazyRegistry(settings),
             transfers=Transfers(settings),
-            uploads=Transfers(settings, concurrent_uploads),
+            uploads=Transfers(settings, get_upload_limit),
             platform=OciPlatform(os="linux", architecture="amd64"),
         )
 

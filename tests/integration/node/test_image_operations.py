@@ -21,7 +21,7 @@ from engine.adapters.mounts import detach
 from engine.builder.dockerfile.changes import apply_changes
 from engine.images.commit import CommitSpec, commit_image, parse_commit_reference
 from engine.images.env import ContainerImageRef
-from engine.images.history import history
+from engine.images.history import list_history
 from engine.images.import_ import ImportSpec, import_image
 from engine.images.inspect import inspect
 from engine.images.list import list_images
@@ -396,7 +396,7 @@ async def test_import_creates_an_image_from_a_rootfs_tar(images: ImageStoreHarne
     assert image.config.Cmd == ["/x"]
     assert image.config.Env == ["A=1", "B=2 3"]
     assert image.config.ExposedPorts == {"80/tcp": {}}
-    assert history(images.env, "made:1")[0].Comment == "by hand"
+    assert list_history(images.env, "made:1")[0].Comment == "by hand"
 
 
 async def test_list_inspect_and_history_agree(images: ImageStoreHarness) -> None:
@@ -408,7 +408,7 @@ async def test_list_inspect_and_history_agree(images: ImageStoreHarness) -> None
     dangling = list_images(images.env, {"dangling": ["true"]}, version=API_VERSION)
     labelled = list_images(images.env, {"label": ["k=v"]}, version=API_VERSION)
     details = inspect(images.env, "a:1", version=API_VERSION)
-    entries = history(images.env, "a:1")
+    entries = list_history(images.env, "a:1")
 
     assert [row.RepoTags for row in rows] == [["a:1"]]
     assert [row.RepoTags for row in dangling] == [[]]

@@ -128,7 +128,7 @@ async def test_index_content_is_kept_while_the_index_is_tagged(images: ImageStor
 
     assert report.ImagesDeleted is None
     assert before == images.on_disk()
-    assert images.env.store.index_of("y:1") is not None
+    assert images.env.store.find_index("y:1") is not None
     await remove(images.env, "y:1")
     assert images.on_disk() == EMPTY_STORE
 
@@ -162,13 +162,13 @@ async def test_index_broken_by_an_older_release_is_dropped_at_startup(
     images: ImageStoreHarness,
 ) -> None:
     """An older release knows no indexes, so it moves their tags and deletes their blobs."""
-    index = images.env.store.index_of("x")
+    index = images.env.store.find_index("x")
     assert index is not None
     images.blobs.path(index.entries[2].descriptor.digest).unlink()
 
     await restore(images.env)
 
-    assert images.env.store.index_of("x") is None
+    assert images.env.store.find_index("x") is None
     assert ("index", NAME) not in images.records.documents
     assert 2 == len(list_images(images.env, {}, version=API_VERSION))
 
@@ -183,17 +183,17 @@ async def test_save_and_load_preserve_the_index(images: ImageStoreHarness) -> No
     full = await save_archive(images)
     both = await save_archive(images, AMD64, ARM64)
     single = await save_archive(images, ARM64)
-    index, disk = images.env.store.index_of("x"), images.on_disk()
+    index, disk = images.env.store.find_index("x"), images.on_disk()
     await remove(images.env, "x")
 
     assert [{"stream": "Loaded image: x:latest\n"}] == await images.load(full)
 
-    assert index == images.env.store.index_of("x")
+    assert index == images.env.store.find_index("x")
     assert disk["blobs"] == images.on_disk()["blobs"]
     assert full == both
     await remove(images.env, "x")
     await images.load(single)
-    assert images.env.store.index_of("x") is None
+    assert images.env.store.find_index("x") is None
     assert "arm64" == images.env.store.resolve("x").architecture
 
 
@@ -221,7 +221,7 @@ async def test_push_uploads_the_whole_index(images: ImageStoreHarness) -> None:
         await push(images.env, f"{registry.host}/x", "one", ARM64, None)
 
         remote_index = fetch_manifest(registry.host, "all")
-        index = images.env.store.index_of("x")
+        index = images.env.store.find_index("x")
         assert index is not None
         assert (pushed.digest, OCI_INDEX) == (index.descriptor.digest, remote_index["mediaType"])
         assert ["amd64", "arm64", "unknown"] == [
@@ -230,7 +230,7 @@ async def test_push_uploads_the_whole_index(images: ImageStoreHarness) -> None:
         for manifest in remote_index["manifests"]:
             assert fetch_manifest(registry.host, manifest["digest"])["layers"]
         assert "layers" in fetch_manifest(registry.host, "one")
-        assert index == images.env.store.index_of(f"{registry.host}/x@{pushed.digest}")
+        assert index == images.env.store.find_index(f"{registry.host}/x@{pushed.digest}")
 
 
 def fetch_manifest(host: str, reference: str) -> dict[str, Any]:

@@ -14,7 +14,7 @@ import pytest
 
 from api.errors import NotFound
 from engine.core.images.manifest import OciPlatform
-from engine.images.history import history
+from engine.images.history import list_history
 from engine.images.inspect import inspect
 from engine.images.list import list_images
 from engine.images.remove import remove
@@ -89,7 +89,7 @@ async def test_platform_mismatch_fails_inspect_history_and_save(
     with pytest.raises(NotFound, match=message):
         inspect(images.env, "busybox", version=API_VERSION, platform=ARM64)
     with pytest.raises(NotFound, match=message):
-        history(images.env, "busybox", ARM64)
+        list_history(images.env, "busybox", ARM64)
     with pytest.raises(NotFound, match=message):
         save(images.env, ["busybox"], [ARM64])
     assert await save_members(images, ARM64, AMD64) == await save_members(images)

@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 
 from api.errors import InvalidArgument, NotFound
-from engine.adapters.pinned_paths import BoundPaths
+from engine.adapters.pinned_paths import BindMountPinner
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 
 @pytest.fixture
-async def pins(tmp_path: Path) -> AsyncIterator[BoundPaths]:
+async def pins(tmp_path: Path) -> AsyncIterator[BindMountPinner]:
     """Yield the path pinner, and release the container's pins afterwards."""
-    paths = BoundPaths(tmp_path / "mounts")
+    paths = BindMountPinner(tmp_path / "mounts")
     yield paths
     await paths.release("c1")
 
@@ -27,7 +27,7 @@ def _read_mountinfo() -> str:
 
 
 async def test_pinned_path_is_unaffected_by_a_later_symlink_swap(
-    pins: BoundPaths, tmp_path: Path
+    pins: BindMountPinner, tmp_path: Path
 ) -> None:
     """CVE-2021-25741: the checked path is replaced by a symlink to the host."""
     volume, host = tmp_path / "volume", tmp_path / "host"
@@ -42,7 +42,7 @@ async def test_pinned_path_is_unaffected_by_a_later_symlink_swap(
     assert os.listdir(pinned) == ["mine"]
 
 
-async def test_symlinks_cannot_escape_the_image_root(pins: BoundPaths, tmp_path: Path) -> None:
+async def test_symlinks_cannot_escape_the_image_root(pins: BindMountPinner, tmp_path: Path) -> None:
     """Symlinks are resolved as if the image were the root file system."""
     image = tmp_path / "image"
     image.mkdir()
@@ -61,7 +61,7 @@ async def test_symlinks_cannot_escape_the_image_root(pins: BoundPaths, tmp_path:
 
 @pytest.mark.parametrize("path", ["top", "up", "top/bin", ".."])
 async def test_path_that_escapes_a_volume_is_refused(
-    pins: BoundPaths, tmp_path: Path, path: str
+    pins: BindMountPinner, tmp_path: Path, path: str
 ) -> None:
     """A volume is not a root file system, so such a symlink has no defined target."""
     volume = tmp_path / "volume"
@@ -74,7 +74,7 @@ async def test_path_that_escapes_a_volume_is_refused(
 
 
 async def test_file_can_be_pinned_and_release_is_idempotent(
-    pins: BoundPaths, tmp_path: Path
+    pins: BindMountPinner, tmp_path: Path
 ) -> None:
     """Release leaves no mount and no directory."""
     volume = tmp_path / "volume"

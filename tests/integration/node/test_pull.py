@@ -29,7 +29,7 @@ from engine.images.distribution import inspect_distribution
 from engine.images.env import ImagesEnv
 from engine.images.pull import pull
 from engine.images.store import ImageStore
-from engine.images.transfers import Transfers, concurrent_uploads
+from engine.images.transfers import Transfers, get_upload_limit
 from engine.routes.images import stream_pull
 from engine.settings import LiveSettings, Settings
 from process.clock import SystemClock
@@ -73,7 +73,7 @@ async def env(tmp_path: Path) -> AsyncIterator[ImagesEnv]:
         container_image_refs=list,
         registry=LazyRegistry(settings),
         transfers=Transfers(settings),
-        uploads=Transfers(settings, concurrent_uploads),
+        uploads=Transfers(settings, get_upload_limit),
         platform=AMD64,
     )
     yield env

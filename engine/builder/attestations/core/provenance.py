@@ -16,7 +16,7 @@ from engine.builder.attestations.core.materials import Materials, collect_materi
 from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.plan.steps import BuildTarget
 from engine.core.images.manifest import Descriptor
-from engine.core.images.platform import format_platform, normalized
+from engine.core.images.platform import format_platform, normalize_platform
 from engine.core.timestamps import format_utc
 
 _TYPE_V1 = "https://github.com/moby/buildkit/blob/master/docs/attestations/slsa-definitions.md"
@@ -112,7 +112,7 @@ def _collect_data(
             capture, included_arguments, materials, is_max_mode=options.is_max_mode
         ),
         build_config=build_config,
-        platform=format_platform(normalized(capture.build_platform)),
+        platform=format_platform(normalize_platform(capture.build_platform)),
         materials=materials,
         metadata=metadata,
         ref=capture.ref,

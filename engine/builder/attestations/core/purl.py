@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from api.references import parse_normalized
 from engine.core.images.manifest import OciPlatform
-from engine.core.images.platform import format_platform, normalized
+from engine.core.images.platform import format_platform, normalize_platform
 
 
 def format_image_purl(reference: str, platform: OciPlatform | None) -> str:
@@ -22,7 +22,7 @@ def format_image_purl(reference: str, platform: OciPlatform | None) -> str:
         parsed = parsed.with_default_tag()
     qualifiers = {"digest": parsed.digest}
     if platform is not None:
-        qualifiers["platform"] = format_platform(normalized(platform))
+        qualifiers["platform"] = format_platform(normalize_platform(platform))
     pairs = [f"{key}={quote(value, safe=':')}" for key, value in qualifiers.items() if value]
     name = quote(parsed.familiar_name, safe="/:")
     version = f"@{quote(parsed.tag, safe='')}" if parsed.tag else ""

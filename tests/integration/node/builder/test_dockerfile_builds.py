@@ -21,7 +21,7 @@ from engine.builder.progress.events import VertexWarning
 from engine.builder.requests import Export
 from engine.builder.snapshots.views import view_layers
 from engine.builder.subrequests import run_subrequest
-from engine.core.images.digest import blob_member
+from engine.core.images.digest import layout_blob_path
 from engine.images.load import load
 from engine.images.remove import remove
 from tests.fakes.layout_store import LayoutStore
@@ -220,7 +220,7 @@ async def test_oci_layout_layers_stay_cached_for_later_builds(
     await remove(harness.env.images, "first")
     await harness.restart()
     for blob in first.layer_digests[:2]:
-        (tmp_path / blob_member(blob)).unlink()
+        (tmp_path / layout_blob_path(blob)).unlink()
 
     again = await harness.build(dockerfile, "again", named_contexts=contexts)
 

@@ -58,7 +58,7 @@ async def test_concurrent_callers_share_one_transfer() -> None:
         BlockedTransfer(),
         [RecordingListener(), RecordingListener()],
     )
-    waits = [asyncio.create_task(shared.share("k", work, listener)) for listener in listeners]
+    waits = [asyncio.create_task(shared.run_or_join("k", work, listener)) for listener in listeners]
     await work.started.wait()
 
     work.finish.set()
@@ -72,7 +72,7 @@ async def test_transfer_is_cancelled_only_by_its_last_caller() -> None:
     """A later caller starts a new transfer."""
     shared, work = transfers(), BlockedTransfer()
     first, second = (
-        asyncio.create_task(shared.share("k", work, RecordingListener())) for _ in range(2)
+        asyncio.create_task(shared.run_or_join("k", work, RecordingListener())) for _ in range(2)
     )
     await work.started.wait()
 
@@ -84,7 +84,7 @@ async def test_transfer_is_cancelled_only_by_its_last_caller() -> None:
     assert 1 == work.cancelled
 
     work.finish.set()
-    await shared.share("k", work, RecordingListener())
+    await shared.run_or_join("k", work, RecordingListener())
     assert 2 == work.runs
 
 
@@ -95,12 +95,13 @@ async def test_error_reaches_all_callers_and_is_not_cached() -> None:
         raise Internal("no")
 
     results = await asyncio.gather(
-        *(shared.share("k", fail, RecordingListener()) for _ in range(2)), return_exceptions=True
+        *(shared.run_or_join("k", fail, RecordingListener()) for _ in range(2)),
+        return_exceptions=True,
     )
 
     assert all(isinstance(result, Internal) for result in results)
     with pytest.raises(Internal):
-        await shared.share("k", fail, RecordingListener())
+        await shared.run_or_join("k", fail, RecordingListener())
 
 
 async def test_concurrency_is_limited_and_queued_callers_are_notified() -> None:
@@ -110,9 +111,9 @@ async def test_concurrency_is_limited_and_queued_callers_are_notified() -> None:
         BlockedTransfer(),
         RecordingListener(),
     )
-    running = asyncio.create_task(shared.share("a", first, RecordingListener()))
+    running = asyncio.create_task(shared.run_or_join("a", first, RecordingListener()))
     await first.started.wait()
-    waiting = asyncio.create_task(shared.share("b", second, listener))
+    waiting = asyncio.create_task(shared.run_or_join("b", second, listener))
     await listener.was_queued.wait()
 
     assert ["queued"] == listener.events
@@ -125,7 +126,7 @@ async def test_concurrency_is_limited_and_queued_callers_are_notified() -> None:
 
 async def test_close_cancels_all_transfers() -> None:
     shared, work = transfers(), BlockedTransfer()
-    waiting = asyncio.create_task(shared.share("k", work, RecordingListener()))
+    waiting = asyncio.create_task(shared.run_or_join("k", work, RecordingListener()))
     await work.started.wait()
 
     await shared.close()

@@ -25,7 +25,7 @@ async def test_any_size_round_trips(
     size: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Digest and size describe the compressed bytes."""
-    monkeypatch.setattr(gzip_stream, "_BLOCK", 4096)
+    monkeypatch.setattr(gzip_stream, "_BLOCK_BYTES", 4096)
     content = os.urandom(size // 2) + b"words " * size
     path = tmp_path / "file"
     path.write_bytes(content[:size])

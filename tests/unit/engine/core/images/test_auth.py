@@ -17,12 +17,12 @@ from engine.core.images.auth import (
     auth_from_header,
     auths_from_header,
     basic_auth_header,
+    build_refresh_form,
+    build_token_query,
     check_realm,
     is_local_host,
     parse_challenges,
-    read_token,
-    refresh_form,
-    token_query,
+    parse_token_response,
 )
 
 
@@ -138,12 +138,12 @@ def test_challenge_parser_accepts_any_text(text: str) -> None:
 def test_unsafe_realm_is_rejected(realm: str) -> None:
     """Cases: internal addresses, no TLS, malformed URLs."""
     with pytest.raises(Forbidden):
-        check_realm(realm, "https://r.io", may_be_plain=False)
+        check_realm(realm, "https://r.io", allow_http=False)
 
 
 def test_public_realm_and_loopback_realm_of_loopback_registry_are_accepted() -> None:
-    check_realm("https://auth.docker.io/token", "https://registry-1.docker.io", may_be_plain=False)
-    check_realm("http://127.0.0.1:5001/t", "http://127.0.0.1:5000", may_be_plain=True)
+    check_realm("https://auth.docker.io/token", "https://registry-1.docker.io", allow_http=False)
+    check_realm("http://127.0.0.1:5001/t", "http://127.0.0.1:5000", allow_http=True)
     assert not is_local_host("r.io")
 
 
@@ -151,11 +151,11 @@ def test_token_request_has_scope_and_service() -> None:
     """It is a query in the token specification, and a form in OAuth2."""
     challenge = Challenge("bearer", {"realm": "x", "service": "r.io", "scope": "repository:a:pull"})
 
-    assert "account=ann&scope=repository%3Ab%3Apull&service=r.io" == token_query(
+    assert "account=ann&scope=repository%3Ab%3Apull&service=r.io" == build_token_query(
         challenge, "repository:b:pull", AuthConfig(username="ann", password="p")
     )
-    assert "scope=repository%3Aa%3Apull&service=r.io" == token_query(challenge, "", None)
-    assert "refresh_token" == refresh_form(challenge, "", "t")["grant_type"]
+    assert "scope=repository%3Aa%3Apull&service=r.io" == build_token_query(challenge, "", None)
+    assert "refresh_token" == build_refresh_form(challenge, "", "t")["grant_type"]
 
 
 def test_each_scope_is_a_separate_query_parameter() -> None:
@@ -163,16 +163,16 @@ def test_each_scope_is_a_separate_query_parameter() -> None:
     scope = "repository:a:pull,push repository:b:pull"
     challenge = Challenge("bearer", {"realm": "x"})
 
-    assert "scope=repository%3Aa%3Apull%2Cpush&scope=repository%3Ab%3Apull" == token_query(
+    assert "scope=repository%3Aa%3Apull%2Cpush&scope=repository%3Ab%3Apull" == build_token_query(
         challenge, scope, None
     )
-    assert scope == refresh_form(challenge, scope, "t")["scope"]
+    assert scope == build_refresh_form(challenge, scope, "t")["scope"]
 
 
 def test_token_lifetime_defaults_to_a_minute_and_is_capped_at_a_day() -> None:
-    assert 60 == read_token(b'{"token":"a"}').ttl_s
-    assert 300 == read_token(b'{"access_token":"a","expires_in":300}').ttl_s
-    assert 86_400 == read_token(b'{"token":"a","expires_in":1e300}').ttl_s
+    assert 60 == parse_token_response(b'{"token":"a"}').ttl_s
+    assert 300 == parse_token_response(b'{"access_token":"a","expires_in":300}').ttl_s
+    assert 86_400 == parse_token_response(b'{"token":"a","expires_in":1e300}').ttl_s
 
 
 @pytest.mark.parametrize(
@@ -181,4 +181,4 @@ def test_token_lifetime_defaults_to_a_minute_and_is_capped_at_a_day() -> None:
 def test_unusable_token_is_rejected(body: bytes) -> None:
     """The token becomes part of a header."""
     with pytest.raises(InvalidArgument):
-        read_token(body)
+        parse_token_response(body)

@@ -13,7 +13,7 @@ from engine.core.images.image_filters import (
     ImageFilterFields,
     matches_labels,
     matches_reference,
-    read_until,
+    parse_until_filter,
 )
 from engine.core.timestamps import parse_until
 
@@ -40,6 +40,6 @@ def test_label_and_until_filters_select_images() -> None:
 
     assert matches_labels(facts, {"label": ["k"], "label!": ["k=w"]})
     assert not matches_labels(facts, {"label": ["k=w"]})
-    assert created == read_until({"until": ["1h"]}, created + 3600 * 10**9)
-    assert read_until({}, created) is None
+    assert created == parse_until_filter({"until": ["1h"]}, created + 3600 * 10**9)
+    assert parse_until_filter({}, created) is None
     assert parse_until("1h30m", 5400 * 10**9) == 0

@@ -17,7 +17,7 @@ def _removal(
     by_id = ref.startswith("sha256:")
     plan = plan_removal(
         ref, DIGEST, [parse_normalized(name) for name in names], uses, force=force, by_id=by_id,
-        named=None if by_id else parse_normalized(ref),
+        requested_reference=None if by_id else parse_normalized(ref),
     )  # fmt: skip
     return [name.familiar for name in plan.untag], plan.delete
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from engine.core.images.link_header import next_query
+from engine.core.images.link_header import parse_next_page_query
 
 
 @pytest.mark.parametrize(
@@ -23,9 +23,9 @@ from engine.core.images.link_header import next_query
     ],
 )
 def test_next_page_query_is_extracted(headers: list[str], query: str) -> None:
-    assert query == next_query(headers)
+    assert query == parse_next_page_query(headers)
 
 
 @given(st.text())
 def test_link_parser_accepts_any_text(text: str) -> None:
-    next_query([text, f"<{text}>; rel=next"])
+    parse_next_page_query([text, f"<{text}>; rel=next"])

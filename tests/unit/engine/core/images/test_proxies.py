@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.images.proxies import proxy_for, read_proxies
+from engine.core.images.proxies import read_proxies, select_proxy
 
 PROXY = "http://proxy.lan:3128"
 
@@ -20,7 +20,7 @@ PROXY = "http://proxy.lan:3128"
     ],
 )
 def test_loopback_is_never_proxied(url: str) -> None:
-    assert not proxy_for(read_proxies({"HTTP_PROXY": PROXY, "HTTPS_PROXY": PROXY}), url)
+    assert not select_proxy(read_proxies({"HTTP_PROXY": PROXY, "HTTPS_PROXY": PROXY}), url)
 
 
 @pytest.mark.parametrize(
@@ -46,26 +46,26 @@ def test_no_proxy_matches_hosts_domains_and_ranges(
 ) -> None:
     proxies = read_proxies({"HTTP_PROXY": PROXY, "HTTPS_PROXY": PROXY, "NO_PROXY": exceptions})
 
-    assert ("", PROXY) == (proxy_for(proxies, direct), proxy_for(proxies, proxied))
+    assert ("", PROXY) == (select_proxy(proxies, direct), select_proxy(proxies, proxied))
 
 
 def test_no_proxy_wildcard_disables_all_proxies() -> None:
-    assert not proxy_for(read_proxies({"http_proxy": PROXY, "no_proxy": "a,*"}), "http://r.io")
+    assert not select_proxy(read_proxies({"http_proxy": PROXY, "no_proxy": "a,*"}), "http://r.io")
 
 
 def test_each_scheme_has_its_own_proxy() -> None:
     """Upper-case variables win over lower-case ones. The proxy's scheme is optional."""
     proxies = read_proxies({"HTTP_PROXY": "a:1", "http_proxy": "b:2", "https_proxy": "c:3"})
 
-    assert "http://a:1" == proxy_for(proxies, "http://r.io")
-    assert "http://c:3" == proxy_for(proxies, "https://r.io")
-    assert not proxy_for(read_proxies({"HTTP_PROXY": PROXY}), "https://r.io")
+    assert "http://a:1" == select_proxy(proxies, "http://r.io")
+    assert "http://c:3" == select_proxy(proxies, "https://r.io")
+    assert not select_proxy(read_proxies({"HTTP_PROXY": PROXY}), "https://r.io")
 
 
 def test_socks_proxy_is_rejected_without_leaking_its_password() -> None:
     proxies = read_proxies({"HTTPS_PROXY": "socks5://ann:secret@proxy.lan"})
 
     with pytest.raises(InvalidArgument, match=r"^socks5 proxies are not supported") as caught:
-        proxy_for(proxies, "https://r.io")
+        select_proxy(proxies, "https://r.io")
 
     assert "secret" not in f"{caught.value}{proxies}"

@@ -16,7 +16,7 @@ from engine.core.images.manifest import (
     Manifest,
     OciPlatform,
 )
-from engine.core.images.media_types import SCHEMA_1, is_layer
+from engine.core.images.media_types import SCHEMA_1_MEDIA_TYPES, is_layer
 from engine.core.images.pull_plan import (
     NoMatchingManifest,
     SchemaOneRefused,
@@ -92,7 +92,7 @@ def test_matching_generic_or_missing_content_type_is_accepted() -> None:
 
 def test_schema_1_is_rejected_with_advice() -> None:
     """It cannot be verified."""
-    for media_type in SCHEMA_1:
+    for media_type in SCHEMA_1_MEDIA_TYPES:
         with pytest.raises(SchemaOneRefused, match="push the image again"):
             check_media_type("x", media_type, manifest())
 

@@ -10,7 +10,7 @@ from engine.core.images.push_plan import (
     detect_compression,
     encode_manifest,
     find_repository_references,
-    mount_sources,
+    list_mount_sources,
 )
 
 A, B = f"sha256:{'a' * 64}", f"sha256:{'b' * 64}"
@@ -51,7 +51,7 @@ def test_mount_sources_are_digest_references_in_the_same_registry() -> None:
         f"h:5000/b@{A}", f"h:5000/a@{A}", f"other:5000/c@{A}", "h:5000/d:tag", f"h:5000/new@{A}"
     ]  # fmt: skip
 
-    assert ["a", "b"] == mount_sources(target, names)
+    assert ["a", "b"] == list_mount_sources(target, names)
 
 
 def test_names_of_matches_the_whole_repository_name() -> None:

@@ -7,10 +7,10 @@ import pytest
 from api.errors import InvalidArgument
 from engine.core.images.registry_search import (
     SearchResult,
+    build_search_query,
     check_filters,
     matches_filters,
-    read_results,
-    search_query,
+    parse_search_results,
     split_term,
 )
 
@@ -36,13 +36,13 @@ def test_empty_term_or_url_is_rejected(term: str) -> None:
 
 
 def test_limit_is_at_most_100() -> None:
-    assert "q=a+b&n=25" == search_query("a b", 0)
+    assert "q=a+b&n=25" == build_search_query("a b", 0)
     with pytest.raises(InvalidArgument, match=r"limit 101 is outside the range of \[1, 100\]"):
-        search_query("a", 101)
+        build_search_query("a", 101)
 
 
 def test_filters_select_by_stars_and_official_flag() -> None:
-    results = read_results(
+    results = parse_search_results(
         b'{"results":[{"name":"a","star_count":9,"is_official":true},{"name":"b","star_count":1}]}'
     )
 
@@ -65,7 +65,9 @@ def test_unknown_filters_and_invalid_values_are_rejected(filters: dict[str, list
 
 
 def test_response_parser_tolerates_null_and_rejects_malformed_json() -> None:
-    assert [] == read_results(b'{"results":null}')
+    assert [] == parse_search_results(b'{"results":null}')
     with pytest.raises(InvalidArgument, match="malformed"):
-        read_results(b"<html>")
-    assert SearchResult(name="x") == read_results(b'{"results":[{"name":"x","other":1}]}')[0]
+        parse_search_results(b"<html>")
+    assert (
+        SearchResult(name="x") == parse_search_results(b'{"results":[{"name":"x","other":1}]}')[0]
+    )

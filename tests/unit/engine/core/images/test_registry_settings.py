@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.images.registry_settings import read_insecure, read_mirrors, registry_warnings
+from engine.core.images.registry_settings import (
+    parse_insecure_registries,
+    parse_mirrors,
+    registry_warnings,
+)
 
 
 def test_valid_mirrors_are_kept_and_deduplicated() -> None:
     urls = ["https://a.lan", "http://b.lan:5000/", "https://c.lan/hub", "http://[::1]:5000"]
 
-    assert tuple(urls) == read_mirrors([*urls, "https://a.lan"])
+    assert tuple(urls) == parse_mirrors([*urls, "https://a.lan"])
 
 
 @pytest.mark.parametrize(
@@ -38,7 +42,7 @@ def test_invalid_mirror_is_ignored_with_a_warning(url: str, message: str) -> Non
 
     (warning,) = registry_warnings([], urls)
 
-    assert read_mirrors(urls) == ("https://good.lan",)
+    assert parse_mirrors(urls) == ("https://good.lan",)
     assert message in warning
     assert "secret" not in warning
 
@@ -48,7 +52,7 @@ def test_scheme_of_insecure_registry_is_stripped_with_a_warning() -> None:
                "fd00::/8", "10.0.0.1", "::1", "[::1]:5000"]  # fmt: skip
 
     assert ("r.lan:5000", "s.lan", "10.0.0.0/8", "10.1.2.3/8", "fd00::/8", "10.0.0.1", "[::1]",
-            "[::1]:5000") == read_insecure(entries)  # fmt: skip
+            "[::1]:5000") == parse_insecure_registries(entries)  # fmt: skip
     assert (
         "insecure-registries: 'http://r.lan:5000' should not have a scheme; using 'r.lan:5000'",
         "insecure-registries: 'HTTPS://s.lan/' should not have a scheme; using 's.lan'",
@@ -62,5 +66,5 @@ def test_scheme_of_insecure_registry_is_stripped_with_a_warning() -> None:
 def test_invalid_insecure_registry_is_ignored_with_a_warning(entry: str) -> None:
     (warning,) = registry_warnings([entry], [])
 
-    assert read_insecure([entry]) == ()
+    assert parse_insecure_registries([entry]) == ()
     assert warning.startswith(f"insecure-registries: {entry!r} is not a host")
