@@ -209,8 +209,8 @@ def _memory_mb(pid: int, kind: str) -> float:
 
 async def measure_memory(report: Report, proxy: HaProxy, api: RuntimeApi) -> None:
     """Measure worker, master and shell loop with 100 routes of two tasks."""
-    await proxy.apply({f"s{n}": _route(f"s{n}") for n in range(100)}, is_complete=True)
-    (worker,) = await api.workers()
+    await proxy.apply({f"s{n}": _route(f"s{n}") for n in range(100)}, replace_all=True)
+    (worker,) = await api.list_worker_pids()
     master = pidfd.parent(worker)
     total_mb = sum(_memory_mb(pid, "Pss") for pid in (worker, master, pidfd.parent(master)))
     report.add_info("100 routes: worker, resident", _memory_mb(worker, "Rss"), "MB")
@@ -222,7 +222,7 @@ async def measure_changes(report: Report, proxy: HaProxy) -> None:
     medians_ms = []
     for count in (10, 1000):
         start_s = time.perf_counter()
-        await proxy.apply({f"s{n}": _route(f"s{n}") for n in range(count)}, is_complete=True)
+        await proxy.apply({f"s{n}": _route(f"s{n}") for n in range(count)}, replace_all=True)
         report.add_info(f"{count:,} routes at once", 1000 * (time.perf_counter() - start_s), "ms")
         await asyncio.sleep(count / 200)  # the probes of the new tasks
         times_ms = []
@@ -249,7 +249,7 @@ async def _measure(report: Report, directory: Path, cases: list[str], rounds: in
                 await proxy.apply(
                     {"steady": _route("steady"), "rollout": _route("rollout", _SHARE)}
                 )
-                (worker,) = await api.workers()
+                (worker,) = await api.list_worker_pids()
                 config = _plain_config(directory)
                 plain = _start_haproxy(
                     stack, directory / "plain.cfg", config, _PLAIN_PORTS["steady"]
@@ -257,7 +257,7 @@ async def _measure(report: Report, directory: Path, cases: list[str], rounds: in
                 traefik = _start_traefik(stack, directory)
                 for case, port in _PLAIN_PORTS.items():
                     contenders = {
-                        "route port": Contender(worker, proxy.port_of(case), f"{case}.test"),
+                        "route port": Contender(worker, proxy.get_route_port(case), f"{case}.test"),
                         "host name": Contender(worker, 80, f"{case}.test"),
                         "HAProxy": Contender(plain, port, f"{case}.test"),
                         "Traefik": Contender(traefik, _TRAEFIK_PORT, f"{case}.test"),

@@ -18,7 +18,7 @@ from api.types.gateway import GatewayReport
 from api.types.overlay import NetworkUpdate, OverlayUpdate
 from engine.gateway import sandbox
 from engine.gateway.core.plan import (
-    Addresses,
+    AddressesByNetwork,
     GatewayEndpoint,
     RoutePlan,
     build_route_plans,
@@ -35,8 +35,8 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_RETRY = Backoff(first_s=2.0, longest_s=30.0)
-_FALLBACK = "this node balances by connection, and serves no host names"
+_RETRY_BACKOFF = Backoff(first_s=2.0, longest_s=30.0)
+_FALLBACK_NOTE = "this node balances by connection, and serves no host names"
 
 
 class Gateway:
@@ -51,7 +51,7 @@ class Gateway:
         self._holds = ConnectionHolds(env, clock)
         self._lock = asyncio.Lock()
         # None until the first update: an adopted gateway keeps serving unchanged.
-        self._addresses: Addresses | None = None
+        self._addresses: AddressesByNetwork | None = None
         self._endpoints: Mapping[str, GatewayEndpoint] = {}
         self._is_running = False
         # True if the proxy and nftables have all routes, so that updates can be incremental.
@@ -74,37 +74,42 @@ class Gateway:
     async def prepare(self, update: OverlayUpdate) -> None:
         """Apply the latency-sensitive part of an update, before the overlay networks apply it.
 
-        This holds connections to new services (see `holds.py`) and applies new canary weights.
+        This applies new canary weights, and delays connections to new services until the gateway
+        can serve them (see `holds.py`).
         """
         async with self._lock:
             for network in () if self._failure else update.networks:
                 await self._holds.hold_new_services(network)
             if self._is_synced and not update.is_complete:
                 parts = map(self._build_urgent_plans, update.networks)
-                await self._change({key: plan for part in parts for key, plan in part.items()})
+                await self._apply_changes(
+                    {key: plan for part in parts for key, plan in part.items()}
+                )
 
     async def apply(self, update: OverlayUpdate) -> None:
         """Apply an update after the overlay networks have applied it."""
         async with self._lock:
-            before = self._addresses
-            self._addresses = after = update_addresses(
-                before or {}, update, self._env.state.node_id
+            previous = self._addresses
+            self._addresses = addresses = update_addresses(
+                previous or {}, update, self._env.state.node_id
             )
             has_new_state = any(
-                network.network and network.network_id in after for network in update.networks
+                network.network and network.network_id in addresses for network in update.networks
             )
-            if after != before or has_new_state:
+            if addresses != previous or has_new_state:
                 self._is_synced = False
             if self._is_synced:
                 parts = (
-                    self._build_plans(network.network_id, _service_ids(network))
+                    self._build_plans(network.network_id, _list_changed_service_ids(network))
                     for network in update.networks
                 )
-                await self._change({key: plan for part in parts for key, plan in part.items()})
-            # After a failure only `repair` tries again, since each attempt delays the updates.
-            if not self._is_synced and (not self._failure or after != before):
+                await self._apply_changes(
+                    {key: plan for part in parts for key, plan in part.items()}
+                )
+            # After a failure, leave retries to `repair`: each attempt would delay overlay updates.
+            if not self._is_synced and (not self._failure or addresses != previous):
                 await self._sync()
-            await self._holds.release(lambda id_: id_ in after or bool(self._failure))
+            await self._holds.release(lambda id_: id_ in addresses or bool(self._failure))
 
     async def repair(self) -> None:
         """Retry failed steps whose backoff has expired."""
@@ -121,14 +126,17 @@ class Gateway:
                 self._retries = 0
             elif self._clock.now_s() >= self._retry_at_s:
                 await self._sync()
-                self._retry_at_s = self._clock.now_s() + _RETRY.wait_s(self._retries, 0)
+                self._retry_at_s = self._clock.now_s() + _RETRY_BACKOFF.wait_s(self._retries, 0)
                 self._retries += 1
 
     async def steer(self, container_id: str) -> None:
-        """Redirect a sandbox's HTTP connections to the gateway. Errors: Internal."""
+        """Install the DNAT rules that redirect a container's HTTP connections to the gateway.
+
+        Errors:  Internal.
+        """
         record = self._env.store.sandbox(container_id)
         if record is not None and container_id not in OWN_SANDBOXES:
-            await self._holds.hold(record)
+            await self._holds.apply_to_sandbox(record)
             await self._steering.steer(record)
 
     def forget(self, container_id: str) -> None:
@@ -137,9 +145,11 @@ class Gateway:
         self._steering.forget(container_id)
 
     async def draining(self) -> frozenset[str]:
-        """Return the tasks that have left their routes, but still have requests in progress."""
+        """Return the tasks that were removed from their routes but have in-flight requests."""
         try:
-            self._draining = await self._proxy.draining() if self._is_running else frozenset()
+            self._draining = (
+                await self._proxy.list_draining_tasks() if self._is_running else frozenset()
+            )
         except SkepError as error:
             log.warning("gateway.draining_unknown", error=error.message)
             self._is_synced = False
@@ -179,7 +189,7 @@ class Gateway:
             await self._holds.release(lambda _: True)
             await self._remove()
 
-    async def _change(self, plans: Mapping[str, RoutePlan | None]) -> None:
+    async def _apply_changes(self, plans: Mapping[str, RoutePlan | None]) -> None:
         """Apply an incremental change. After a failure, the gateway is no longer in sync."""
         try:
             await self._routes.change(plans)
@@ -201,25 +211,25 @@ class Gateway:
         except SkepError as error:
             await self._fall_back(error)
 
-    async def _serve(self, addresses: Addresses) -> None:
+    async def _serve(self, addresses: AddressesByNetwork) -> None:
         env = self._env
-        for network_id in sandbox.outdated_networks(env, addresses):
-            await self._routes.change(dict.fromkeys(self._routes.on_network(network_id)))
+        for network_id in sandbox.find_outdated_networks(env, addresses):
+            await self._routes.change(dict.fromkeys(self._routes.list_keys_on_network(network_id)))
             await sandbox.leave_network(env, network_id)
         if not self._is_running:
             await self._start()
         self._network_problems = await sandbox.join_networks(env, addresses)
-        self._endpoints = sandbox.overlay_endpoints(env)
+        self._endpoints = sandbox.get_overlay_endpoints(env)
         plans: dict[str, RoutePlan | None] = {}
-        is_complete = True
+        has_full_state = True
         for network_id in self._endpoints:
             net_state = env.state.find(network_id)
             if net_state is not None and net_state.is_synced:
                 plans |= self._build_plans(network_id, net_state.services)
             else:
-                is_complete = False
+                has_full_state = False
         served = {key: plan for key, plan in plans.items() if plan is not None}
-        await self._routes.replace(served, is_complete=is_complete)
+        await self._routes.replace(served, replace_all=has_full_state)
         self._failure, self._is_synced = "", True
 
     async def _start(self) -> None:
@@ -249,7 +259,7 @@ class Gateway:
 
         The proxy is stopped, because it would keep sending its clients to outdated tasks.
         """
-        failure = f"{error.message} ({_FALLBACK})"
+        failure = f"{error.message} ({_FALLBACK_NOTE})"
         if failure != self._failure:
             log.warning("gateway.failed", error=error.message)
         self._failure = failure
@@ -271,7 +281,10 @@ class Gateway:
         return plans
 
     def _build_urgent_plans(self, update: NetworkUpdate) -> dict[str, RoutePlan | None]:
-        """Return the plans of the updated HTTP services whose targets are all known members."""
+        """Return the route plans that can be applied before the overlay networks are updated.
+
+        These are the plans of updated HTTP services whose tasks this node already knows.
+        """
         network_id = update.network_id
         endpoint, net_state = self._endpoints.get(network_id), self._env.state.find(network_id)
         plans: dict[str, RoutePlan | None] = {}
@@ -283,7 +296,7 @@ class Gateway:
         return plans
 
 
-def _service_ids(update: NetworkUpdate) -> list[str]:
+def _list_changed_service_ids(update: NetworkUpdate) -> list[str]:
     return [
         *update.removed_services,
         *(service.id for service in update.services),

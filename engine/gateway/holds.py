@@ -14,8 +14,8 @@ import structlog
 
 from api.types.overlay import NetworkUpdate
 from engine.core.networks.nft_batch import delete_table_script
-from engine.gateway.core.tables import HOLD, HOLD_S, Elements, held_elements
-from engine.gateway.steering import client_sandboxes
+from engine.gateway.core.tables import HOLD, HOLD_TIMEOUT_S, Elements, build_hold_elements
+from engine.gateway.steering import list_client_sandboxes
 from engine.networks.record import SandboxRecord
 from engine.overlay.env import OverlayEnv
 from engine.ports.overlay import NftTransaction
@@ -25,13 +25,13 @@ log = structlog.get_logger(__name__)
 
 
 class ConnectionHolds:
-    """Tracks the VIPs whose connections are held. Each hold expires after `HOLD_S`."""
+    """Tracks the VIPs whose connections are held. Each hold expires after `HOLD_TIMEOUT_S`."""
 
     def __init__(self, env: OverlayEnv, clock: Clock) -> None:
         self._env = env
         self._clock = clock
         # The deadline and the held addresses, by network.
-        self._waiting: dict[str, tuple[float, Elements]] = {}
+        self._holds_by_network: dict[str, tuple[float, Elements]] = {}
         self._containers: set[str] = set()
         self._lock = asyncio.Lock()
 
@@ -42,27 +42,27 @@ class ConnectionHolds:
         elements = {
             element: ""
             for service in update.services
-            # Services with ports are on the ingress network, whose addresses no client uses.
+            # Only ingress network entries have published ports, and no client uses their VIPs.
             if service.http is not None and not service.ports
             if net_state is None or service.id not in net_state.services
-            for element in held_elements(service.addresses, service.http.port)
+            for element in build_hold_elements(service.addresses, service.http.port)
         }
         if not elements:
             return
         async with self._lock:
-            self._waiting[network_id] = (
-                self._clock.now_s() + HOLD_S,
-                self._held_on(network_id) | elements,
+            self._holds_by_network[network_id] = (
+                self._clock.now_s() + HOLD_TIMEOUT_S,
+                self._get_active_holds(network_id) | elements,
             )
             restored = self._env.state.restored
-            records = client_sandboxes(self._env, {network_id})
+            records = list_client_sandboxes(self._env, {network_id})
             await self._write_tables(
                 record for record in records if record.container_id not in restored
             )
 
-    async def hold(self, record: SandboxRecord) -> None:
-        """Hold the connections of a container that has just joined its networks."""
-        if self._waiting:
+    async def apply_to_sandbox(self, record: SandboxRecord) -> None:
+        """Apply the active holds to a container that has just joined its networks."""
+        if self._holds_by_network:
             async with self._lock:
                 await self._write_tables([record])
 
@@ -72,9 +72,13 @@ class ConnectionHolds:
         A network is ready once the gateway either serves it or has failed.
         """
         async with self._lock:
-            finished = [id_ for id_ in self._waiting if is_ready(id_) or not self._held_on(id_)]
+            finished = [
+                id_
+                for id_ in self._holds_by_network
+                if is_ready(id_) or not self._get_active_holds(id_)
+            ]
             for network_id in finished:
-                del self._waiting[network_id]
+                del self._holds_by_network[network_id]
             if finished:
                 await self._write_tables(
                     filter(None, map(self._env.store.sandbox, self._containers))
@@ -84,8 +88,8 @@ class ConnectionHolds:
         """Drop the state of a container's sandbox."""
         self._containers.discard(container_id)
 
-    def _held_on(self, network_id: str) -> dict[tuple[str, str], str]:
-        deadline_s, elements = self._waiting.get(network_id, (0.0, {}))
+    def _get_active_holds(self, network_id: str) -> dict[tuple[str, str], str]:
+        deadline_s, elements = self._holds_by_network.get(network_id, (0.0, {}))
         return dict(elements) if self._clock.now_s() < deadline_s else {}
 
     async def _write_tables(self, records: Iterable[SandboxRecord]) -> None:
@@ -93,7 +97,9 @@ class ConnectionHolds:
         for record in list(records):
             container_id = record.container_id
             networks = (endpoint.network_id for endpoint in record.endpoints)
-            if elements := {element: "" for id_ in networks for element in self._held_on(id_)}:
+            if elements := {
+                element: "" for id_ in networks for element in self._get_active_holds(id_)
+            }:
                 self._containers.add(container_id)
                 script = HOLD.rebuild(elements)
             elif container_id in self._containers:

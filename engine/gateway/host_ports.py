@@ -9,7 +9,11 @@ from engine.overlay.ingress import release_port, reserve_port
 
 
 class HostNamePorts:
-    """Tracks the `reserved` ports, and `problems` for the ports that are already in use."""
+    """The host ports on which the gateway serves host names.
+
+    reserved: the ports that are currently reserved.
+    problems: one message for each port that could not be reserved.
+    """
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
@@ -28,9 +32,8 @@ class HostNamePorts:
             try:
                 reserve_port(self._env, ("tcp", port))
             except SkepError:
-                self.problems.append(
-                    f"host names are not served on port {port}: {self._owner(port)} uses it"
-                )
+                owner = self._describe_port_owner(port)
+                self.problems.append(f"host names are not served on port {port}: {owner} uses it")
             else:
                 self.reserved.append(port)
 
@@ -40,7 +43,7 @@ class HostNamePorts:
             release_port(self._env, ("tcp", port))
         self.reserved, self.problems = [], []
 
-    def _owner(self, port: int) -> str:
+    def _describe_port_owner(self, port: int) -> str:
         for record in self._env.store.all_sandboxes():
             if any(
                 (mapping.protocol, mapping.host_port) == ("tcp", port)

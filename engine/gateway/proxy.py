@@ -23,24 +23,27 @@ class Proxy(Protocol):
         """
 
     async def apply(
-        self, changes: Mapping[str, ProxyRoute | None], *, is_complete: bool = False
+        self, changes: Mapping[str, ProxyRoute | None], *, replace_all: bool = False
     ) -> None:
-        """Add or update routes by key; None removes a route. `is_complete` replaces all routes.
+        """Add or update routes by key; None removes a route.
 
-        New requests use the new routes once this returns. A route that cannot be served is listed
-        in the report's `problem` and does not affect other routes. Errors: Internal.
+        With `replace_all`, routes that are not in `changes` are removed as well. New requests use
+        the new routes once this returns. A route that cannot be served is listed in the report's
+        `problem` and does not affect other routes.
+
+        Errors:  Internal.
         """
 
-    def port_of(self, key: str) -> int:
-        """Return a route's port, which stays the same while the route exists; 0 if it has none."""
+    def get_route_port(self, key: str) -> int:
+        """Return a route's port, which is fixed for the route's lifetime; 0 if it has none."""
         ...
 
-    async def draining(self) -> frozenset[str]:
-        """Return the tasks that have left their routes, but still have requests in progress."""
+    async def list_draining_tasks(self) -> frozenset[str]:
+        """Return the tasks that were removed from their routes but have in-flight requests."""
         ...
 
     async def report(self) -> GatewayReport:
-        """Return the request counts of routes with a canary split, for all rollout periods."""
+        """Return any problems, and the cumulative request counts of routes with a canary split."""
         ...
 
     async def detach(self) -> None:

@@ -1,4 +1,7 @@
-"""Send routes to the proxy, and redirect connections to the routes that it serves."""
+"""Configure the HTTP gateway's proxy with routes, and keep the nftables redirects in step.
+
+A `RoutePlan` is a proxy route together with the VIPs and published ports that redirect to it.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +9,10 @@ from collections.abc import Mapping
 
 from engine.gateway.core.plan import RoutePlan
 from engine.gateway.core.route import ProxyRoute
-from engine.gateway.core.tables import RouteRules, build_route_rules, host_name_rules
+from engine.gateway.core.tables import RouteRules, build_host_name_rules, build_route_rules
 from engine.gateway.host_ports import HostNamePorts
 from engine.gateway.proxy import Proxy
-from engine.gateway.sandbox import gwbridge_addresses
+from engine.gateway.sandbox import get_gwbridge_addresses
 from engine.gateway.steering import Steering
 from engine.overlay.env import OverlayEnv
 
@@ -25,14 +28,14 @@ class ServedRoutes:
         self._steering = steering
         self._ports = HostNamePorts(env)
         self._plans: dict[str, RoutePlan] = {}
-        self._with_hosts: set[str] = set()
+        self._keys_with_hosts: set[str] = set()
 
     @property
     def problems(self) -> list[str]:
         """Messages that explain why host names cannot be served."""
         return self._ports.problems
 
-    def on_network(self, network_id: str) -> list[str]:
+    def list_keys_on_network(self, network_id: str) -> list[str]:
         """Return the keys of a network's routes."""
         return [key for key, plan in self._plans.items() if plan.network_id == network_id]
 
@@ -42,35 +45,35 @@ class ServedRoutes:
         if not changed:
             return
         routes = {
-            key: _route(plan)
+            key: _get_route(plan)
             for key, plan in changed.items()
-            if _route(plan) != _route(self._plans.get(key))
+            if _get_route(plan) != _get_route(self._plans.get(key))
         }
         self._record(changed)
         # Remove redirects first: the proxy may reassign a removed route's port to another route.
         await self._steering.change({key: None for key, plan in changed.items() if plan is None})
         if routes:
             await self._proxy.apply(routes)
-        rules = {key: self._rules(key) for key in changed}
-        await self._steering.change(rules | {_HOST_NAMES_KEY: self._host_name_rules()})
+        rules = {key: self._build_rules(key) for key in changed}
+        await self._steering.change(rules | {_HOST_NAMES_KEY: self._sync_host_name_ports()})
 
-    async def replace(self, plans: Mapping[str, RoutePlan], *, is_complete: bool) -> None:
+    async def replace(self, plans: Mapping[str, RoutePlan], *, replace_all: bool) -> None:
         """Replace all plans and tables. Errors: Internal.
 
-        Without `is_complete`, the proxy keeps the routes that it has from an earlier daemon.
+        Unless `replace_all` is set, the proxy keeps the routes that it has from an earlier daemon.
         """
         removed: dict[str, None] = dict.fromkeys(self._plans.keys() - plans.keys())
         self._record({**removed, **plans})
         await self._steering.change(removed)
         routes = {key: plan.route for key, plan in plans.items()}
-        await self._proxy.apply({**removed, **routes}, is_complete=is_complete)
-        rules = {key: self._rules(key) for key in plans}
-        rules[_HOST_NAMES_KEY] = self._host_name_rules()
+        await self._proxy.apply({**removed, **routes}, replace_all=replace_all)
+        rules = {key: self._build_rules(key) for key in plans}
+        rules[_HOST_NAMES_KEY] = self._sync_host_name_ports()
         await self._steering.rebuild({key: value for key, value in rules.items() if value})
 
     async def retry_ports(self) -> None:
         """Retry reserving ports 80 and 443, and redirect them on success. Errors: Internal."""
-        await self._steering.change({_HOST_NAMES_KEY: self._host_name_rules()})
+        await self._steering.change({_HOST_NAMES_KEY: self._sync_host_name_ports()})
 
     async def clear(self) -> None:
         """Stop redirecting connections to the proxy. Errors: Internal."""
@@ -80,26 +83,26 @@ class ServedRoutes:
 
     def _record(self, changes: Mapping[str, RoutePlan | None]) -> None:
         for key, plan in changes.items():
-            self._with_hosts.discard(key)
+            self._keys_with_hosts.discard(key)
             if plan is None:
                 self._plans.pop(key, None)
                 continue
             self._plans[key] = plan
             if plan.route.http.hosts:
-                self._with_hosts.add(key)
+                self._keys_with_hosts.add(key)
 
-    def _rules(self, key: str) -> RouteRules | None:
-        port = self._proxy.port_of(key) if key in self._plans else 0
+    def _build_rules(self, key: str) -> RouteRules | None:
+        port = self._proxy.get_route_port(key) if key in self._plans else 0
         return build_route_rules(self._plans[key], port) if port else None
 
-    def _host_name_rules(self) -> RouteRules | None:
+    def _sync_host_name_ports(self) -> RouteRules | None:
         """Reserve or release ports 80 and 443, and return the rules for the reserved ports."""
-        if not self._with_hosts:
+        if not self._keys_with_hosts:
             self._ports.release()
             return None
         self._ports.reserve()
-        return host_name_rules(gwbridge_addresses(self._env), self._ports.reserved)
+        return build_host_name_rules(get_gwbridge_addresses(self._env), self._ports.reserved)
 
 
-def _route(plan: RoutePlan | None) -> ProxyRoute | None:
+def _get_route(plan: RoutePlan | None) -> ProxyRoute | None:
     return None if plan is None else plan.route

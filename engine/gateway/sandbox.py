@@ -1,4 +1,8 @@
-"""The gateway's network sandbox, attached to `docker_gwbridge` and to its routes' overlays."""
+"""Manage the network sandbox (namespace) in which the HTTP gateway's proxy runs.
+
+The sandbox is attached to `docker_gwbridge`, through an endpoint marked `is_hidden`, and to the
+overlay network of each service that the gateway routes to.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,7 @@ from msgspec import UNSET
 from api.addresses import version_of
 from api.errors import SkepError
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from engine.gateway.core.plan import Addresses, GatewayEndpoint
+from engine.gateway.core.plan import AddressesByNetwork, GatewayEndpoint
 from engine.gateway.core.tables import ISOLATION, PORTS
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.connect import connect
@@ -50,29 +54,29 @@ async def ensure_sandbox(env: OverlayEnv) -> None:
         assert record is not None
         tables.append(PORTS.rebuild({}))
     await env.nft.run(GATEWAY_SANDBOX, sandbox_path(env), "\n".join(tables))
-    # An external client may have an address in the subnet of an overlay network.
+    # Route replies by source address: an external client's IP may lie in an overlay's subnet.
     routes = {version_of(route.gateway): route for route in default_routes(env.networks, record)}
-    by_source = {address: routes[version_of(address)] for address in gwbridge_addresses(env)}
+    by_source = {address: routes[version_of(address)] for address in get_gwbridge_addresses(env)}
     await env.links.route_by_source(GATEWAY_SANDBOX, by_source)
 
 
 async def remove_sandbox(env: OverlayEnv) -> None:
     """Remove the sandbox, if any, and the host's conntrack entries for it. Errors: Internal."""
-    if addresses := gwbridge_addresses(env):
+    if addresses := get_gwbridge_addresses(env):
         for error in (await env.flows.delete([HOST], addresses, FlowKind.STREAMS)).values():
             log.warning("network.flows_remain", place=HOST, error=error.message)
     await close_sandbox(env.networks, GATEWAY_SANDBOX)
 
 
-def gwbridge_addresses(env: OverlayEnv) -> tuple[str, ...]:
+def get_gwbridge_addresses(env: OverlayEnv) -> tuple[str, ...]:
     """Return the addresses at which the host reaches the gateway."""
-    endpoints = (endpoint for endpoint in _endpoints(env) if endpoint.is_hidden)
+    endpoints = (endpoint for endpoint in _list_endpoints(env) if endpoint.is_hidden)
     return tuple(address for endpoint in endpoints for address in endpoint.addresses)
 
 
-def overlay_endpoints(env: OverlayEnv) -> dict[str, GatewayEndpoint]:
+def get_overlay_endpoints(env: OverlayEnv) -> dict[str, GatewayEndpoint]:
     """Return the sandbox's endpoints on overlay networks, by network id."""
-    gwbridge_ips = gwbridge_addresses(env)
+    gwbridge_ips = get_gwbridge_addresses(env)
     return {
         endpoint.network_id: GatewayEndpoint(
             network_id=endpoint.network_id,
@@ -81,16 +85,16 @@ def overlay_endpoints(env: OverlayEnv) -> dict[str, GatewayEndpoint]:
             addresses=tuple(endpoint.addresses),
             gwbridge_ips=gwbridge_ips,
         )
-        for endpoint in _endpoints(env)
+        for endpoint in _list_endpoints(env)
         if not endpoint.is_hidden
     }
 
 
-def outdated_networks(env: OverlayEnv, desired: Addresses) -> list[str]:
+def find_outdated_networks(env: OverlayEnv, desired: AddressesByNetwork) -> list[str]:
     """Return the networks on which the sandbox's addresses are no longer assigned to it."""
     return [
         endpoint.network_id
-        for endpoint in _endpoints(env)
+        for endpoint in _list_endpoints(env)
         if not endpoint.is_hidden
         and not set(endpoint.addresses) <= set(desired.get(endpoint.network_id, ()))
     ]
@@ -101,10 +105,10 @@ async def leave_network(env: OverlayEnv, network_id: str) -> None:
     await disconnect(env.networks, GATEWAY_SANDBOX, network_id)
 
 
-async def join_networks(env: OverlayEnv, desired: Addresses) -> list[str]:
+async def join_networks(env: OverlayEnv, desired: AddressesByNetwork) -> list[str]:
     """Connect the sandbox to missing networks; return an error message for each failure."""
     problems = []
-    for network_id in sorted(desired.keys() - overlay_endpoints(env).keys()):
+    for network_id in sorted(desired.keys() - get_overlay_endpoints(env).keys()):
         by_family = {version_of(address): address for address in desired[network_id]}
         addresses = EndpointIPAMConfig(
             IPv4Address=by_family.get(4, UNSET), IPv6Address=by_family.get(6, UNSET)
@@ -120,6 +124,6 @@ async def join_networks(env: OverlayEnv, desired: Addresses) -> list[str]:
     return problems
 
 
-def _endpoints(env: OverlayEnv) -> list[EndpointRecord]:
+def _list_endpoints(env: OverlayEnv) -> list[EndpointRecord]:
     record = env.store.sandbox(GATEWAY_SANDBOX)
     return [] if record is None else record.endpoints

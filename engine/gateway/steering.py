@@ -13,7 +13,14 @@ import structlog
 from api.errors import SkepError
 from engine.core.networks.nft_batch import delete_table_script
 from engine.core.overlay.difference_lines import difference_lines
-from engine.gateway.core.tables import CLIENT, PORTS, Elements, GatewayTable, RouteRules, host_table
+from engine.gateway.core.tables import (
+    CLIENT,
+    PORTS,
+    Elements,
+    GatewayTable,
+    RouteRules,
+    build_host_table,
+)
 from engine.gateway.sandbox import has_sandbox, sandbox_path
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST, OWN_SANDBOXES
@@ -30,7 +37,7 @@ class Steering:
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
-        self._host = host_table(env.settings.current.firewall_table)
+        self._host = build_host_table(env.settings.current.firewall_table)
         self._rules: dict[str, RouteRules] = {}
         # The containers whose tables are in sync with `_rules`.
         self._clients: set[str] = set()
@@ -44,7 +51,7 @@ class Steering:
                 await self._rebuild_gateway()
                 await self._rebuild_host()
             finally:
-                await self._rebuild_clients(client_sandboxes(self._env))
+                await self._rebuild_clients(list_client_sandboxes(self._env))
 
     async def change(self, changes: Mapping[str, RouteRules | None]) -> None:
         """Add or update rules by route key; None removes a route's rules. Errors: Internal."""
@@ -75,17 +82,17 @@ class Steering:
         """Return one message for each difference in the kernel's tables. Errors: Internal."""
         env = self._env
         async with self._lock:
-            rules = self._rules.values()
+            all_rules = self._rules.values()
             tables = [
                 ("on the host", HOST, self._host, self._host_elements()),
                 (
                     "in its sandbox",
                     sandbox_path(env),
                     PORTS,
-                    _merge(route_rules.gateway for route_rules in rules),
+                    _merge(route_rules.gateway for route_rules in all_rules),
                 ),
             ]
-            for record in client_sandboxes(env):
+            for record in list_client_sandboxes(env):
                 path = env.links.namespace_path(record.container_id)
                 location = f"in container {record.container_name}"
                 tables.append((location, path, CLIENT, self._client_elements(record)))
@@ -130,18 +137,18 @@ class Steering:
         if not networks:
             return
         transactions = [
-            self._transaction(record, script)
-            for record in client_sandboxes(self._env, networks)
+            self._wrap_script(record, script)
+            for record in list_client_sandboxes(self._env, networks)
             if record.container_id in self._clients
             and (
                 script := CLIENT.change(
-                    _elements_for_client(record, before), _elements_for_client(record, after)
+                    _select_client_elements(record, before), _select_client_elements(record, after)
                 )
             )
         ]
         failed = await self._env.nft.run_all(transactions)
         self._clients -= failed.keys()
-        records = client_sandboxes(self._env, networks)
+        records = list_client_sandboxes(self._env, networks)
         await self._rebuild_clients(
             record for record in records if record.container_id not in self._clients
         )
@@ -180,16 +187,16 @@ class Steering:
     def _build_client_transaction(self, record: SandboxRecord) -> NftTransaction:
         if elements := self._client_elements(record):
             self._clients.add(record.container_id)
-            return self._transaction(record, CLIENT.rebuild(elements))
+            return self._wrap_script(record, CLIENT.rebuild(elements))
         self._clients.discard(record.container_id)
-        return self._transaction(record, delete_table_script(CLIENT.name))
+        return self._wrap_script(record, delete_table_script(CLIENT.name))
 
-    def _transaction(self, record: SandboxRecord, script: str) -> NftTransaction:
+    def _wrap_script(self, record: SandboxRecord, script: str) -> NftTransaction:
         path = self._env.links.namespace_path(record.container_id)
         return NftTransaction(record.container_id, path, script)
 
     def _client_elements(self, record: SandboxRecord) -> Elements:
-        return _elements_for_client(record, self._rules.values())
+        return _select_client_elements(record, self._rules.values())
 
     def _host_elements(self) -> Elements:
         if not self._env.settings.current.iptables:
@@ -197,7 +204,7 @@ class Steering:
         return _merge(rules.host for rules in self._rules.values())
 
 
-def client_sandboxes(
+def list_client_sandboxes(
     env: OverlayEnv, networks: Collection[str] | None = None
 ) -> list[SandboxRecord]:
     """Return the open container sandboxes on these overlay networks, or on all if None."""
@@ -214,7 +221,7 @@ def client_sandboxes(
     ]
 
 
-def _elements_for_client(record: SandboxRecord, all_rules: Iterable[RouteRules]) -> Elements:
+def _select_client_elements(record: SandboxRecord, all_rules: Iterable[RouteRules]) -> Elements:
     networks = {endpoint.network_id for endpoint in record.endpoints}
     return _merge(rules.client for rules in all_rules if rules.network_id in networks)
 

@@ -37,13 +37,13 @@ class FakeProxy:
         self.is_running = True
 
     async def apply(
-        self, changes: Mapping[str, ProxyRoute | None], *, is_complete: bool = False
+        self, changes: Mapping[str, ProxyRoute | None], *, replace_all: bool = False
     ) -> None:
         if self.error is not None:
             raise self.error
         assert self.is_running
         self.changes.append(changes)
-        routes = changes if is_complete else {**self.routes, **changes}
+        routes = changes if replace_all else {**self.routes, **changes}
         self.routes = {
             key: route
             for key, route in routes.items()
@@ -51,10 +51,10 @@ class FakeProxy:
         }
         self._ports = {key: self._ports.get(key) or next(self._free_ports) for key in self.routes}
 
-    def port_of(self, key: str) -> int:
+    def get_route_port(self, key: str) -> int:
         return self._ports.get(key, 0)
 
-    async def draining(self) -> frozenset[str]:
+    async def list_draining_tasks(self) -> frozenset[str]:
         if self.error is not None:
             raise self.error
         return self.draining_tasks

@@ -12,12 +12,16 @@ from api.types.gateway import HttpRoute, gateway_id
 from api.types.overlay import Member, OverlayService, OverlayUpdate
 from engine.gateway.core.route import ProxyRoute
 
-Addresses = Mapping[str, tuple[str, ...]]
+AddressesByNetwork = Mapping[str, tuple[str, ...]]
 """The gateway's addresses by network id."""
 
 
 class GatewayEndpoint(Struct, frozen=True, kw_only=True):
-    """The gateway's `addresses` on one overlay network, and its IPs on `docker_gwbridge`."""
+    """The gateway's attachment to one overlay network.
+
+    addresses: its IP addresses on that network.
+    gwbridge_ips: its IP addresses on `docker_gwbridge`, through which the host reaches it.
+    """
 
     network_id: str
     node_id: str
@@ -35,17 +39,19 @@ class RoutePlan(Struct, frozen=True, kw_only=True):
     published_ports: tuple[int, ...] = ()
 
 
-def update_addresses(before: Addresses, update: OverlayUpdate, node_id: str) -> Addresses:
+def update_addresses(
+    previous: AddressesByNetwork, update: OverlayUpdate, node_id: str
+) -> AddressesByNetwork:
     """Return the addresses that the managers assign to a node's gateway after an update."""
-    own_id = gateway_id(node_id)
-    after = {} if update.is_complete else dict(before)
+    member_id = gateway_id(node_id)
+    addresses = {} if update.is_complete else dict(previous)
     for network in update.networks:
-        if network.is_gone or network.network is not None or own_id in network.removed_members:
-            after.pop(network.network_id, None)
+        if network.is_gone or network.network is not None or member_id in network.removed_members:
+            addresses.pop(network.network_id, None)
         for member in network.members:
-            if member.id == own_id:
-                after[network.network_id] = member.addresses
-    return after
+            if member.id == member_id:
+                addresses[network.network_id] = member.addresses
+    return addresses
 
 
 def build_route_plans(
@@ -63,7 +69,7 @@ def build_route_plans(
     local_key = f"{key}/local"
     if service is None or service.http is None:
         return {key: None, local_key: None}
-    tasks = _task_addresses(endpoint, service.targets, members)
+    tasks = _select_task_addresses(endpoint, service.targets, members)
     route = ProxyRoute(service_id=service_id, http=service.http, tasks=tasks)
     plan = RoutePlan(network_id=endpoint.network_id, route=route)
     if not endpoint.is_ingress:
@@ -90,7 +96,7 @@ def build_route_plans(
     }
 
 
-def _task_addresses(
+def _select_task_addresses(
     endpoint: GatewayEndpoint, targets: Collection[str], members: Mapping[str, Member]
 ) -> dict[str, str]:
     """Return each target's address in an IP family that the gateway has, preferring IPv4."""

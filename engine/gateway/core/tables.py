@@ -1,6 +1,7 @@
 """The nftables tables that redirect connections to the gateway, and isolate its networks.
 
-For each family (here 4):
+Each map and set exists for IPv4 and for IPv6. In nftables syntax, `.` concatenates the parts of a
+key. These are the IPv4 elements:
 
     in a client     routes4   VIP . port -> the gateway's address . the route's port
                     held4     VIP . port whose SYNs are dropped (held) until the gateway is ready
@@ -25,7 +26,7 @@ from engine.gateway.core.plan import RoutePlan
 Elements = Mapping[tuple[str, str], str]
 """The values of elements by (map, key); "" for the elements of a set."""
 
-HOLD_S: Final = 10
+HOLD_TIMEOUT_S: Final = 10
 # `docker_gwbridge` is the first network that the sandbox joins, so its interface is always eth0.
 _GWBRIDGE_LINK: Final = "eth0"
 
@@ -69,8 +70,8 @@ chain output {
 HOLD: Final = GatewayTable(
     "skep-gateway-hold",
     f"""
-set held4 {{ type ipv4_addr . inet_service; timeout {HOLD_S}s; }}
-set held6 {{ type ipv6_addr . inet_service; timeout {HOLD_S}s; }}
+set held4 {{ type ipv4_addr . inet_service; timeout {HOLD_TIMEOUT_S}s; }}
+set held6 {{ type ipv6_addr . inet_service; timeout {HOLD_TIMEOUT_S}s; }}
 chain output {{
     type nat hook output priority -115; policy accept;
     ip daddr . tcp dport @held4 drop
@@ -133,7 +134,7 @@ chain prerouting {{
 )
 
 
-def host_table(firewall_table: str) -> GatewayTable:
+def build_host_table(firewall_table: str) -> GatewayTable:
     """Return the host's table, named after the firewall table since daemons may share a host."""
     return GatewayTable(f"{firewall_table}-gateway", _HOST)
 
@@ -166,7 +167,7 @@ def build_route_rules(plan: RoutePlan, port: int) -> RouteRules:
     )
 
 
-def host_name_rules(gwbridge_ips: Iterable[str], ports: Iterable[int]) -> RouteRules:
+def build_host_name_rules(gwbridge_ips: Iterable[str], ports: Iterable[int]) -> RouteRules:
     """Return the elements that redirect ports of the host to the same ports of the gateway."""
     targets = [(version_of(ip), port, f"{ip} . {port}") for port in ports for ip in gwbridge_ips]
     return RouteRules(
@@ -175,6 +176,6 @@ def host_name_rules(gwbridge_ips: Iterable[str], ports: Iterable[int]) -> RouteR
     )
 
 
-def held_elements(addresses: Iterable[str], port: int) -> Elements:
-    """Return the set elements that hold connections to `port` on these VIPs."""
+def build_hold_elements(addresses: Iterable[str], port: int) -> Elements:
+    """Return the set elements that delay connections to `port` on these VIPs by dropping SYNs."""
     return {(f"held{version_of(address)}", f"{address} . {port}"): "" for address in addresses}

@@ -8,12 +8,12 @@ from pathlib import Path
 from api.types.gateway import HostCertificate
 from engine.gateway.core.haproxy.certificates import (
     CERTIFICATE_LIST,
+    build_load_commands,
+    build_unload_commands,
     certificate_path,
     compute_certificate_id,
-    load_commands,
     normalize,
-    parse_ids,
-    unload_commands,
+    parse_certificate_ids,
 )
 from engine.gateway.core.haproxy.slots import Slot
 from engine.gateway.haproxy import files
@@ -49,19 +49,34 @@ class ProxyCertificates:
     async def prune(self, ids: Set[str]) -> None:
         """Remove all certificates whose id is not in `ids`."""
         if len(self._loaded) != len(ids) and (unused := self._loaded - ids):
-            await self._api.run([line for name in unused for line in unload_commands(name)])
+            await self._api.run(
+                [
+                    line
+                    for certificate_id in unused
+                    for line in build_unload_commands(certificate_id)
+                ]
+            )
             await finish_in_thread(files.remove_certificates, self._directory, unused)
             self._loaded -= unused
 
     async def synchronize(self, slots: Iterable[Slot]) -> None:
-        """Read a worker's certificates, discard half-loaded ones, and load missing ones."""
+        """Reconcile a worker's certificates with the routes in `slots`.
+
+        Partially loaded certificates are discarded, and missing ones are loaded.
+        """
         loaded_response, list_response = await self._api.run(
             ["show ssl cert", f"show ssl crt-list {CERTIFICATE_LIST}"]
         )
         stored = await finish_in_thread(files.list_certificate_ids, self._directory)
-        self._loaded = parse_ids(list_response) & stored
-        broken = parse_ids(loaded_response) - self._loaded
-        await self._api.run([line for name in broken for line in unload_commands(name)])
+        self._loaded = parse_certificate_ids(list_response) & stored
+        incomplete = parse_certificate_ids(loaded_response) - self._loaded
+        await self._api.run(
+            [
+                line
+                for certificate_id in incomplete
+                for line in build_unload_commands(certificate_id)
+            ]
+        )
         for slot in slots:
             if slot.route is not None:
                 await self.load(slot.route.http.certificates)
@@ -69,12 +84,12 @@ class ProxyCertificates:
 
     async def _load(self, host_certificate: HostCertificate) -> None:
         certificate = normalize(host_certificate)
-        _, *responses = await self._api.run(load_commands(certificate))
+        _, *responses = await self._api.run(build_load_commands(certificate))
         for response, marker in zip(
             responses, ("Transaction", "Success!", "Success!"), strict=True
         ):
             if marker not in response:
-                await self._api.run(unload_commands(certificate.id))
+                await self._api.run(build_unload_commands(certificate.id))
                 reason = response.replace(certificate_path(certificate.id), "PEM").strip()
                 raise ValueError(" ".join(reason.split())[:200])
         contents = {certificate_path(certificate.id): certificate.pem}

@@ -26,19 +26,20 @@ _MAX_PARALLEL: Final = 16
 _BACKOFF: Final = Backoff(0.1, 10)
 _TIMEOUT_S: Final = 2
 # `OPTIONS *` addresses the server as a whole, so it has no side effects on any resource.
-_HTTP1: Final = (
+_HTTP1_REQUEST: Final = (
     b"OPTIONS * HTTP/1.1\r\nHost: localhost\r\nUser-Agent: skep-gateway\r\n"
     b"Connection: close\r\n\r\n"
 )
-_HTTP2: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
+# The client connection preface, followed by an empty SETTINGS frame.
+_HTTP2_PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
 _SETTINGS_FRAME: Final = b"\4"
 
 
 class Prober:
     """Probes each task once in the background, for routes with the protocol `auto`.
 
-    `on_result` is called with the number of the route's slot (see `core/haproxy/slots.py`), the
-    task id, and whether the task speaks HTTP/1.1.
+    `on_result` is called with the number of the route's slot (its port and backends in HAProxy),
+    the task id, and whether the task speaks HTTP/1.1.
     """
 
     def __init__(
@@ -52,17 +53,17 @@ class Prober:
 
     def probe(self, namespace: Path, slot: Slot) -> None:
         """Start probes for a slot's unprobed tasks, and cancel the probes of removed tasks."""
-        old, new = self._probes.pop(slot.number, {}), {}
+        previous_probes, current_probes = self._probes.pop(slot.number, {}), {}
         if (route := slot.route) is not None and route.http.protocol is TaskProtocol.AUTO:
-            for task in route.tasks.keys() - slot.speaks_http1.keys():
-                target = (task, route.tasks[task], route.http.port)
-                if (probe := old.pop(target, None)) is None:
+            for task_id in route.tasks.keys() - slot.speaks_http1.keys():
+                target = (task_id, route.tasks[task_id], route.http.port)
+                if (probe := previous_probes.pop(target, None)) is None:
                     probe = asyncio.create_task(self._run(namespace, slot.number, *target))
                     self._running.add(probe)
                     probe.add_done_callback(self._running.discard)
-                new[target] = probe
-            self._probes[slot.number] = new
-        for probe in old.values():
+                current_probes[target] = probe
+            self._probes[slot.number] = current_probes
+        for probe in previous_probes.values():
             probe.cancel()
 
     async def stop(self) -> None:
@@ -70,15 +71,17 @@ class Prober:
         self._probes.clear()
         await cancel(*self._running)
 
-    async def _run(self, namespace: Path, number: int, task: str, address: str, port: int) -> None:
+    async def _run(
+        self, namespace: Path, slot_number: int, task_id: str, address: str, port: int
+    ) -> None:
         failures = 0
         while True:
             try:
                 async with self._limit:
                     result = await _speaks_http1(namespace, address, port)
-                await self._on_result(number, task, result)
+                await self._on_result(slot_number, task_id, result)
             except (OSError, SkepError) as error:
-                log.debug("gateway.probe_failed", task_id=task, reason=str(error))
+                log.debug("gateway.probe_failed", task_id=task_id, reason=str(error))
                 failures += 1
                 await self._clock.sleep(_BACKOFF.wait_s(failures, 0))
             else:
@@ -88,9 +91,10 @@ class Prober:
 async def _speaks_http1(namespace: Path, address: str, port: int) -> bool:
     """Return False if a task speaks only HTTP/2. Errors: OSError if it is unreachable."""
     with contextlib.suppress(TimeoutError):
-        if (await _send_request(namespace, address, port, _HTTP1)).startswith(b"HTTP/"):
+        if (await _send_request(namespace, address, port, _HTTP1_REQUEST)).startswith(b"HTTP/"):
             return True
-    return (await _send_request(namespace, address, port, _HTTP2))[3:4] != _SETTINGS_FRAME
+    # An HTTP/2 server responds with a SETTINGS frame. The fourth byte of a frame is its type.
+    return (await _send_request(namespace, address, port, _HTTP2_PREFACE))[3:4] != _SETTINGS_FRAME
 
 
 async def _send_request(namespace: Path, address: str, port: int, request: bytes) -> bytes:

@@ -27,7 +27,7 @@ from engine.gateway.core.haproxy.config import PGID_FILE, SCRIPT, HostCapabiliti
 
 log = structlog.get_logger(__name__)
 
-_OLDEST_VERSION: Final = (2, 6)
+_MIN_VERSION: Final = (2, 6)
 _MAX_THREADS: Final = 8
 _TIMEOUT_S: Final = 30
 _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -36,16 +36,18 @@ _NAMESPACE_FILE: Final = "namespace"
 
 def find_binary() -> str:
     """Return the path of HAProxy. Errors: Unsupported if it is missing or too old."""
-    needed = "the HTTP gateway needs HAProxy {}.{} or newer".format(*_OLDEST_VERSION)
+    requirement = "the HTTP gateway needs HAProxy {}.{} or newer".format(*_MIN_VERSION)
     binary = shutil.which("haproxy") or shutil.which("haproxy", path=_SYSTEM_PATH)
     if binary is None:
-        raise Unsupported(f"{needed}: install the package haproxy")
-    response = subprocess.run(
+        raise Unsupported(f"{requirement}: install the package haproxy")
+    result = subprocess.run(
         [binary, "-v"], capture_output=True, text=True, check=False, timeout=_TIMEOUT_S
     )
-    version = re.search(r"version (\d+)\.(\d+)", response.stdout)
-    if version is None or (int(version[1]), int(version[2])) < _OLDEST_VERSION:
-        raise Unsupported(f"{needed}, but {binary} has {version[0] if version else 'no version'}")
+    version = re.search(r"version (\d+)\.(\d+)", result.stdout)
+    if version is None or (int(version[1]), int(version[2])) < _MIN_VERSION:
+        raise Unsupported(
+            f"{requirement}, but {binary} has {version[0] if version else 'no version'}"
+        )
     return os.path.abspath(binary)
 
 
@@ -95,7 +97,7 @@ def ensure_running(directory: Path, binary: str, namespace: Path, cgroup: str) -
                 log.warning("gateway.not_moved", cgroup=cgroup, reason=str(error))
 
 
-def assemble(directory: Path) -> None:
+def assemble_config(directory: Path) -> None:
     """Regenerate the configuration and map files from the slot files, before a reload."""
     environment = {"PATH": _SYSTEM_PATH}
     subprocess.run(

@@ -23,7 +23,7 @@ from api.types.gateway import GatewayReport
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime import pidfd
 from engine.gateway.core.haproxy.config import render_static_files
-from engine.gateway.core.haproxy.counts import SHOW_TABLES, clear_commands, parse_counts
+from engine.gateway.core.haproxy.counts import SHOW_TABLES, build_clear_commands, parse_counts
 from engine.gateway.core.haproxy.slots import MAX_POOL_SIZE, Slot, SlotPool
 from engine.gateway.core.haproxy.state import ChangeScope, DesiredState
 from engine.gateway.core.haproxy.validation import check_route
@@ -45,7 +45,7 @@ _MAX_PROBLEMS: Final = 10
 
 
 class HaProxy:
-    """Implements `Proxy`. The processes move to `cgroup`, if one is given."""
+    """Implements `Proxy`. If `cgroup` is given, HAProxy's processes run in that cgroup."""
 
     def __init__(self, directory: Path, clock: Clock, cgroup: str = "") -> None:
         self._directory = directory
@@ -67,7 +67,7 @@ class HaProxy:
         self._dirty_slots: set[int] = set()
         self._worker: HaProxyWorker | None = None
         """None while the worker's state is unknown."""
-        self._loaded_slots = 0
+        self._loaded_slot_count = 0
         self._pending_probe_results: dict[int, dict[str, bool]] = {}
         self._problems: dict[str, str] = {}
         self._failure = ""
@@ -76,7 +76,7 @@ class HaProxy:
         """Adopt the running proxy with its routes, or start one; restart it whenever it dies."""
         await self.detach()
         async with self._lock:
-            with _as_internal("start"):
+            with _translate_errors("start"):
                 self._binary = await asyncio.to_thread(process.find_binary)
                 self._namespace = Path(namespace_path)
                 await finish_in_thread(files.prepare, self._directory)
@@ -98,36 +98,39 @@ class HaProxy:
             self._watcher = asyncio.create_task(self._watch())
 
     async def apply(
-        self, changes: Mapping[str, ProxyRoute | None], *, is_complete: bool = False
+        self, changes: Mapping[str, ProxyRoute | None], *, replace_all: bool = False
     ) -> None:
-        """Add or update routes by key; None removes a route. `is_complete` replaces all routes."""
+        """Add or update routes by key; None removes a route.
+
+        With `replace_all`, routes that are not in `changes` are removed as well.
+        """
         async with self._lock:
             if self._watcher is None:
                 raise Internal("cannot configure the HTTP gateway: it is not started")
-            if is_complete:
+            if replace_all:
                 changes = {**dict.fromkeys(self._pool.keys() | self._problems.keys()), **changes}
-            with _as_internal("configure"):
+            with _translate_errors("configure"):
                 await run_to_completion(self._apply(changes))
 
-    def port_of(self, key: str) -> int:
+    def get_route_port(self, key: str) -> int:
         """Return a route's port; 0 if it has none."""
         slot = self._pool.find(key)
         return slot.port if slot else 0
 
-    async def draining(self) -> frozenset[str]:
-        """Return the tasks that have left their routes, but still have requests in progress."""
+    async def list_draining_tasks(self) -> frozenset[str]:
+        """Return the tasks that were removed from their routes but have in-flight requests."""
         async with self._lock:
             if self._watcher is None:
                 return frozenset()
-            with _as_internal("reach"):
+            with _translate_errors("reach"):
                 worker = self._worker or await self._synchronize()
                 try:
-                    return await worker.draining(self._desired)
+                    return await worker.list_draining_tasks(self._desired)
                 except (ConnectionError, FileNotFoundError):
-                    return await (await self._synchronize()).draining(self._desired)
+                    return await (await self._synchronize()).list_draining_tasks(self._desired)
 
     async def report(self) -> GatewayReport:
-        """Return the request counts of routes with a canary split, for all rollout periods."""
+        """Return any problems, and the cumulative request counts of routes with a canary split."""
         if self._watcher is None:
             return GatewayReport()
         try:
@@ -155,13 +158,13 @@ class HaProxy:
         """Stop the proxy and remove its files, including files that an earlier daemon left."""
         await self.detach()
         async with self._lock:
-            with _as_internal("stop"):
+            with _translate_errors("stop"):
                 await self._kill()
                 await finish_in_thread(files.remove, self._directory)
             self._reset()
 
     async def _apply(self, changes: Mapping[str, ProxyRoute | None]) -> None:
-        numbers = {slot.number for key in changes if (slot := self._pool.find(key))}
+        slot_numbers = {slot.number for key in changes if (slot := self._pool.find(key))}
         try:
             await self._change(changes)
         except OSError as error:
@@ -169,8 +172,8 @@ class HaProxy:
             await self._change(changes)
         finally:
             # Probes come last, so that they do not slow down a large change.
-            numbers.update(slot.number for key in changes if (slot := self._pool.find(key)))
-            for number in numbers:
+            slot_numbers.update(slot.number for key in changes if (slot := self._pool.find(key)))
+            for number in slot_numbers:
                 self._prober.probe(self._namespace, self._pool[number])
 
     async def _change(self, changes: Mapping[str, ProxyRoute | None]) -> None:
@@ -183,7 +186,7 @@ class HaProxy:
                 slot = await self._prepare_slot(key, route)
                 if slot is not None and slot != self._pool[slot.number]:
                     self._store_slot(slot, scope)
-                    await asyncio.sleep(0)  # a complete change may have thousands of routes
+                    await asyncio.sleep(0)  # yield, since there may be thousands of routes
             if scope.backends:
                 await self._load(scope)
             if not splits.issubset(self._desired.split_services):
@@ -192,17 +195,17 @@ class HaProxy:
     async def _prepare_slot(self, key: str, route: ProxyRoute | None) -> Slot | None:
         """Load a route's certificates and return its updated slot; None if it has no slot."""
         slot = self._pool.find(key)
-        is_known = slot is not None and slot.route == route
+        is_unchanged = slot is not None and slot.route == route
         self._problems.pop(key, None)
-        if route is not None and not is_known:
+        if route is not None and not is_unchanged:
             try:
                 check_route(route)
             except ValueError as error:
                 self._record_problem(key, route, f"its route is not served: {error}")
                 route = None
         if route is None:
-            return slot and self._pool.emptied(slot)
-        if (slot := slot or self._pool.next_free(key)) is None:
+            return slot and self._pool.make_empty(slot)
+        if (slot := slot or self._pool.find_free(key)) is None:
             self._record_problem(key, route, f"a node serves at most {MAX_POOL_SIZE} routes")
             return None
         accepted, problem = await self._certificates.load(route.http.certificates)
@@ -218,9 +221,9 @@ class HaProxy:
         self._pool.put(slot)
         self._dirty_slots.add(slot.number)
 
-    async def _set_protocol(self, number: int, task: str, speaks_http1: bool) -> None:
+    async def _set_protocol(self, slot_number: int, task_id: str, speaks_http1: bool) -> None:
         """Apply a probe result. Results that arrive while the lock is held are batched."""
-        self._pending_probe_results.setdefault(number, {})[task] = speaks_http1
+        self._pending_probe_results.setdefault(slot_number, {})[task_id] = speaks_http1
         async with self._lock:
             probed, self._pending_probe_results, scope = (
                 self._pending_probe_results,
@@ -230,12 +233,12 @@ class HaProxy:
             for probed_number, results in probed.items():
                 self._store_slot(self._pool[probed_number].with_probes(results), scope)
             if probed:
-                with _as_internal("configure"), self._invalidate_on_failure():
+                with _translate_errors("configure"), self._invalidate_on_failure():
                     await run_to_completion(self._load(scope))
 
     async def _load(self, scope: ChangeScope) -> None:
         """Write the changed slot files, then update the running worker."""
-        if self._worker is None or self._loaded_slots != len(self._pool):
+        if self._worker is None or self._loaded_slot_count != len(self._pool):
             await self._synchronize()
             return
         await self._write_slots()
@@ -249,34 +252,35 @@ class HaProxy:
 
     async def _clear_counts(self) -> None:
         requests, answers = await self._api.run(SHOW_TABLES)
-        await self._api.run(clear_commands(requests, answers, self._desired.split_services))
+        await self._api.run(build_clear_commands(requests, answers, self._desired.split_services))
 
     async def _synchronize(self) -> HaProxyWorker:
         """Start or reload HAProxy as needed, then read and reconcile its worker's state."""
         self._worker = None
-        static, description = render_static_files(self._host, len(self._pool))
-        self._dirty_slots.update(range(self._loaded_slots, len(self._pool)))
+        static_files, config_hash = render_static_files(self._host, len(self._pool))
+        self._dirty_slots.update(range(self._loaded_slot_count, len(self._pool)))
         await self._write_slots()
-        await finish_in_thread(files.write, self._directory, static)
+        await finish_in_thread(files.write, self._directory, static_files)
         await self._wait_for_worker()
-        if parse_info((await self._api.run(["show info"]))[0])[1] != description:
+        _, loaded_hash = parse_info((await self._api.run(["show info"]))[0])
+        if loaded_hash != config_hash:
             log.info("gateway.reloading", slots=len(self._pool))
-            await finish_in_thread(process.assemble, self._directory)
+            await finish_in_thread(process.assemble_config, self._directory)
             with contextlib.suppress(ConnectionError):
                 await self._api.reload()
-            await self._wait_for_worker(description)
+            await self._wait_for_worker(config_hash)
         worker = await HaProxyWorker.inspect(self._api, self._clock.now_s())
         await self._certificates.synchronize(self._pool)
         await worker.update(self._desired, None, self._clock.now_s())
         await self._certificates.prune(self._desired.certificates.keys())
         await self._clear_counts()
-        self._worker, self._loaded_slots, self._failure = worker, len(self._pool), ""
+        self._worker, self._loaded_slot_count, self._failure = worker, len(self._pool), ""
         return worker
 
-    async def _wait_for_worker(self, description: str = "") -> None:
+    async def _wait_for_worker(self, config_hash: str = "") -> None:
         """Wait until the master and a worker respond.
 
-        If `description` (the hash of the configuration) is given, wait for a worker that has it.
+        If `config_hash` is given, wait for a worker that has loaded that configuration.
         """
         ensure_running = partial(
             process.ensure_running, self._directory, self._binary, self._namespace, self._cgroup
@@ -286,8 +290,8 @@ class HaProxy:
             if not process.is_running(self._directory):
                 await run_in_new_thread(ensure_running)
             with contextlib.suppress(ConnectionError, FileNotFoundError):
-                pid, actual = parse_info((await self._api.run(["show info"]))[0])
-                if description in ("", actual) and pid in await self._api.workers():
+                pid, loaded_hash = parse_info((await self._api.run(["show info"]))[0])
+                if config_hash in ("", loaded_hash) and pid in await self._api.list_worker_pids():
                     return
             await self._clock.sleep(_POLL_S)
         alert = await asyncio.to_thread(files.read_first_alert, self._directory)
@@ -344,7 +348,7 @@ async def _has_exited(pid: int) -> bool:
 
 
 @contextlib.contextmanager
-def _as_internal(verb: str) -> Iterator[None]:
+def _translate_errors(verb: str) -> Iterator[None]:
     try:
         yield
     except (OSError, subprocess.SubprocessError) as error:

@@ -38,11 +38,11 @@ class RuntimeApi:
         # Each line of a payload is answered with a prompt of its own.
         return [re.sub(r"^(\s*\+ )+", "", response).strip() for response in responses]
 
-    async def run_in(self, pid: int, command: str) -> str:
+    async def run_in_worker(self, pid: int, command: str) -> str:
         """Run a command in an old worker from before a reload, through the master socket."""
         return await self._exchange(MASTER_SOCKET, f"@!{pid} {command}")
 
-    async def workers(self) -> set[int]:
+    async def list_worker_pids(self) -> set[int]:
         """Return the pids of all workers."""
         response = await self._exchange(MASTER_SOCKET, "show proc")
         if "master" not in response:

@@ -38,28 +38,30 @@ class HaProxyWorker:
 
     @classmethod
     async def inspect(cls, api: RuntimeApi, now_s: float) -> Self:
-        """Return the current worker."""
+        """Query the current worker for its pid and its loaded state."""
         info, *state = await api.run(["show info", *SHOW_STATE])
         pid, _ = parse_info(info)
-        return cls(api, pid, parse_state(state, now_s), await api.workers() - {pid})
+        return cls(api, pid, parse_state(state, now_s), await api.list_worker_pids() - {pid})
 
     async def update(self, desired: DesiredState, scope: ChangeScope | None, now_s: float) -> None:
         """Reconcile the worker with the desired state, limited to `scope` if given."""
-        commands = self.loaded.advance(desired, scope or desired.full_scope(self.loaded), now_s)
+        commands = self.loaded.reconcile(desired, scope or desired.full_scope(self.loaded), now_s)
         for command, response in zip(commands, await self.api.run(commands), strict=True):
             if command != BARRIER and response.rpartition("\n")[2] not in _OK_RESPONSES:
                 raise OSError(f"HAProxy refused `{' '.join(command.split()[:3])}`: {response}")
         await self._delete_disabled(now_s)
 
-    async def draining(self, desired: DesiredState) -> frozenset[str]:
+    async def list_draining_tasks(self, desired: DesiredState) -> frozenset[str]:
         """Return the tasks that were removed from their routes but have requests in any worker."""
-        leaving = (server for server in self.loaded.disabled if not desired.has_task(*server))
-        connections = list((await self._count_connections(leaving)).items())
+        removed_servers = (
+            server for server in self.loaded.disabled if not desired.has_task(*server)
+        )
+        connections = list((await self._count_connections(removed_servers)).items())
         if self.old_worker_pids:
-            self.old_worker_pids &= await self.api.workers()
+            self.old_worker_pids &= await self.api.list_worker_pids()
         for pid in self.old_worker_pids:
             with contextlib.suppress(ConnectionError):  # it has just exited
-                response = await self.api.run_in(pid, "show servers conn")
+                response = await self.api.run_in_worker(pid, "show servers conn")
                 connections += parse_connections(response).items()
         return frozenset(
             parse_task_id(name)
@@ -69,17 +71,17 @@ class HaProxyWorker:
 
     async def _delete_disabled(self, now_s: float) -> None:
         """Delete servers that were disabled `_DELETION_DELAY_S` ago and have no connections."""
-        retired = self.loaded.disabled
+        disabled = self.loaded.disabled
         expired = [
-            server for server, since_s in retired.items() if now_s - since_s > _DELETION_DELAY_S
+            server for server, since_s in disabled.items() if now_s - since_s > _DELETION_DELAY_S
         ]
-        retired.update(dict.fromkeys(expired, now_s))
+        disabled.update(dict.fromkeys(expired, now_s))
         connections = await self._count_connections(expired)
         unused = [server for server in expired if connections.get(server) == 0]
         responses = await self.api.run([f"del server {'/'.join(server)}" for server in unused])
         for server, response in zip(unused, responses, strict=True):
             if "Server deleted" in response:
-                del retired[server]
+                del disabled[server]
 
     async def _count_connections(
         self, servers: Iterable[tuple[str, str]]

@@ -1,8 +1,9 @@
-"""The HAProxy backends and servers of a slot (the port and backends that serve one route).
+"""Build the HAProxy backends and servers for one route.
 
-The stable and the canary side each have one backend for gRPC and one for other requests, because an
-HAProxy server speaks only one protocol. Without a canary split, gRPC uses a fifth backend, which
-avoids the cost of the Lua filter that reads trailers.
+Each route occupies a slot: a preallocated port and set of backends (see `slots.py`). The stable
+and the canary tasks (the two sides of a rollout) each have one backend for gRPC and one for other
+requests, because an HAProxy server speaks only one protocol. Outside a rollout, gRPC uses a fifth
+backend, which avoids the cost of the Lua filter that reads trailers.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from api.types.gateway import Side, TaskProtocol
 from engine.gateway.core.haproxy.slots import Slot
 from engine.gateway.core.route import ProxyRoute
 
-_KINDS: Final = ("stable", "stable.grpc", "canary", "canary.grpc", "grpc")
+_BACKEND_SUFFIXES: Final = ("stable", "stable.grpc", "canary", "canary.grpc", "grpc")
 _SERVER_OPTIONS: Final = (
     # Passive health checking: failed connections take a server out of rotation, and active checks
     # bring it back. A healthy task receives almost no checks.
@@ -27,12 +28,12 @@ _SERVER_OPTIONS: Final = (
 )
 
 
-def slot_backends(number: int) -> list[str]:
+def list_slot_backends(number: int) -> list[str]:
     """Return the names of a slot's backends."""
-    return [f"{number}.{kind}" for kind in _KINDS]
+    return [f"{number}.{suffix}" for suffix in _BACKEND_SUFFIXES]
 
 
-def reads_trailers(backend: str) -> bool:
+def needs_trailer_filter(backend: str) -> bool:
     """Return whether a backend needs the Lua filter that counts gRPC errors in trailers."""
     return backend.endswith(("stable.grpc", "canary.grpc"))
 
@@ -47,18 +48,18 @@ def parse_task_id(server: str) -> str:
     return server.partition(":")[0]
 
 
-def tasks_on_side(route: ProxyRoute, side: Side) -> list[str]:
+def list_side_tasks(route: ProxyRoute, side: Side) -> list[str]:
     """Return the ids of a route's stable or canary tasks."""
     canaries = set(route.http.split.canaries if route.http.split else ())
-    return [task for task in route.tasks if (task in canaries) == (side is Side.CANARY)]
+    return [task_id for task_id in route.tasks if (task_id in canaries) == (side is Side.CANARY)]
 
 
-def side_backends(slot: Slot, side: Side) -> tuple[str, str]:
+def get_side_backends(slot: Slot, side: Side) -> tuple[str, str]:
     """Return the names of a side's backends for plain HTTP and for gRPC."""
-    plain = f"{slot.number}.{side}"
+    http_backend = f"{slot.number}.{side}"
     if slot.route is None or slot.route.http.protocol is TaskProtocol.HTTP1:
-        return plain, plain
-    return plain, f"{plain}.grpc" if slot.route.http.split else f"{slot.number}.grpc"
+        return http_backend, http_backend
+    return http_backend, f"{http_backend}.grpc" if slot.route.http.split else f"{slot.number}.grpc"
 
 
 def build_servers(slot: Slot) -> dict[str, dict[str, str]]:
@@ -66,25 +67,27 @@ def build_servers(slot: Slot) -> dict[str, dict[str, str]]:
 
     A server's name includes its task, address, port and protocol, so servers are immutable.
     """
-    servers: dict[str, dict[str, str]] = {backend: {} for backend in slot_backends(slot.number)}
+    servers: dict[str, dict[str, str]] = {
+        backend: {} for backend in list_slot_backends(slot.number)
+    }
     if (route := slot.route) is None:
         return servers
     # Until a task has been probed, assume that it speaks the same protocol as the probed tasks.
-    default = any(slot.speaks_http1.values()) or not slot.speaks_http1
+    is_http1_by_default = any(slot.speaks_http1.values()) or not slot.speaks_http1
     for side in Side:
-        plain, grpc = side_backends(slot, side)
-        for task in tasks_on_side(route, side):
+        http_backend, grpc_backend = get_side_backends(slot, side)
+        for task_id in list_side_tasks(route, side):
             if route.http.protocol is TaskProtocol.AUTO:
-                is_http1 = slot.speaks_http1.get(task, default)
+                is_http1 = slot.speaks_http1.get(task_id, is_http1_by_default)
             else:
                 is_http1 = route.http.protocol is TaskProtocol.HTTP1
-            servers[plain].update(_build_server(route, task, "h1" if is_http1 else "h2"))
-            if grpc != plain:
-                servers[grpc].update(_build_server(route, task, "h2"))
+            servers[http_backend].update(_build_server(route, task_id, "h1" if is_http1 else "h2"))
+            if grpc_backend != http_backend:
+                servers[grpc_backend].update(_build_server(route, task_id, "h2"))
     return servers
 
 
-def _build_server(route: ProxyRoute, task: str, protocol: str) -> dict[str, str]:
-    address, port = ip_address(route.tasks[task]), route.http.port
+def _build_server(route: ProxyRoute, task_id: str, protocol: str) -> dict[str, str]:
+    address, port = ip_address(route.tasks[task_id]), route.http.port
     settings = f"ipv{address.version}@{address}:{port} proto {protocol} {_SERVER_OPTIONS}"
-    return {f"{task}:{address}:{port}:{protocol}": settings}
+    return {f"{task_id}:{address}:{port}:{protocol}": settings}

@@ -21,7 +21,10 @@ _BLOCK = re.compile(
 
 
 class NormalizedCertificate(Struct, frozen=True, kw_only=True):
-    """A certificate whose PEM text has only its key and chain, and no empty line."""
+    """A certificate whose PEM text contains only the key and the chain.
+
+    The text has no empty lines, since an empty line ends a payload in HAProxy's runtime API.
+    """
 
     id: str
     names: tuple[str, ...]
@@ -31,7 +34,7 @@ class NormalizedCertificate(Struct, frozen=True, kw_only=True):
         return f"NormalizedCertificate(names={self.names})"
 
     @property
-    def list_line(self) -> str:
+    def crt_list_line(self) -> str:
         """The certificate's line in the crt-list of port 443."""
         return " ".join((certificate_path(self.id), *self.names))
 
@@ -67,18 +70,18 @@ def normalize(certificate: HostCertificate) -> NormalizedCertificate:
     return NormalizedCertificate(id=compute_certificate_id(certificate), names=names, pem=pem)
 
 
-def load_commands(certificate: NormalizedCertificate) -> list[str]:
+def build_load_commands(certificate: NormalizedCertificate) -> list[str]:
     """Return the commands that load a certificate. The last response contains "Success!"."""
     path = certificate_path(certificate.id)
     return [
         f"new ssl cert {path}",
         f"set ssl cert {path} <<\n{certificate.pem}",
         f"commit ssl cert {path}",
-        f"add ssl crt-list {CERTIFICATE_LIST} <<\n{certificate.list_line}\n",
+        f"add ssl crt-list {CERTIFICATE_LIST} <<\n{certificate.crt_list_line}\n",
     ]
 
 
-def unload_commands(certificate_id: str) -> list[str]:
+def build_unload_commands(certificate_id: str) -> list[str]:
     """Return the commands that remove a certificate, even if it is only partially loaded."""
     path = certificate_path(certificate_id)
     return [
@@ -88,6 +91,6 @@ def unload_commands(certificate_id: str) -> list[str]:
     ]
 
 
-def parse_ids(response: str) -> set[str]:
+def parse_certificate_ids(response: str) -> set[str]:
     """Return the certificate ids in the response to a `show ssl` command."""
     return set(re.findall(r"certificates/([0-9a-f]+)\.pem", response))

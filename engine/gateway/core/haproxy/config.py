@@ -16,14 +16,14 @@ from msgspec import Struct
 
 from api.types.gateway import HTTP_PORT, HTTPS_PORT, LATENCY_BOUNDS_MS
 from engine.gateway.core.haproxy import trailers
-from engine.gateway.core.haproxy.backends import build_servers, reads_trailers
+from engine.gateway.core.haproxy.backends import build_servers, needs_trailer_filter
 from engine.gateway.core.haproxy.certificates import (
     CERTIFICATE_LIST,
     certificate_path,
     compute_certificate_id,
 )
-from engine.gateway.core.haproxy.entries import DRAW_RANGE, MAPS, build_entries
-from engine.gateway.core.haproxy.rules import LATENCIES, host_rules, route_port_rules
+from engine.gateway.core.haproxy.entries import MAPS, SAMPLE_RANGE, build_entries
+from engine.gateway.core.haproxy.rules import LATENCIES, render_host_rules, render_route_port_rules
 from engine.gateway.core.haproxy.slots import FIRST_PORT, Slot
 
 CONFIG: Final = "haproxy.cfg"
@@ -32,7 +32,7 @@ ADMIN_SOCKET: Final = "admin.sock"
 MASTER_SOCKET: Final = "master.sock"
 LOG: Final = "haproxy.log"
 PGID_FILE: Final = "group.pid"
-_NOBODY: Final = 65534
+_NOBODY_ID: Final = 65534
 _STATE_PREFIX: Final = "#state "
 
 # A change rewrites only its slot's file, so the script assembles the full files at startup.
@@ -81,7 +81,11 @@ def render_static_files(host: HostCapabilities, pool_size: int) -> tuple[dict[st
 
 
 def render_slot_file(slot: Slot) -> str:
-    """Render a slot's file: its backends, plus its state, map and crt-list lines as comments."""
+    """Render a slot's configuration file.
+
+    The file defines the slot's backends. Its state, map entries and crt-list lines are included as
+    comments, from which the supervisor script extracts the map files and the crt-list.
+    """
     lines = [_STATE_PREFIX + msgspec.json.encode(slot).decode()]
     lines += [f"#{name} {key} {value}" for (name, key), value in build_entries(slot).items()]
     for certificate in slot.route.http.certificates if slot.route else ():
@@ -91,7 +95,7 @@ def render_slot_file(slot: Slot) -> str:
             )
     for backend, servers in build_servers(slot).items():
         lines.append(f"backend {backend}")
-        lines += [trailers.FILTER] if reads_trailers(backend) else []
+        lines += [trailers.FILTER] if needs_trailer_filter(backend) else []
         lines += [f"server {name} {settings}" for name, settings in servers.items()]
     return "\n".join(lines) + "\n"
 
@@ -138,8 +142,8 @@ stats socket unix@{ADMIN_SOCKET} mode 600 level admin
 stats timeout 1m
 stats maxconn 100
 chroot empty
-uid {_NOBODY}
-gid {_NOBODY}
+uid {_NOBODY_ID}
+gid {_NOBODY_ID}
 nbthread {host.threads}
 fd-hard-limit 131072
 hard-stop-after 24h
@@ -152,7 +156,7 @@ tune.pattern.cache-size 0
 tune.ssl.cachesize 2000
 ssl-default-bind-options ssl-min-ver TLSv1.2
 lua-load {trailers.FILE}
-set-var proc.first_place rand({DRAW_RANGE - 1})
+set-var proc.first_place rand({SAMPLE_RANGE - 1})
 
 ring discarded
 format raw
@@ -196,13 +200,13 @@ use-server %[fe_name]%[fc_http_major] if TRUE
 
 frontend routes
 {_render_binds(host, "routes", f"{FIRST_PORT}-{FIRST_PORT + pool_size - 1}")}
-{route_port_rules()}
+{render_route_port_rules()}
 frontend http
 {_render_binds(host, "http", HTTP_PORT)}
-{host_rules("http")}
+{render_host_rules("http")}
 frontend https
 {_render_binds(host, "https", HTTPS_PORT, tls)}
-{host_rules("https")}
+{render_host_rules("https")}
 """
     # HAProxy has no continuation lines.
     return re.sub(r"\\\n +", "", text)

@@ -6,6 +6,9 @@ requests  SERVICE/PERIOD/SIDE         conn_cnt: started; conn_cur: in progress; 
 answers   BUCKET/SERVICE/PERIOD/SIDE  conn_cnt: answered by a task; gpc0: with an error;
                                       gpc1: logged
 
+PERIOD changes with each canary weight. SIDE is `stable`, `canary`, or `chosen` for canary requests
+that matched a header, cookie or preview host. BUCKET is the index of a latency histogram bucket.
+
 If a task drops a request on a keep-alive connection, HAProxy closes the connection without running
 any rule or logging. Dropped requests are therefore counted as those that ended but were not logged.
 A request that was logged without a response was abandoned by its client.
@@ -27,14 +30,17 @@ SHOW_TABLES: Final = tuple(f"show table {table}" for table in TABLES)
 _ROW = re.compile(r" key=(\S+) (.*)")
 
 
-def parse_counts(requests: str, answers: str, services: Container[str]) -> tuple[SideCount, ...]:
+def parse_counts(
+    requests_table: str, answers_table: str, services: Container[str]
+) -> tuple[SideCount, ...]:
     """Return the counts of these services, from the responses to `SHOW_TABLES`."""
     counts: defaultdict[tuple[str, ...], RequestCount] = defaultdict(RequestCount)
-    for key, counters in _rows(requests, services):
+    for key, counters in _parse_rows(requests_table, services):
         dropped = max(counters["conn_cnt"] - counters["conn_cur"] - counters["gpc0"], 0)
         unanswered = dropped + counters["gpc1"]
         counts[key] += RequestCount(unanswered, unanswered, (), counters["gpc0"] - counters["gpc1"])
-    for key, counters in _rows(answers, services):
+    for key, counters in _parse_rows(answers_table, services):
+        # The row counts the responses of one latency bucket, whose index is `key[0]`.
         latencies = (0,) * int(key[0]) + (counters["conn_cnt"],)
         counts[key[1:]] += RequestCount(
             counters["conn_cnt"], counters["gpc0"], latencies, -counters["gpc1"]
@@ -52,17 +58,19 @@ def parse_counts(requests: str, answers: str, services: Container[str]) -> tuple
     )
 
 
-def clear_commands(requests: str, answers: str, services: Container[str]) -> list[str]:
-    """Return the commands that delete the counts of all other services."""
+def build_clear_commands(
+    requests_table: str, answers_table: str, services: Container[str]
+) -> list[str]:
+    """Return the commands that delete the counts of every service that is not in `services`."""
     return [
         f"clear table {table} key {key}"
-        for table, response in zip(TABLES, (requests, answers), strict=True)
+        for table, response in zip(TABLES, (requests_table, answers_table), strict=True)
         for key, _ in _ROW.findall(response)
         if key.split("/")[-3] not in services
     ]
 
 
-def _rows(
+def _parse_rows(
     response: str, services: Container[str]
 ) -> Iterator[tuple[tuple[str, ...], dict[str, int]]]:
     for key, data in _ROW.findall(response):

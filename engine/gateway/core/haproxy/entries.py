@@ -8,9 +8,10 @@ routes   https/NAME          1: the name has a certificate
 hosts    NAME/PATH/          the plan for requests with this prefix
 proxies  SERIAL/DIGITS/HEX   1: addresses with this prefix are trusted proxies
 
-A serial is the unique number of a route in its slot (see `slots.py`). A plan is a string that
-encodes everything the rules need to route a request, so one lookup is enough and updates are
-atomic. It consists of the `PlanField` fields followed by a `Mode`, separated by `|`.
+Each route occupies a slot (a port and its backends; see `slots.py`), and has a serial number that
+is never reused. A plan is a string that encodes everything the rules need to route a request, so
+one lookup is enough and updates are atomic. It consists of the `PlanField` fields followed by a
+`Mode`, separated by `|`.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple
 
 from api.types.gateway import HostRule, RequestField, Side, Split
-from engine.gateway.core.haproxy.backends import side_backends, tasks_on_side
+from engine.gateway.core.haproxy.backends import get_side_backends, list_side_tasks
 from engine.gateway.core.haproxy.certificates import compute_certificate_id
 from engine.gateway.core.haproxy.slots import Slot
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
@@ -32,8 +33,8 @@ ROUTES: Final = "routes.map"
 HOSTS: Final = "hosts.map"
 PROXIES: Final = "proxies.map"
 MAPS: Final = (ROUTES, HOSTS, PROXIES)
-DRAW_RANGE: Final = 2**32
-"""Each request draws a number in this range, and goes to the canary if it is below LIMIT."""
+SAMPLE_RANGE: Final = 2**32
+"""Each request gets a number in this range. It goes to the canary if the number is below LIMIT."""
 
 
 class EntryKey(NamedTuple):
@@ -55,22 +56,30 @@ class PlanField(IntEnum):
     TRUST = 1
     """`nobody`, `everybody`, or the serial under which the trusted proxies are listed."""
     LIMIT = 2
-    """The canary weight, scaled to `DRAW_RANGE`."""
+    """The canary weight, scaled to `SAMPLE_RANGE`."""
     SEQUENCE = 3
-    """The counter from which requests draw their numbers."""
+    """The id of the counter from which each request's number is derived."""
     HAS_PREFIX = 4
+    """1 if the route is limited to a path prefix."""
     STABLE = 5
     CANARY = 6
     CHOSEN = 7
     SALT = 8
+    """Mixed into the hash of a sticky session, so that each rollout selects different users."""
     STICKY = 9
+    """The header or cookie that identifies a sticky session; `-` if there is none."""
     SETS_COOKIE = 10
+    """1 if the gateway sets the sticky cookie itself."""
     MATCHES = 11
     """From here on, each match has two fields: its name and its value."""
 
 
 class Mode(StrEnum):
-    """How a plan selects the canary: never, by weight, or also by headers and cookies."""
+    """How a plan routes requests to the canary.
+
+    STEADY: never, since there is no rollout. SHARE: by weight. FIELDS: by weight, and also by
+    headers and cookies.
+    """
 
     STEADY = "steady"
     SHARE = "share"
@@ -85,7 +94,7 @@ def build_entries(slot: Slot) -> dict[EntryKey, str]:
     entries = {
         EntryKey(PROXIES, f"{serial}/{prefix}"): "1"
         for subnet in http.trusted_proxies
-        for prefix in _address_prefixes(subnet)
+        for prefix in _iter_address_prefixes(subnet)
     }
     entries[EntryKey(ROUTES, serial)] = _encode_plan(slot, route, None)
     for address in route.addresses:
@@ -96,10 +105,12 @@ def build_entries(slot: Slot) -> dict[EntryKey, str]:
         )
         if http.acme_thumbprint:
             entries[EntryKey(ROUTES, f"acme/{rule.name}")] = http.acme_thumbprint
-    return entries | {EntryKey(ROUTES, f"https/{name}"): "1" for name in _https_names(slot, route)}
+    return entries | {
+        EntryKey(ROUTES, f"https/{name}"): "1" for name in _list_https_names(slot, route)
+    }
 
 
-def _https_names(slot: Slot, route: ProxyRoute) -> list[str]:
+def _list_https_names(slot: Slot, route: ProxyRoute) -> list[str]:
     """Return the names of a route's certificates, and its host names that their wildcards cover."""
     accepted = (
         certificate
@@ -125,11 +136,11 @@ def _encode_plan(slot: Slot, route: ProxyRoute, rule: HostRule | None) -> str:
     stable = _encode_destination(slot, Side.STABLE, f"{key}/stable")
     canary = _encode_destination(slot, Side.CANARY, f"{key}/canary")
     chosen = _encode_destination(slot, Side.CANARY, f"{key}/chosen")
-    has_canaries = bool(tasks_on_side(route, Side.CANARY))
+    has_canaries = bool(list_side_tasks(route, Side.CANARY))
     if rule is not None and rule.is_preview and has_canaries:
         # No route uses counter 0, so preview requests do not skew the route's canary weight.
-        return _join([trust, DRAW_RANGE, 0, has_prefix, stable, chosen, Mode.SHARE])
-    limit = _canary_threshold(route, split) if has_canaries else 0
+        return _join([trust, SAMPLE_RANGE, 0, has_prefix, stable, chosen, Mode.SHARE])
+    limit = _compute_canary_threshold(route, split) if has_canaries else 0
     fields = [trust, limit, slot.serial, has_prefix, stable, canary]
     matches = split.matches if has_canaries else ()
     if not matches and split.sticky is None:
@@ -151,13 +162,13 @@ def _join(fields: list[object]) -> str:
 
 
 def _encode_destination(slot: Slot, side: Side, key: str) -> str:
-    return "~".join(("", *side_backends(slot, side), key, ""))
+    return "~".join(("", *get_side_backends(slot, side), key, ""))
 
 
-def _canary_threshold(route: ProxyRoute, split: Split) -> int:
-    if split.share and not tasks_on_side(route, Side.STABLE):
-        return DRAW_RANGE
-    return DRAW_RANGE * split.share // 100
+def _compute_canary_threshold(route: ProxyRoute, split: Split) -> int:
+    if split.share and not list_side_tasks(route, Side.STABLE):
+        return SAMPLE_RANGE
+    return SAMPLE_RANGE * split.share // 100
 
 
 def _encode_field_name(field: RequestField) -> str:
@@ -173,7 +184,7 @@ def _encode_field_value(field: RequestField) -> str:
     return (("=" if field.is_cookie else " ") + field.value).encode().hex().upper()
 
 
-def _address_prefixes(subnet: str) -> Iterator[str]:
+def _iter_address_prefixes(subnet: str) -> Iterator[str]:
     """Yield the hex prefixes that cover a subnet.
 
     Strings are used because the keys of an IP address map cannot be qualified by route.

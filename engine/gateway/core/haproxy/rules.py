@@ -11,7 +11,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from engine.gateway.core.haproxy.entries import DRAW_RANGE, HOSTS, PROXIES, ROUTES, Mode, PlanField
+from engine.gateway.core.haproxy.entries import (
+    HOSTS,
+    PROXIES,
+    ROUTES,
+    SAMPLE_RANGE,
+    Mode,
+    PlanField,
+)
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 
 LATENCIES: Final = "latencies.map"
@@ -21,7 +28,7 @@ GRPC_SERVER_FAULTS: Final = (2, 4, 12, 13, 14, 15)
 # Multiples of the golden ratio form a low-discrepancy sequence, so any run of consecutive requests
 # matches the canary weight to within a few requests.
 _GOLDEN_STEP: Final = 1640531527
-_MASK32: Final = f"and({DRAW_RANGE - 1})"
+_MASK32: Final = f"and({SAMPLE_RANGE - 1})"
 # HAProxy cannot fetch a header or cookie whose name is in a variable. As a workaround, the name is
 # prepended to the headers, and this regex finds it again with a back-reference. The result is the
 # value with its preceding delimiter, or an empty string.
@@ -36,24 +43,24 @@ _COUNT_REQUEST: Final = (
 )
 
 
-def route_port_rules() -> str:
+def render_route_port_rules() -> str:
     """Return the rules for the per-route ports, where the connection determines the route."""
     return f"""
 tcp-request session set-var(sess.port) dst_port
 tcp-request session set-var(sess.route) dst,concat(:,sess.port),map({ROUTES})
 tcp-request session reject unless {_is_set("sess.route")}
-{_session_rules("http")}
+{_render_session_rules("http")}
 http-request set-var(txn.plan) var(sess.route),map({ROUTES})
 {_drop_forged_headers()}
 {_forward("http", "reject")}
 """
 
 
-def host_rules(scheme: str) -> str:
+def render_host_rules(scheme: str) -> str:
     """Return the rules for port 80 or 443, where the host and path determine the route."""
     lookup = f"concat(,txn.path,/),map_beg({HOSTS})"
     return rf"""
-{_session_rules(scheme)}
+{_render_session_rules(scheme)}
 http-request set-var(txn.host) req.fhdr(host),lower,field(1,:/*),rtrim(.)
 http-request set-var(txn.path) path
 http-request set-var(txn.plan) var(txn.host),{lookup}
@@ -63,12 +70,12 @@ http-request set-var(txn.plan) \
 http-request return status 400 {_PLAIN_TEXT} string "the path has a .. segment\n" \
     if {{ path_reg -- '{_DOT_SEGMENT}' }} {{ {_field(PlanField.HAS_PREFIX)} -m str 1 }}
 {_drop_forged_headers()}
-{_challenges_and_redirects() if scheme == "http" else ""}
+{_render_acme_and_redirect_rules() if scheme == "http" else ""}
 {_forward(scheme, f'return status 404 {_PLAIN_TEXT} string "unknown host or path"')}
 """
 
 
-def _session_rules(scheme: str) -> str:
+def _render_session_rules(scheme: str) -> str:
     return rf"""
 tcp-request session set-var-fmt(sess.client) %[src]
 tcp-request session set-var-fmt(sess.address) %[src,hex,length]/%[src,hex]
@@ -81,7 +88,8 @@ http-request allow if {{ stopping }}
 """
 
 
-def _challenges_and_redirects() -> str:
+def _render_acme_and_redirect_rules() -> str:
+    """Return the rules that answer ACME HTTP-01 challenges and redirect HTTP to HTTPS."""
     thumbprint = f"str(acme/),concat(,txn.host),map({ROUTES})"
     return rf"""
 http-request return status 200 {_PLAIN_TEXT} lf-string '%[path,field(4,/)].%[{thumbprint}]' \
@@ -96,6 +104,7 @@ http-request redirect code 308 location https://%[var(txn.host)]%[pathq] \
 
 
 def _drop_forged_headers() -> str:
+    """Return the rules that delete forwarding headers, unless the client is a trusted proxy."""
     trust = _field(PlanField.TRUST)
     return rf"""
 acl is_trusted var(txn.plan) -m beg everybody
@@ -108,9 +117,9 @@ http-request del-header '(?i)^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$)' 
 def _forward(scheme: str, reject_action: str) -> str:
     """Return the rules that select a backend. `reject_action` runs if there is no plan."""
     return rf"""
-http-request set-header x-forwarded-for '{_previous_values("x-forwarded-for")}%[var(sess.client)]'
+http-request set-header x-forwarded-for '{_join_header_lines("x-forwarded-for")}%[var(sess.client)]'
 http-request set-header forwarded \
-    '{_previous_values("forwarded")}%[var(sess.forwarded)];host="%[req.fhdr(host),json]"'
+    '{_join_header_lines("forwarded")}%[var(sess.forwarded)];host="%[req.fhdr(host),json]"'
 http-request add-header x-forwarded-proto {scheme} unless {{ req.fhdr(x-forwarded-proto) -m found }}
 http-request add-header x-forwarded-host %[req.fhdr(host)] \
     unless {{ req.fhdr(x-forwarded-host) -m found }}
@@ -122,7 +131,7 @@ http-request {reject_action} unless {_is_set("txn.plan")}
 http-request set-log-level info
 http-request set-var(txn.start) date(0,us)
 http-request set-var(txn.limit) {_field(PlanField.LIMIT)}
-{_split_by_share()}
+{_split_by_weight()}
 {_split_by_fields()}
 {_count_responses()}
 use_backend successor unless {_is_set("txn.plan")}
@@ -132,7 +141,7 @@ use_backend %[var(txn.plan),field(2,~)]
 """
 
 
-def _previous_values(header: str) -> str:
+def _join_header_lines(header: str) -> str:
     """Return a format that joins a header's last three lines, each followed by a comma.
 
     The lines are merged because many applications read only one line of a repeated header.
@@ -140,7 +149,7 @@ def _previous_values(header: str) -> str:
     return "".join(f'%[req.fhdr({header},{line}),concat(", ")]' for line in (-3, -2, -1))
 
 
-def _split_by_share() -> str:
+def _split_by_weight() -> str:
     """Return the rules that split by canary weight.
 
     After these rules, the first destination in `txn.plan` is the one selected for the request.
@@ -155,7 +164,7 @@ http-request allow if {{ sc0_tracked }}
 
 
 def _split_by_fields() -> str:
-    """Return rules like `_split_by_share`, for plans with matches or sticky users."""
+    """Return the rules that split by header, cookie or sticky session, and otherwise by weight."""
     matches = ""
     for index in range(MAX_MATCHES):
         position, variable = PlanField.MATCHES + 2 * index, f"txn.match{index}"

@@ -24,6 +24,7 @@ class Slot(Struct, frozen=True, kw_only=True):
 
     serial:       changes when the slot is reassigned, so that a keep-alive connection to the
                   previous route never reaches the new route.
+    key:          identifies the route that occupies the slot.
     certificates: the ids of the route's certificates that HAProxy has accepted.
     speaks_http1: the probe result by task id; False if the task speaks only HTTP/2.
     """
@@ -87,16 +88,16 @@ class SlotPool:
         """Return the slot of a route."""
         return self._by_key.get(key)
 
-    def next_free(self, key: str) -> Slot | None:
-        """Return a slot for a new route, to be passed to `put`; None at the pool's limit."""
+    def find_free(self, key: str) -> Slot | None:
+        """Return a free slot for a new route; None if the pool is full. Call `put` to store it."""
         if not self._free and len(self._slots) < MAX_POOL_SIZE:
             self._grow()
         if not self._free:
             return None
         return Slot(number=next(iter(self._free)), serial=self._serial + 1, key=key)
 
-    def emptied(self, slot: Slot) -> Slot:
-        """Return the slot without its route, to be passed to `put`."""
+    def make_empty(self, slot: Slot) -> Slot:
+        """Return a copy of the slot without its route. Call `put` to store it."""
         return Slot(number=slot.number, serial=self._serial + 1)
 
     def put(self, slot: Slot) -> None:

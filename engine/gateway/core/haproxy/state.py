@@ -1,6 +1,7 @@
 """The desired state of routes, a worker's loaded state, and the commands that reconcile them.
 
-The state consists of map entries and servers, which are derived from slots (see `slots.py`).
+The state consists of HAProxy map entries and servers. They are derived from slots: a slot is the
+port and the backends that serve one route (see `slots.py`).
 """
 
 from __future__ import annotations
@@ -12,9 +13,9 @@ from typing import Final
 
 from engine.gateway.core.haproxy.backends import (
     build_servers,
+    list_slot_backends,
     parse_slot_number,
     parse_task_id,
-    slot_backends,
 )
 from engine.gateway.core.haproxy.entries import MAPS, EntryKey, build_entries
 from engine.gateway.core.haproxy.slots import Slot
@@ -23,7 +24,7 @@ SHOW_STATE: Final = (*(f"show map {name}" for name in MAPS), "show servers state
 # A synchronization barrier: `del server` waits until no thread is running rules, even if the server
 # does not exist.
 BARRIER: Final = "del server requests/none"
-_MAINTENANCE: Final = 0x01
+_MAINTENANCE_FLAG: Final = 0x01
 
 
 @dataclass
@@ -35,7 +36,11 @@ class ChangeScope:
 
 
 class DesiredState:
-    """The map entries, servers and certificates of all slots. Slots may share an entry key."""
+    """The map entries, servers and certificates of all slots. Slots may share an entry key.
+
+    certificates: the number of slots that use each certificate, by id.
+    split_services: the number of slots that have a canary split, by service id.
+    """
 
     def __init__(self) -> None:
         self.servers: dict[str, dict[str, str]] = {}
@@ -56,8 +61,8 @@ class DesiredState:
         self.servers |= servers
         scope.entries |= dict.fromkeys([*new_entries, *old_entries])
         scope.backends.update(servers)
-        _recount(self.certificates, old.certificates, new.certificates)
-        _recount(self.split_services, _split_service(old), _split_service(new))
+        _update_counter(self.certificates, old.certificates, new.certificates)
+        _update_counter(self.split_services, _list_split_services(old), _list_split_services(new))
 
     def value(self, key: EntryKey) -> str | None:
         """Return an entry's value. If slots conflict, the smallest value wins."""
@@ -65,7 +70,7 @@ class DesiredState:
 
     def has_task(self, backend: str, server: str) -> bool:
         """Return whether a server's task is in any backend of the same slot."""
-        backends = slot_backends(parse_slot_number(backend))
+        backends = list_slot_backends(parse_slot_number(backend))
         names = (name for other in backends for name in self.servers.get(other, ()))
         return parse_task_id(server) in map(parse_task_id, names)
 
@@ -88,7 +93,7 @@ class LoadedState:
     enabled: dict[str, set[str]] = field(default_factory=dict)
     disabled: dict[tuple[str, str], float] = field(default_factory=dict)
 
-    def advance(self, desired: DesiredState, scope: ChangeScope, now_s: float) -> list[str]:
+    def reconcile(self, desired: DesiredState, scope: ChangeScope, now_s: float) -> list[str]:
         """Return the commands that apply the desired state, and record them as applied.
 
         The order ensures that no request reaches an empty backend: new servers are added first, and
@@ -137,14 +142,14 @@ def parse_state(responses: list[str], now_s: float) -> LoadedState:
     """Return a worker's state from its responses to `SHOW_STATE`."""
     state = LoadedState()
     for name, response in zip(MAPS, responses, strict=False):
-        for _, key, value in _rows(response, 3):
+        for _, key, value in _parse_rows(response, 3):
             # Record a duplicate key as "", which is never desired, to force `set map` on it.
             is_first = EntryKey(name, key) not in state.entries
             state.entries[EntryKey(name, key)] = value if is_first else ""
-    for _, backend, _, server, _, _, admin_state in _rows(responses[-1], 7):
-        if not backend[0].isdigit():
+    for _, backend, _, server, _, _, admin_state in _parse_rows(responses[-1], 7):
+        if not backend[0].isdigit():  # only the backends of slots start with a number
             continue
-        if int(admin_state) & _MAINTENANCE:
+        if int(admin_state) & _MAINTENANCE_FLAG:
             state.disabled[backend, server] = now_s
         else:
             state.enabled.setdefault(backend, set()).add(server)
@@ -153,21 +158,22 @@ def parse_state(responses: list[str], now_s: float) -> LoadedState:
 
 def parse_connections(response: str) -> dict[tuple[str, str], int]:
     """Return the connections in use by backend and server, from `show servers conn`."""
-    rows = (row for row in _rows(response, 7) if row[0][0].isdigit())
+    rows = (row for row in _parse_rows(response, 7) if row[0][0].isdigit())
+    # The first column is `BACKEND/SERVER`, and the seventh is `used_cur`.
     return {row[0].partition("/")[::2]: int(row[6]) for row in rows}
 
 
-def _rows(response: str, columns: int) -> Iterator[list[str]]:
+def _parse_rows(response: str, columns: int) -> Iterator[list[str]]:
     for line in response.splitlines():
         if len(row := line.split()) >= columns and not line.startswith("#"):
             yield row[:columns]
 
 
-def _split_service(slot: Slot) -> list[str]:
+def _list_split_services(slot: Slot) -> list[str]:
     return [slot.route.service_id] if slot.route and slot.route.http.split else []
 
 
-def _recount(counter: Counter[str], removed: Iterable[str], added: Iterable[str]) -> None:
+def _update_counter(counter: Counter[str], removed: Iterable[str], added: Iterable[str]) -> None:
     counter.update(added)
     for name in removed:
         counter[name] -= 1

@@ -112,7 +112,7 @@ class GatewayHarness:
         await self.proxy.apply({service: self.route(*tasks, service=service, **settings)})
 
     def url(self, path: str = "/", key: str = "web") -> str:
-        return f"http://{GATEWAY}:{self.proxy.port_of(key)}{path}"
+        return f"http://{GATEWAY}:{self.proxy.get_route_port(key)}{path}"
 
     async def get(self, path: str = "/", key: str = "web", **headers: str) -> str:
         """Return the name of the task that answers, or the status if that is not 200."""
@@ -129,7 +129,7 @@ class GatewayHarness:
 
     async def wait_until_drained(self) -> None:
         async def is_drained() -> bool:
-            return not await self.proxy.draining()
+            return not await self.proxy.list_draining_tasks()
 
         await until(is_drained)
 

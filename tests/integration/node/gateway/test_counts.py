@@ -70,7 +70,7 @@ async def test_requests_in_progress_and_client_aborts_are_not_errors(
     harness: GatewayHarness,
 ) -> None:
     await harness.serve("a", "new", split=canary(100))
-    reader, writer = await asyncio.open_connection(GATEWAY, harness.proxy.port_of("web"))
+    reader, writer = await asyncio.open_connection(GATEWAY, harness.proxy.get_route_port("web"))
     writer.write(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")
     await reader.readuntil(b"new")
     writer.write(b"GET /hold HTTP/1.1\r\nHost: web\r\n\r\n")
@@ -92,7 +92,7 @@ async def test_client_abort_counts_as_abandoned_but_a_closed_stream_does_not(
     await harness.serve("a", "new", split=canary(100))
     async with harness.client.get(harness.url("/events")):
         await harness.wait_until_idle(streams=1)
-    _, writer = await asyncio.open_connection(GATEWAY, harness.proxy.port_of("web"))
+    _, writer = await asyncio.open_connection(GATEWAY, harness.proxy.get_route_port("web"))
     writer.write(b"GET /hold HTTP/1.1\r\nHost: web\r\n\r\n")
     await until(lambda: harness.held)
 

@@ -38,14 +38,16 @@ HALF = Split(period="p", share=50, canaries=("new",))
 
 
 async def worker_pid(harness: GatewayHarness) -> int:
-    (pid,) = await harness.api.workers()
+    (pid,) = await harness.api.list_worker_pids()
     return pid
 
 
 async def wait_until_replaced(harness: GatewayHarness, pid: int) -> None:
     async def is_replaced() -> bool:
         with contextlib.suppress(OSError, ClientError):
-            return await harness.api.workers() - {pid} != set() and bool(await harness.get())
+            return await harness.api.list_worker_pids() - {pid} != set() and bool(
+                await harness.get()
+            )
         return False
 
     await until(is_replaced)
@@ -67,16 +69,16 @@ async def test_new_daemon_adopts_the_proxy_without_a_lost_request(harness: Gatew
         "web": harness.route("a", "new", split=HALF),
     }
     await harness.proxy.apply(routes)
-    port, instance = harness.proxy.port_of("web"), (await harness.proxy.report()).instance
+    port, instance = harness.proxy.get_route_port("web"), (await harness.proxy.report()).instance
 
     async with steady_load(harness) as answers:
         await harness.restart_daemon()
         assert await harness.get(key="old") == "b"
-        await harness.proxy.apply({"web": routes["web"]}, is_complete=True)
+        await harness.proxy.apply({"web": routes["web"]}, replace_all=True)
 
     report = await harness.proxy.report()
     assert answers.keys() == {"a", "new"}
-    assert (harness.proxy.port_of("web"), harness.proxy.port_of("old")) == (port, 0)
+    assert (harness.proxy.get_route_port("web"), harness.proxy.get_route_port("old")) == (port, 0)
     assert report.instance == instance
     assert sum(row.count.requests for row in report.counts) == answers.total()
 
@@ -158,7 +160,10 @@ async def test_growing_pool_fails_no_request_and_keeps_websockets(harness: Gatew
         assert await chat.receive_str() == "b: hello"
         assert (answers.keys(), await harness.get(key="last")) == ({"a"}, "c")
         assert await harness.get(key="idle") == "c"
-        assert (await harness.proxy.draining(), len(await harness.api.workers())) == ({"b"}, 2)
+        assert (
+            await harness.proxy.list_draining_tasks(),
+            len(await harness.api.list_worker_pids()),
+        ) == ({"b"}, 2)
     await harness.wait_until_drained()
 
 
@@ -196,7 +201,7 @@ async def test_hundred_changes_need_no_reload(harness: GatewayHarness) -> None:
     for number in range(100):
         await harness.serve("abc"[number % 3], service=f"s{number}")
 
-    assert await harness.api.workers() == {pid}
+    assert await harness.api.list_worker_pids() == {pid}
 
 
 async def test_stop_terminates_the_proxy_of_an_earlier_daemon(harness: GatewayHarness) -> None:

@@ -47,7 +47,7 @@ async def grpc_task(harness: GatewayHarness) -> AsyncIterator[str]:
 
 
 async def grpc_calls(harness: GatewayHarness, requests: list[str]) -> list[str]:
-    address = f"{GATEWAY}:{harness.proxy.port_of('web')}"
+    address = f"{GATEWAY}:{harness.proxy.get_route_port('web')}"
     client = await asyncio.create_subprocess_exec(*PEER, "call", address, *requests, stdout=PIPE)
     return (await client.communicate())[0].decode().split()
 
@@ -55,7 +55,7 @@ async def grpc_calls(harness: GatewayHarness, requests: list[str]) -> list[str]:
 async def test_share_is_exact_on_http2_in_front_of_http1_tasks(harness: GatewayHarness) -> None:
     await harness.serve("a", "new", split=Split(period="p", share=50, canaries=("new",)))
 
-    async with http2_client(harness.proxy.port_of("web")) as client:
+    async with http2_client(harness.proxy.get_route_port("web")) as client:
         answers = Counter([await client.get() for _ in range(400)])
 
     assert answers["new"] == pytest.approx(200, abs=3)
@@ -69,14 +69,14 @@ async def test_cookie_in_a_separate_http2_header_selects_the_canary(
         "a", "new", split=Split(period="p", share=0, canaries=("new",), matches=matches)
     )
 
-    async with http2_client(harness.proxy.port_of("web")) as client:
+    async with http2_client(harness.proxy.get_route_port("web")) as client:
         assert await client.get("/", {"cookie": "a=b", "Cookie": "try=1"}) == "new"
 
 
 async def test_cancelled_http2_request_is_not_an_error(harness: GatewayHarness) -> None:
     await harness.serve("new", split=Split(period="p", share=100, canaries=("new",)))
 
-    async with http2_client(harness.proxy.port_of("web")) as client:
+    async with http2_client(harness.proxy.get_route_port("web")) as client:
         stream = client.start_request("/hold")
         client.flush()
         await until(lambda: harness.held)

@@ -69,7 +69,7 @@ async def test_port_accepts_only_at_the_addresses_of_its_route(harness: GatewayH
     with pytest.raises(ClientError):
         await harness.get()
     async with harness.client.get(
-        f"http://[::1]:{harness.proxy.port_of('web')}/headers"
+        f"http://[::1]:{harness.proxy.get_route_port('web')}/headers"
     ) as response:
         assert json.loads(await response.text())["forwarded"][0].startswith('for="[::1]";')
 
@@ -88,9 +88,9 @@ async def test_invalid_route_is_reported_and_leaves_the_others_working(
 
     await harness.proxy.apply({"bad": bad, "web": harness.route("b")})
 
-    assert (await harness.get(), harness.proxy.port_of("bad")) == ("b", 0)
+    assert (await harness.get(), harness.proxy.get_route_port("bad")) == ("b", 0)
     assert (await harness.proxy.report()).problem.startswith("service bad: its route is not served")
-    await harness.proxy.apply({"web": harness.route("b")}, is_complete=True)
+    await harness.proxy.apply({"web": harness.route("b")}, replace_all=True)
     assert (await harness.proxy.report()).problem == ""
 
 
@@ -100,11 +100,11 @@ async def test_task_drains_until_its_last_request_ends(harness: GatewayHarness) 
     await until(lambda: harness.held)
 
     await harness.serve("new")
-    assert await harness.proxy.draining() == set()
+    assert await harness.proxy.list_draining_tasks() == set()
     await harness.serve("b")
-    assert (await harness.proxy.draining(), await harness.get()) == ({"new"}, "b")
+    assert (await harness.proxy.list_draining_tasks(), await harness.get()) == ({"new"}, "b")
     await harness.restart_daemon()
-    assert await harness.proxy.draining() == {"new"}
+    assert await harness.proxy.list_draining_tasks() == {"new"}
 
     harness.release.set()
     assert await held == "new"
@@ -150,7 +150,7 @@ async def test_removed_route_finishes_its_requests_and_closes_keepalive_connecti
 
     await harness.proxy.apply({"web": None, "next": harness.route("b", service="next")})
 
-    assert await harness.proxy.draining() == {"a"}
+    assert await harness.proxy.list_draining_tasks() == {"a"}
     with pytest.raises(ClientError):
         await harness.client.get(url)
     harness.release.set()

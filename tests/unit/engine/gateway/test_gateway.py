@@ -25,7 +25,7 @@ from api.types.objects import Driver
 from api.types.overlay import Member, NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
 from engine.core.networks.bindings import PortInUse
 from engine.gateway.gateway import Gateway
-from engine.gateway.sandbox import gwbridge_addresses, has_sandbox, overlay_endpoints
+from engine.gateway.sandbox import get_gwbridge_addresses, get_overlay_endpoints, has_sandbox
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST, SandboxRequest
 from engine.networks.shut_down import shut_down
@@ -111,7 +111,7 @@ class Node:
 
     async def on_host(self):
         elements = await self.tables.elements(HOST, "skep-gateway")
-        gwbridge_ips = "".join(gwbridge_addresses(self.env)[:1]) or "none"
+        gwbridge_ips = "".join(get_gwbridge_addresses(self.env)[:1]) or "none"
         return {
             element.replace(gwbridge_ips, "gateway")
             for element in elements
@@ -319,7 +319,7 @@ async def test_gateway_leaves_a_removed_network_and_stays_on_the_others(node):
 
     await node.update(NetworkUpdate(network_id="net2", is_gone=True))
 
-    assert ([*overlay_endpoints(node.env)], [*node.proxy.routes]) == (["net1"], ["web/net1"])
+    assert ([*get_overlay_endpoints(node.env)], [*node.proxy.routes]) == (["net1"], ["web/net1"])
     assert await node.plane.drop("net2")
 
 

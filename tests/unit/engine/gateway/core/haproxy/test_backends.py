@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.types.gateway import HttpRoute, Split, TaskProtocol
-from engine.gateway.core.haproxy.backends import build_servers, reads_trailers
+from engine.gateway.core.haproxy.backends import build_servers, needs_trailer_filter
 from engine.gateway.core.haproxy.slots import Slot
 from engine.gateway.core.route import ProxyRoute
 
@@ -37,8 +37,11 @@ def test_only_a_split_uses_backends_that_read_trailers() -> None:
     split = Split(period="p", share=5, canaries=("b",))
     steady, divided = (slot_with(Slot(number=7), "a", "b", split=s) for s in (None, split))
 
-    assert list(filter(reads_trailers, protocols(steady))) == []
-    assert list(filter(reads_trailers, protocols(divided))) == ["7.stable.grpc", "7.canary.grpc"]
+    assert list(filter(needs_trailer_filter, protocols(steady))) == []
+    assert list(filter(needs_trailer_filter, protocols(divided))) == [
+        "7.stable.grpc",
+        "7.canary.grpc",
+    ]
 
 
 def test_new_task_inherits_its_predecessors_protocol_until_probed() -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.types.gateway import RequestCount, Side, SideCount
-from engine.gateway.core.haproxy.counts import clear_commands, parse_counts
+from engine.gateway.core.haproxy.counts import build_clear_commands, parse_counts
 
 REQUESTS = """# table: requests, type: string, size:102400, used:2
 0x1: key=web/p/chosen use=2 exp=0 shard=0 gpc0=17 conn_cnt=23 conn_cur=2 gpc1=1
@@ -25,7 +25,7 @@ def test_errors_include_5xx_from_tasks_and_haproxy_and_dropped_requests() -> Non
 
 
 def test_only_rows_of_services_without_a_split_are_cleared() -> None:
-    assert clear_commands(REQUESTS, ANSWERS, {"web"}) == [
+    assert build_clear_commands(REQUESTS, ANSWERS, {"web"}) == [
         "clear table requests key gone/p/stable",
         "clear table answers key 2/gone/p/stable",
     ]

@@ -10,7 +10,7 @@ ROUTE = ProxyRoute(service_id="web", http=HttpRoute(port=80))
 
 
 def add(pool: SlotPool, key: str) -> Slot:
-    slot = pool.next_free(key).with_route(ROUTE, frozenset())
+    slot = pool.find_free(key).with_route(ROUTE, frozenset())
     pool.put(slot)
     return slot
 
@@ -18,7 +18,7 @@ def add(pool: SlotPool, key: str) -> Slot:
 def test_freed_slot_is_taken_last_and_with_a_new_serial_also_after_a_restart() -> None:
     pool = SlotPool()
     first = add(pool, "first")
-    pool.put(pool.emptied(first))
+    pool.put(pool.make_empty(first))
 
     for continued in (SlotPool(reversed(list(pool))), pool):
         slots = [add(continued, str(n)) for n in range(INITIAL_POOL_SIZE)]
@@ -36,7 +36,7 @@ def test_full_pool_doubles_up_to_its_limit() -> None:
         sizes.add(len(pool))
 
     assert sorted(sizes) == [128, 256, 512, 1024, 2048, 4096, 8192]
-    assert pool.next_free("more") is None
+    assert pool.find_free("more") is None
     assert pool[MAX_POOL_SIZE - 1].port < 32768
 
 

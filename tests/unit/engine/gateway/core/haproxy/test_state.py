@@ -25,7 +25,7 @@ class StateHarness:
         slot, scope = Slot(number=number, serial=number + 1, route=route), ChangeScope()
         self.desired.replace(self._slots.get(number, Slot(number=number)), slot, scope)
         self._slots[number] = slot
-        return self.loaded.advance(self.desired, scope, 0)
+        return self.loaded.reconcile(self.desired, scope, 0)
 
 
 def verbs(commands: list[str]) -> list[str]:
@@ -44,7 +44,8 @@ def test_change_of_share_is_one_command_among_a_thousand_routes() -> None:
     assert verbs(harness.put(7, "old", "new", split=canary(50))) == ["set map"]
     assert harness.put(7, "old", "new", split=canary(50)) == []
     assert (
-        harness.loaded.advance(harness.desired, harness.desired.full_scope(harness.loaded), 0) == []
+        harness.loaded.reconcile(harness.desired, harness.desired.full_scope(harness.loaded), 0)
+        == []
     )
 
 
