@@ -22,7 +22,7 @@ from engine.overlay.flows import age_flows, delete_unanswered_flows
 from engine.overlay.gateway import prepare_routes
 from engine.overlay.ingress import close_ingress
 from engine.overlay.networks import drop_overlay, put_overlay
-from engine.overlay.record import overlay_record
+from engine.overlay.record import build_overlay_record
 from engine.overlay.update import apply_update
 from engine.overlay.zero_weight import reset_zero_weight_connections
 
@@ -59,7 +59,7 @@ class EngineOverlay:
     async def put(self, network: ClusterNetwork, node_address: str) -> None:
         """Create or update an overlay network; ignore other drivers. Errors: SkepError."""
         if network.DriverState.Name == _DRIVER:
-            await put_overlay(self._env, overlay_record(network, node_address))
+            await put_overlay(self._env, build_overlay_record(network, node_address))
 
     async def drop(self, network_id: str) -> bool:
         """Remove a network; return False if containers are still attached to it."""

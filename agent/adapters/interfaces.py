@@ -45,8 +45,8 @@ async def find_source_address(remotes: Sequence[str]) -> str:
 
 def _read_interfaces() -> list[Interface]:
     with closing(NetlinkSocket()) as connection:
-        links = netlink.links(connection)
-        indexed_cidrs = netlink.addresses(connection)
+        links = netlink.list_links(connection)
+        indexed_cidrs = netlink.list_addresses(connection)
     addresses: dict[int, list[Address]] = {}
     for index, cidr in indexed_cidrs:
         addresses.setdefault(index, []).append(ip_interface(cidr).ip)

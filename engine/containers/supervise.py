@@ -24,7 +24,7 @@ from engine.containers.teardown import get_runtime, teardown
 from engine.core.containers.container_state import LifecycleEvent, Status, apply_event
 from engine.core.containers.health import health_after_exit
 from engine.core.containers.restart import back_off_s, resets_back_off, should_restart
-from engine.networks.close_sandbox import leave_networks
+from engine.networks.close_sandbox import publish_disconnect_events
 from engine.ports.runtime import MonitoredProcess, MonitorExit
 
 log = structlog.get_logger(__name__)
@@ -79,7 +79,7 @@ async def handle_exit(
     publish_event(
         env, record, "die", exitCode=str(record.state.exit_code), execDuration=str(uptime_s)
     )
-    leave_networks(env.networks, record.id)
+    publish_disconnect_events(env.networks, record.id)
     exit_recorded = asyncio.Event()
     live.teardown = env.live.spawn(teardown(env, record, exit_recorded), f"teardown:{record.id}")
     live.exited.notify(record.state.exit_code)

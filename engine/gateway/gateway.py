@@ -28,7 +28,7 @@ from engine.gateway.holds import ConnectionHolds
 from engine.gateway.proxy import Proxy
 from engine.gateway.routes import ServedRoutes
 from engine.gateway.steering import Steering
-from engine.networks.sandbox import OWN_SANDBOXES
+from engine.networks.sandbox import SYSTEM_SANDBOXES
 from engine.overlay.env import OverlayEnv
 from process.backoff import Backoff
 from process.clock import Clock
@@ -135,7 +135,7 @@ class Gateway:
         Errors:  Internal.
         """
         record = self._env.store.sandbox(container_id)
-        if record is not None and container_id not in OWN_SANDBOXES:
+        if record is not None and container_id not in SYSTEM_SANDBOXES:
             await self._holds.apply_to_sandbox(record)
             await self._steering.steer(record)
 

@@ -18,9 +18,9 @@ from engine.networks.close_sandbox import close_sandbox
 from engine.networks.connect import connect
 from engine.networks.disconnect import disconnect
 from engine.networks.open_sandbox import open_sandbox
-from engine.networks.reconfigure import default_routes
+from engine.networks.reconfigure import compute_default_routes
 from engine.networks.record import EndpointRecord
-from engine.networks.sandbox import GATEWAY_SANDBOX, HOST, SandboxRequest
+from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, SandboxRequest
 from engine.overlay.env import OverlayEnv
 from engine.ports.flows import FlowKind
 
@@ -55,7 +55,9 @@ async def ensure_sandbox(env: OverlayEnv) -> None:
         tables.append(PORTS.rebuild({}))
     await env.nft.run(GATEWAY_SANDBOX, sandbox_path(env), "\n".join(tables))
     # Route replies by source address: an external client's IP may lie in an overlay's subnet.
-    routes = {version_of(route.gateway): route for route in default_routes(env.networks, record)}
+    routes = {
+        version_of(route.gateway): route for route in compute_default_routes(env.networks, record)
+    }
     by_source = {address: routes[version_of(address)] for address in get_gwbridge_addresses(env)}
     await env.links.route_by_source(GATEWAY_SANDBOX, by_source)
 
@@ -63,8 +65,8 @@ async def ensure_sandbox(env: OverlayEnv) -> None:
 async def remove_sandbox(env: OverlayEnv) -> None:
     """Remove the sandbox, if any, and the host's conntrack entries for it. Errors: Internal."""
     if addresses := get_gwbridge_addresses(env):
-        for error in (await env.flows.delete([HOST], addresses, FlowKind.STREAMS)).values():
-            log.warning("network.flows_remain", place=HOST, error=error.message)
+        for error in (await env.flows.delete([HOST_NETNS], addresses, FlowKind.STREAMS)).values():
+            log.warning("network.flows_remain", place=HOST_NETNS, error=error.message)
     await close_sandbox(env.networks, GATEWAY_SANDBOX)
 
 

@@ -12,7 +12,7 @@ import structlog
 
 from api.errors import SkepError
 from engine.core.networks.nft_batch import delete_table_script
-from engine.core.overlay.difference_lines import difference_lines
+from engine.core.overlay.difference_lines import format_differences
 from engine.gateway.core.tables import (
     CLIENT,
     PORTS,
@@ -23,7 +23,7 @@ from engine.gateway.core.tables import (
 )
 from engine.gateway.sandbox import has_sandbox, sandbox_path
 from engine.networks.record import SandboxRecord
-from engine.networks.sandbox import GATEWAY_SANDBOX, HOST, OWN_SANDBOXES
+from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, SYSTEM_SANDBOXES
 from engine.overlay.env import OverlayEnv
 from engine.ports.overlay import NftTransaction
 
@@ -84,7 +84,7 @@ class Steering:
         async with self._lock:
             all_rules = self._rules.values()
             tables = [
-                ("on the host", HOST, self._host, self._host_elements()),
+                ("on the host", HOST_NETNS, self._host, self._host_elements()),
                 (
                     "in its sandbox",
                     sandbox_path(env),
@@ -108,7 +108,7 @@ class Steering:
             for (set_name, key), value in elements.items()
         }
         present = await self._env.nft.elements(path, table.name, with_maps=True)
-        return difference_lines(desired, present)
+        return format_differences(desired, present)
 
     async def _change_gateway(
         self, before: Iterable[RouteRules], after: Iterable[RouteRules]
@@ -127,7 +127,7 @@ class Steering:
             _merge(route_rules.host for route_rules in before),
             _merge(route_rules.host for route_rules in after),
         )
-        if not await self._try_change(_HOST_KEY, HOST, script):
+        if not await self._try_change(_HOST_KEY, HOST_NETNS, script):
             await self._rebuild_host()
 
     async def _change_clients(
@@ -175,7 +175,7 @@ class Steering:
             if is_needed
             else delete_table_script(self._host.name)
         )
-        await self._env.nft.run(_HOST_KEY, HOST, script)
+        await self._env.nft.run(_HOST_KEY, HOST_NETNS, script)
 
     async def _rebuild_clients(self, records: Iterable[SandboxRecord]) -> None:
         transactions = [self._build_client_transaction(record) for record in records]
@@ -212,7 +212,7 @@ def list_client_sandboxes(
     return [
         record
         for record in env.store.all_sandboxes()
-        if record.container_id not in OWN_SANDBOXES
+        if record.container_id not in SYSTEM_SANDBOXES
         and (record.container_id in state.balancers or record.container_id in state.restored)
         and any(
             state.find(endpoint.network_id) if networks is None else endpoint.network_id in networks

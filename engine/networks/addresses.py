@@ -36,10 +36,10 @@ def claim_addresses(
             ):
                 continue
             address = subnet.claim(static_ip) if static_ip else subnet.allocate()
-            router = (
+            gateway_override = (
                 record.auxiliary.get(GATEWAY_AUX_NAMES[subnet.version]) if network.bridge else None
             )
-            settings = _with_address(settings, subnet, address, router or record.gateway)
+            settings = _with_address(settings, subnet, address, gateway_override or record.gateway)
     except BaseException:
         release_addresses(store, network.id, settings)
         raise

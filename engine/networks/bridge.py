@@ -22,9 +22,9 @@ from engine.networks.dns_names import GWBRIDGE
 from engine.networks.driver import DriverRules, NetworkDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.forwarding import enable_ip_forwarding
-from engine.networks.link import bridge_link
+from engine.networks.link import build_link_spec
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
-from engine.networks.sandbox import HOST
+from engine.networks.sandbox import HOST_NETNS
 from engine.ports.flows import FlowKind, TrackedFlows
 from engine.ports.network import BridgeSpec, LinkSpec
 
@@ -67,10 +67,12 @@ class BridgeDriver(NetworkDriver):
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
         """Create the bridge and add its firewall rules."""
         async with AsyncExitStack() as undo:
-            undo.push_async_callback(self._env.links.remove_bridge, bridge_spec(network))
-            await self._env.links.ensure_bridge(bridge_spec(network))
-            undo.push_async_callback(self._env.firewall.remove_network, network_rules(network))
-            await self._env.firewall.add_network(network_rules(network))
+            undo.push_async_callback(self._env.links.remove_bridge, build_bridge_spec(network))
+            await self._env.links.ensure_bridge(build_bridge_spec(network))
+            undo.push_async_callback(
+                self._env.firewall.remove_network, build_network_rules(network)
+            )
+            await self._env.firewall.add_network(build_network_rules(network))
             await enable_ip_forwarding(self._env, ipv6=network.ipv6)
             undo.pop_all()
         return network
@@ -78,8 +80,10 @@ class BridgeDriver(NetworkDriver):
     async def remove(self, network: NetworkRecord) -> None:
         """Remove the bridge and its rules."""
         async with AsyncExitStack() as steps:
-            steps.push_async_callback(self._env.firewall.remove_network, network_rules(network))
-            await self._env.links.remove_bridge(bridge_spec(network))
+            steps.push_async_callback(
+                self._env.firewall.remove_network, build_network_rules(network)
+            )
+            await self._env.links.remove_bridge(build_bridge_spec(network))
 
     def assign_addresses(
         self, network: NetworkRecord, requested: EndpointSettings
@@ -91,7 +95,7 @@ class BridgeDriver(NetworkDriver):
         self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
     ) -> LinkSpec:
         """Return the spec of the veth pair that connects the endpoint to the bridge."""
-        spec = bridge_link(network, endpoint, default_gateways)
+        spec = build_link_spec(network, endpoint, default_gateways)
         if network.icc or not self._env.firewall.isolates_ports:
             return spec
         return dataclasses.replace(spec, is_isolated=False, group=ISOLATED_GROUP)
@@ -117,40 +121,41 @@ class BridgeDriver(NetworkDriver):
         Stale entries would deliver packets to the next container that gets the same address.
         """
         if self._env.firewall.isolates_ports and not _has_isolated_ports(self._env):
-            await self._env.firewall.end_isolation()
+            await self._env.firewall.remove_port_isolation()
         await self.sync_sandbox(sandbox)
         addresses = [address for endpoint in endpoints for address in endpoint.addresses]
         if not addresses or all(mapping.protocol != "udp" for mapping in sandbox.port_mappings):
             return
-        failed = await self._flows.delete([HOST], addresses, FlowKind.DATAGRAMS)
-        for error in failed.values():
-            log.warning("network.flows_remain", place=HOST, error=error.message)
+        errors = await self._flows.delete([HOST_NETNS], addresses, FlowKind.DATAGRAMS)
+        for error in errors.values():
+            log.warning("network.flows_remain", place=HOST_NETNS, error=error.message)
 
     async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
         """Create missing bridges, and remove veths that belong to no sandbox."""
         bridges = [network for network in self._env.store.all() if network.bridge]
         await enable_ip_forwarding(self._env, ipv6=any(bridge.ipv6 for bridge in bridges))
         for network in bridges:
-            await self._env.links.ensure_bridge(bridge_spec(network))
+            await self._env.links.ensure_bridge(build_bridge_spec(network))
         if _has_isolated_ports(self._env):
             await self._env.firewall.isolate_ports()
         await narrow_gwbridge_routes(self._env)
         await self._env.firewall.masquerade_clients(find_masqueraded_clients(self._env))
         known_links = {endpoint.link for record in sandboxes for endpoint in record.endpoints}
         for network in bridges:
-            for name in await self._env.links.bridge_ports(network.bridge) - known_links:
+            for name in await self._env.links.list_bridge_ports(network.bridge) - known_links:
                 # Users and other engines may have connected interfaces of their own.
                 if is_host_link(name):
                     await self._env.links.detach(name)
                     log.info("network.link_removed", link=name)
-        return DriverRules([network_rules(bridge) for bridge in bridges])
+        return DriverRules([build_network_rules(bridge) for bridge in bridges])
 
     async def repair_link(
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
     ) -> bool:
         """Reattach the veth's host end to its bridge, or recreate the veth pair."""
-        is_intact = endpoint.link in await self._env.links.bridge_ports(network.bridge)
-        # An earlier daemon may have isolated the port in another way.
+        is_intact = endpoint.link in await self._env.links.list_bridge_ports(network.bridge)
+        # With `enable_icc=false`, reapply the port settings even if the link is intact: an earlier
+        # daemon may have used a different isolation method.
         if is_intact and network.icc:
             return False
         pairs = [
@@ -165,7 +170,7 @@ class BridgeDriver(NetworkDriver):
         """Remove the accept rules for our bridges from other programs' chains."""
         for network in self._env.store.all():
             if network.bridge:
-                await self._env.firewall.remove_network(network_rules(network))
+                await self._env.firewall.remove_network(build_network_rules(network))
 
 
 def _has_isolated_ports(env: NetworksEnv) -> bool:
@@ -189,7 +194,7 @@ async def narrow_gwbridge_routes(env: NetworksEnv) -> None:
         for endpoint in sandbox.endpoints
         if endpoint.network_id == network.id and endpoint.settings.IPAddress
     ]
-    await env.links.narrow_routes(bridge_spec(network), addresses)
+    await env.links.narrow_routes(build_bridge_spec(network), addresses)
 
 
 async def widen_gwbridge_routes(env: NetworksEnv) -> None:
@@ -199,10 +204,10 @@ async def widen_gwbridge_routes(env: NetworksEnv) -> None:
     """
     network = env.store.find(GWBRIDGE)
     if network is not None and network.bridge:
-        await env.links.narrow_routes(bridge_spec(network), ())
+        await env.links.narrow_routes(build_bridge_spec(network), ())
 
 
-def bridge_spec(network: NetworkRecord) -> BridgeSpec:
+def build_bridge_spec(network: NetworkRecord) -> BridgeSpec:
     """Return the spec of the network's bridge, with the gateway addresses that the host owns."""
     excluded_versions = {*network.isolated, *([4] if network.inhibit_ipv4 else [])}
     addresses = tuple(
@@ -214,7 +219,7 @@ def bridge_spec(network: NetworkRecord) -> BridgeSpec:
     return BridgeSpec(name=network.bridge, mac=mac, addresses=addresses, mtu=network.mtu)
 
 
-def network_rules(network: NetworkRecord) -> NetworkRules:
+def build_network_rules(network: NetworkRecord) -> NetworkRules:
     """Return the firewall rules of a network."""
     return NetworkRules(
         bridge=network.bridge,

@@ -10,7 +10,7 @@ from engine.ports.flows import TrackedFlows
 
 
 def add_builtin_drivers(env: NetworksEnv, flows: TrackedFlows) -> None:
-    """Add the drivers of bridge, macvlan, ipvlan, host and none."""
+    """Register the bridge, macvlan, ipvlan, host and null drivers."""
     env.drivers.add("bridge", BridgeDriver(env, flows))
     env.drivers.add("macvlan", SubinterfaceDriver(env, "macvlan"))
     env.drivers.add("ipvlan", SubinterfaceDriver(env, "ipvlan"))

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 
 from api.addresses import version_of
 from engine.core.networks.firewall import MasqueradedClients
-from engine.networks.default_gateway import choose_gateways, publish_target
+from engine.networks.default_gateway import choose_gateways, select_port_mapping_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
@@ -43,18 +43,18 @@ def _find_overlapping_clients(
         for endpoint in sandbox.endpoints
         if (network := env.store.find(endpoint.network_id)) is not None
     ]
-    is_gateway = sandbox.container_id == GATEWAY_SANDBOX
-    is_published = sandbox.port_mappings or any(network.is_ingress for network, _ in pairs)
-    if not is_published and not is_gateway:
+    is_http_gateway = sandbox.container_id == GATEWAY_SANDBOX
+    has_published_ports = sandbox.port_mappings or any(network.is_ingress for network, _ in pairs)
+    if not has_published_ports and not is_http_gateway:
         return
-    target = publish_target(choose_gateways(pairs)).settings
+    target = select_port_mapping_endpoint(choose_gateways(pairs)).settings
     addresses = {4: target.IPAddress, 6: target.GlobalIPv6Address}
     for network, endpoint in pairs:
-        # The gateway routes replies by source address, so only its own addresses can collide.
+        # The HTTP gateway uses source-based routing, so only its own addresses can collide.
         subnets = (
-            endpoint.addresses if is_gateway else [subnet.subnet for subnet in network.subnets]
+            endpoint.addresses if is_http_gateway else [subnet.subnet for subnet in network.subnets]
         )
         for subnet in () if network.bridge else subnets:
-            # Earlier releases stored subnets with a zone, which nftables cannot parse.
+            # Earlier releases stored subnets with an IPv6 zone ID, which nftables cannot parse.
             if "%" not in subnet and (address := addresses[version_of(subnet)]):
                 yield MasqueradedClients(address, subnet)

@@ -13,7 +13,7 @@ from engine.networks.publish import release_ports
 from engine.networks.record import SandboxRecord
 
 
-def leave_networks(env: NetworksEnv, container_id: str) -> None:
+def publish_disconnect_events(env: NetworksEnv, container_id: str) -> None:
     """Publish the disconnect events of an exited container. Idempotent.
 
     `close_sandbox` tears down the kernel state later, after the exit was reported to clients.
@@ -36,8 +36,9 @@ async def close_sandbox(env: NetworksEnv, container_id: str) -> None:
     record = env.store.sandbox(container_id)
     if record is None:
         return
-    leave_networks(env, container_id)
-    # The firewall queues the removal before any other container can reserve the same port.
+    publish_disconnect_events(env, container_id)
+    # Releasing the ports early is safe: `_tear_down` enqueues `firewall.unpublish` before another
+    # container can publish the same port.
     release_ports(env, record.port_mappings)
     env.name_servers.close(container_id)
     env.drivers.leave(record)

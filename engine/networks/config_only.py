@@ -16,36 +16,36 @@ from engine.networks.record import NetworkRecord
 from engine.networks.subnets import check_pools
 
 
-class BadConfiguration(Forbidden):
+class InvalidConfigNetwork(Forbidden):
     """The options of a config-only network, or of a network derived from it, are invalid."""
 
 
-class ConfigurationMissing(NotFound):
+class ConfigNetworkNotFound(NotFound):
     """There is no configuration network with this name."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f'configuration network "{name}" does not exist')
 
 
-class ConfigurationInUse(Forbidden):
-    """A network uses the configuration."""
+class ConfigNetworkInUse(Forbidden):
+    """The config-only network cannot be removed, because another network was created from it."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f'configuration network "{name}" is in use')
 
 
-def config_only_record(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkRecord:
+def build_config_only_record(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkRecord:
     """Return the record of a config-only network. Containers cannot connect to it.
 
-    Errors:  BadConfiguration, BadPool.
+    Errors:  InvalidConfigNetwork, InvalidPool.
     """
     if request.Ingress or request.Internal or request.Attachable or request.Scope:
-        raise BadConfiguration(
+        raise InvalidConfigNetwork(
             "configuration network can only contain network specific fields. Network operator "
             "fields like [ ingress | internal | attachable | scope ] are not supported."
         )
-    if _config_from(request):
-        raise BadConfiguration(
+    if _get_config_from(request):
+        raise InvalidConfigNetwork(
             "a configuration network cannot depend on another configuration network"
         )
     check_pools(request)
@@ -65,47 +65,47 @@ def config_only_record(env: NetworksEnv, request: NetworkCreateRequest) -> Netwo
 def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCreateRequest:
     """Return a request merged with its configuration network, if it names one.
 
-    Errors:  ConfigurationMissing, BadConfiguration.
+    Errors:  ConfigNetworkNotFound, InvalidConfigNetwork.
     """
-    name = _config_from(request)
+    name = _get_config_from(request)
     if not name:
         return request
-    source = next((network for network in env.store.all() if network.name == name), None)
-    if source is None or source.configuration is None:
-        raise ConfigurationMissing(name)
-    pools = request.IPAM or IPAM()
+    config_network = next((network for network in env.store.all() if network.name == name), None)
+    if config_network is None or config_network.configuration is None:
+        raise ConfigNetworkNotFound(name)
+    ipam = request.IPAM or IPAM()
     if (
         request.EnableIPv4 is False
         or request.EnableIPv6
         or request.Labels
-        or pools.Config
-        or pools.Options
+        or ipam.Config
+        or ipam.Options
     ):
-        raise BadConfiguration(
+        raise InvalidConfigNetwork(
             "user-specified configurations are not supported if the network depends on a "
             "configuration network"
         )
     if request.Options:
-        raise BadConfiguration(
+        raise InvalidConfigNetwork(
             "network driver options are not supported if the network depends on a configuration "
             "network"
         )
     return replace(
         request,
-        EnableIPv4=source.ipv4,
-        EnableIPv6=source.ipv6,
-        Options=source.options,
-        Labels=source.labels,
-        IPAM=source.configuration,
+        EnableIPv4=config_network.ipv4,
+        EnableIPv6=config_network.ipv6,
+        Options=config_network.options,
+        Labels=config_network.labels,
+        IPAM=config_network.configuration,
     )
 
 
 def check_config_unused(env: NetworksEnv, record: NetworkRecord) -> None:
-    """Fail if another network uses this config-only network. Errors: ConfigurationInUse."""
-    is_source = record.configuration is not None
-    if is_source and any(network.config_from == record.name for network in env.store.all()):
-        raise ConfigurationInUse(record.name)
+    """Fail if another network uses this config-only network. Errors: ConfigNetworkInUse."""
+    is_config_only = record.configuration is not None
+    if is_config_only and any(network.config_from == record.name for network in env.store.all()):
+        raise ConfigNetworkInUse(record.name)
 
 
-def _config_from(request: NetworkCreateRequest) -> str:
+def _get_config_from(request: NetworkCreateRequest) -> str:
     return request.ConfigFrom.Network if request.ConfigFrom else ""

@@ -6,14 +6,14 @@ from contextlib import AsyncExitStack
 
 from api.errors import AmbiguousPrefix, Conflict, Forbidden, NoSuchNetwork
 from api.types.networks import EndpointSettings
-from engine.core.networks.network_options import interface_names
+from engine.core.networks.network_options import choose_interface_names
 from engine.networks.endpoint import EndpointOwner, create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
 from engine.networks.open_sandbox import to_sandbox, without_operational_data
 from engine.networks.overlap import check_no_overlap
 from engine.networks.publish import release_ports
-from engine.networks.reconfigure import apply_routes_and_ports, with_endpoints
+from engine.networks.reconfigure import apply_routes_and_ports, update_endpoints
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.resolver import needs_resolver, open_resolver
 from engine.networks.sandbox import Sandbox
@@ -51,7 +51,7 @@ async def connect(
     """
     current = require_sandbox(env, container_id)
     names = current.container_name, current.hostname
-    # Check this before requesting an address, which would replace that of the existing endpoint.
+    # Check before reserving an address, since that would replace the existing endpoint's address.
     _check_not_connected(current, env.store.find(ref))
     async with (
         env.drivers.reserve(container_id, names, {ref: requested}) as reserved,
@@ -60,41 +60,43 @@ async def connect(
     ):
         ((ref, requested),) = reserved.items()
         network = env.store.get(ref)
-        before = require_sandbox(env, container_id)
-        _check_not_connected(before, network)
+        old_sandbox = require_sandbox(env, container_id)
+        _check_not_connected(old_sandbox, network)
         check_no_overlap(
-            [*(env.store.get(endpoint.network_id) for endpoint in before.endpoints), network]
+            [*(env.store.get(endpoint.network_id) for endpoint in old_sandbox.endpoints), network]
         )
-        owner = EndpointOwner(container_id, before.container_name, before.hostname)
-        used_names = [endpoint.name for endpoint in before.endpoints]
-        (name,) = interface_names([(network.prefix, requested.DriverOpts or {})], used_names)
+        owner = EndpointOwner(container_id, old_sandbox.container_name, old_sandbox.hostname)
+        used_names = [endpoint.name for endpoint in old_sandbox.endpoints]
+        (name,) = choose_interface_names([(network.prefix, requested.DriverOpts or {})], used_names)
         endpoint = await create_endpoint(
             env, network, owner, name, without_operational_data(requested)
         )
         undo.callback(release_endpoint, env, endpoint)
-        after = with_endpoints(env, before, [*before.endpoints, endpoint])
-        new_mappings = [mapping for mapping in after.port_mappings if not before.port_mappings]
+        new_sandbox = update_endpoints(env, old_sandbox, [*old_sandbox.endpoints, endpoint])
+        new_mappings = [
+            mapping for mapping in new_sandbox.port_mappings if not old_sandbox.port_mappings
+        ]
         undo.callback(release_ports, env, new_mappings)
-        # Runs after the endpoint was removed from the store.
-        undo.push_async_callback(env.drivers.after_leave, after, [endpoint])
-        # Store this in memory first, so that the network counts as used before the first await.
-        env.store.register(after)
-        undo.callback(env.store.register, before)
-        undo.push_async_callback(env.store.save, before)
-        await env.store.save(after)
+        # On rollback, `after_leave` runs after the endpoint has been removed from the store.
+        undo.push_async_callback(env.drivers.after_leave, new_sandbox, [endpoint])
+        # Register before saving, so that the network counts as in use before the first await.
+        env.store.register(new_sandbox)
+        undo.callback(env.store.register, old_sandbox)
+        undo.push_async_callback(env.store.save, old_sandbox)
+        await env.store.save(new_sandbox)
         driver = env.drivers.for_network(network)
         await driver.join(network)
         spec = driver.link_spec(network, endpoint, {})
         undo.push_async_callback(env.links.unplug, container_id, spec)
         await env.links.attach(container_id, spec)
-        undo.push_async_callback(apply_routes_and_ports, env, after, before)
-        await apply_routes_and_ports(env, before, after)
-        await env.drivers.sync_sandbox(after)
-        if not needs_resolver(before):
-            await open_resolver(env, after)
+        undo.push_async_callback(apply_routes_and_ports, env, new_sandbox, old_sandbox)
+        await apply_routes_and_ports(env, old_sandbox, new_sandbox)
+        await env.drivers.sync_sandbox(new_sandbox)
+        if not needs_resolver(old_sandbox):
+            await open_resolver(env, new_sandbox)
         undo.pop_all()
     publish_event(env, "connect", endpoint, container_id)
-    return to_sandbox(env, after)
+    return to_sandbox(env, new_sandbox)
 
 
 async def ensure_network_known(env: NetworksEnv, container_id: str, name: str, ref: str) -> None:

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from api.errors import Conflict, Forbidden, InvalidArgument
 from api.ids import new_id
 from api.types.networks import NetworkCreateRequest, NetworkCreateResponse
-from engine.core.networks.network_options import NoSuchNetworkDriver, unknown_options
-from engine.networks.config_only import config_only_record, merge_config_from
+from engine.core.networks.network_options import NoSuchNetworkDriver, find_unknown_options
+from engine.networks.config_only import build_config_only_record, merge_config_from
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import PREDEFINED_NAMES
 from engine.networks.record import NetworkRecord
@@ -25,7 +25,7 @@ class NetworkExists(Conflict):
 
 
 class PredefinedName(Forbidden):
-    """The engine creates bridge, host and none itself."""
+    """The name is reserved for a predefined network: bridge, host or none."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"operation is not permitted on predefined {name} network")
@@ -35,14 +35,15 @@ async def create(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCrea
     """Create a network with its record, interfaces and firewall rules; roll back on failure.
 
     Errors:  InvalidArgument, NetworkExists, PredefinedName, NoSuchNetworkDriver, PoolOverlaps,
-             PoolsExhausted, ConfigurationMissing, BadConfiguration, Internal; errors of the driver.
+             PoolsExhausted, ConfigNetworkNotFound, InvalidConfigNetwork, Internal; errors of
+             the driver.
     """
     _validate(request)
     async with env.store.change_lock, AsyncExitStack() as undo:
         if env.store.has_name(request.Name):
             raise NetworkExists(request.Name)
         if request.ConfigOnly:
-            record = config_only_record(env, request)
+            record = build_config_only_record(env, request)
         else:
             record = await _new_record(env, merge_config_from(env, request))
         driver = env.drivers.for_network(record)
@@ -54,8 +55,10 @@ async def create(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCrea
             await env.store.put(prepared)
         undo.pop_all()
     env.events.publish("network", "create", record.id, {"name": record.name, "type": record.driver})
-    unknown = [] if request.ConfigOnly else unknown_options(record.driver, record.options)
-    warning = f"options without effect: {', '.join(unknown)}" if unknown else ""
+    unknown_options = (
+        [] if request.ConfigOnly else find_unknown_options(record.driver, record.options)
+    )
+    warning = f"options without effect: {', '.join(unknown_options)}" if unknown_options else ""
     return NetworkCreateResponse(Id=record.id, Warning=warning)
 
 

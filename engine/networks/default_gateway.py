@@ -37,7 +37,7 @@ def choose_gateways(pairs: Sequence[NetworkEndpoint]) -> DefaultGateways:
     return selected
 
 
-class PublishTarget(Struct, frozen=True):
+class PortMappingEndpoint(Struct, frozen=True):
     """The container addresses that published ports forward to, with the network's options.
 
     `host_ip` is the network's default binding address, "" for none. `routed` are the IP families
@@ -49,8 +49,8 @@ class PublishTarget(Struct, frozen=True):
     routed: tuple[int, ...] = ()
 
 
-def publish_target(default_gateways: DefaultGateways) -> PublishTarget:
-    """Return the target of a container's published ports.
+def select_port_mapping_endpoint(default_gateways: DefaultGateways) -> PortMappingEndpoint:
+    """Return the container addresses that published ports forward to.
 
     Only bridge networks publish ports. On other networks, clients use the container's own address.
     """
@@ -58,14 +58,14 @@ def publish_target(default_gateways: DefaultGateways) -> PublishTarget:
     for family, (network, endpoint) in sorted(default_gateways.items(), reverse=True):
         if not network.bridge:
             continue
-        current = endpoint.settings
+        gateway_settings = endpoint.settings
         host_ip = network.host_ip
         routed += [family] if family in network.routed else []
         settings = EndpointSettings(
-            EndpointID=current.EndpointID,
-            IPAddress=current.IPAddress if family == 4 else settings.IPAddress,
-            GlobalIPv6Address=current.GlobalIPv6Address
+            EndpointID=gateway_settings.EndpointID,
+            IPAddress=gateway_settings.IPAddress if family == 4 else settings.IPAddress,
+            GlobalIPv6Address=gateway_settings.GlobalIPv6Address
             if family == 6
             else settings.GlobalIPv6Address,
         )
-    return PublishTarget(settings, host_ip, tuple(routed))
+    return PortMappingEndpoint(settings, host_ip, tuple(routed))

@@ -12,7 +12,7 @@ from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
 from engine.networks.open_sandbox import to_sandbox
 from engine.networks.publish import release_ports
-from engine.networks.reconfigure import apply_routes_and_ports, with_endpoints
+from engine.networks.reconfigure import apply_routes_and_ports, update_endpoints
 from engine.networks.record import SandboxRecord
 from engine.networks.resolver import needs_resolver
 from engine.networks.sandbox import Sandbox
@@ -34,37 +34,46 @@ async def disconnect(env: NetworksEnv, container_id: str, ref: str) -> Sandbox:
     """
     async with env.store.lock(container_id):
         network = env.store.get(ref)
-        before = require_sandbox(env, container_id)
-        leaving = [endpoint for endpoint in before.endpoints if endpoint.network_id == network.id]
-        if not leaving:
+        old_sandbox = require_sandbox(env, container_id)
+        matching = [
+            endpoint for endpoint in old_sandbox.endpoints if endpoint.network_id == network.id
+        ]
+        if not matching:
             raise NotConnected(container_id, network.name)
-        endpoint = leaving[0]
-        remaining = [endpoint for endpoint in before.endpoints if endpoint.network_id != network.id]
-        after = with_endpoints(env, before, remaining)
-        env.store.register(after)
-        if not needs_resolver(after):
+        endpoint = matching[0]
+        remaining = [
+            endpoint for endpoint in old_sandbox.endpoints if endpoint.network_id != network.id
+        ]
+        new_sandbox = update_endpoints(env, old_sandbox, remaining)
+        env.store.register(new_sandbox)
+        if not needs_resolver(new_sandbox):
             env.name_servers.close(container_id)
         async with AsyncExitStack() as steps:
             # These steps run in reverse order, each even if others fail.
-            steps.push_async_callback(env.drivers.after_leave, before, [endpoint])
+            steps.push_async_callback(env.drivers.after_leave, old_sandbox, [endpoint])
             steps.callback(release_endpoint, env, endpoint)
-            steps.callback(release_ports, env, _dropped_port_mappings(before, after))
-            # Save this before another container can get the address.
-            steps.push_async_callback(env.store.save, after)
-            steps.push_async_callback(apply_routes_and_ports, env, before, after)
-            steps.push_async_callback(env.drivers.sync_sandbox, after)
+            steps.callback(
+                release_ports, env, _find_removed_port_mappings(old_sandbox, new_sandbox)
+            )
+            # Save the record before the address is released to other containers.
+            steps.push_async_callback(env.store.save, new_sandbox)
+            steps.push_async_callback(apply_routes_and_ports, env, old_sandbox, new_sandbox)
+            steps.push_async_callback(env.drivers.sync_sandbox, new_sandbox)
             spec = env.drivers.for_network(network).link_spec(network, endpoint, {})
             steps.push_async_callback(env.links.unplug, container_id, spec)
     publish_event(env, "disconnect", endpoint, container_id)
-    return to_sandbox(env, after)
+    return to_sandbox(env, new_sandbox)
 
 
-def _dropped_port_mappings(before: SandboxRecord, after: SandboxRecord) -> list[PortMapping]:
+def _find_removed_port_mappings(
+    old_sandbox: SandboxRecord, new_sandbox: SandboxRecord
+) -> list[PortMapping]:
     remaining_ports = {
-        (mapping.protocol, mapping.host_ip, mapping.host_port) for mapping in after.port_mappings
+        (mapping.protocol, mapping.host_ip, mapping.host_port)
+        for mapping in new_sandbox.port_mappings
     }
     return [
         mapping
-        for mapping in before.port_mappings
+        for mapping in old_sandbox.port_mappings
         if (mapping.protocol, mapping.host_ip, mapping.host_port) not in remaining_ports
     ]

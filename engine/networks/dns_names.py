@@ -14,7 +14,7 @@ DEFAULT_BRIDGE = "bridge"
 GWBRIDGE = "docker_gwbridge"
 
 
-def dns_names(
+def build_dns_names(
     container_id: str, container_name: str, hostname: str, aliases: Iterable[str]
 ) -> list[str]:
     """Return a container's unique names on a user-defined network, its own name first."""
@@ -25,7 +25,7 @@ def dns_names(
 def build_dns_entries(record: SandboxRecord) -> dict[str, DnsEntry]:
     """Return a sandbox's DNS entries by network id. The default bridge has no entries."""
     if record.container_id == GATEWAY_SANDBOX:
-        return {}  # its names could shadow a service's
+        return {}  # the HTTP gateway's names could shadow service names
     return {
         endpoint.network_id: DnsEntry(
             names=tuple(endpoint.settings.DNSNames),
@@ -38,7 +38,7 @@ def build_dns_entries(record: SandboxRecord) -> dict[str, DnsEntry]:
 
 
 def build_dns_view(record: SandboxRecord, networks: Mapping[str, NetworkRecord]) -> DnsView:
-    """Return the names that the container of a sandbox may look up."""
+    """Return the networks and `--link` aliases in which a container may resolve names."""
     pairs = [
         (networks[endpoint.network_id], endpoint)
         for endpoint in record.endpoints

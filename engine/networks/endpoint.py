@@ -11,10 +11,10 @@ from api.errors import Forbidden, InvalidArgument
 from api.ids import new_id
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.core.networks.link_names import host_link_name, parse_mac
-from engine.core.networks.network_options import requested_interface_name
+from engine.core.networks.network_options import parse_interface_name
 from engine.core.runtime.sysctls import endpoint_sysctls
 from engine.networks.addresses import find_address_in_subnet, release_addresses
-from engine.networks.dns_names import DEFAULT_BRIDGE, dns_names
+from engine.networks.dns_names import DEFAULT_BRIDGE, build_dns_names
 from engine.networks.env import NetworksEnv
 from engine.networks.record import EndpointRecord, NetworkRecord
 
@@ -26,7 +26,7 @@ class StaticAddressForbidden(InvalidArgument):
         super().__init__("user specified IP address is supported on user defined networks only")
 
 
-class ConfigurationOnly(Forbidden):
+class ConfigOnlyNetwork(Forbidden):
     """Containers cannot connect to a config-only network."""
 
     def __init__(self) -> None:
@@ -60,7 +60,7 @@ async def create_endpoint(
 
     `name` is the interface's name in the container. If no address is free, this waits until closing
     sandboxes have released their addresses.
-    Errors:  ConfigurationOnly, StaticAddressForbidden, AddressTaken, AddressOutside, SubnetFull,
+    Errors:  ConfigOnlyNetwork, StaticAddressForbidden, AddressTaken, AddressOutside, SubnetFull,
              InvalidArgument; errors of the network's driver.
     """
     while True:
@@ -76,13 +76,13 @@ def check_endpoint_settings(
 ) -> None:
     """Reject settings that would make every start fail. Errors: as `create_endpoint`."""
     if network.configuration is not None:
-        raise ConfigurationOnly
+        raise ConfigOnlyNetwork
     if network.name == DEFAULT_BRIDGE and requested.Aliases:
         raise AliasesUnsupported
     if requested.MacAddress:
         parse_mac(requested.MacAddress)
     endpoint_sysctls(requested.DriverOpts or {}, network.prefix)
-    requested_interface_name(requested.DriverOpts or {})
+    parse_interface_name(requested.DriverOpts or {})
     subnets = env.store.subnets(network.id)
     ipam = requested.IPAMConfig or EndpointIPAMConfig()
     for version, static_ip in ((4, ipam.IPv4Address), (6, ipam.IPv6Address)):
@@ -121,7 +121,7 @@ def _create(
     settings = driver.assign_addresses(
         network, replace(requested, NetworkID=network.id, EndpointID=new_id())
     )
-    names = dns_names(owner.container_id, owner.name, owner.hostname, requested.Aliases or [])
+    names = build_dns_names(owner.container_id, owner.name, owner.hostname, requested.Aliases or [])
     return EndpointRecord(
         network_id=network.id,
         network_name=env.store.reference(network),

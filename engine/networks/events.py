@@ -10,7 +10,7 @@ from engine.networks.sandbox import GATEWAY_SANDBOX
 def publish_event(
     env: NetworksEnv, action: str, endpoint: EndpointRecord, container_id: str
 ) -> None:
-    """Publish an event about a container's endpoint; the gateway's endpoints are not reported."""
+    """Publish an event about a container's endpoint. The HTTP gateway's sandbox is skipped."""
     if container_id == GATEWAY_SANDBOX:
         return
     network = env.store.find(endpoint.network_id)

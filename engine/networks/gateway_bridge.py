@@ -33,12 +33,12 @@ _OPTIONS = {
 
 def needs_gwbridge(env: NetworksEnv, networks: Sequence[NetworkRecord]) -> bool:
     """Return whether a container on these networks needs an endpoint on `docker_gwbridge`."""
-    needs = [
+    driver_needs_gwbridge = [
         env.drivers.for_network(network).needs_gwbridge
         for network in networks
         if not network.internal
     ]
-    return bool(needs) and all(needs)
+    return bool(driver_needs_gwbridge) and all(driver_needs_gwbridge)
 
 
 async def ensure_gwbridge(env: NetworksEnv) -> NetworkRecord:
@@ -59,7 +59,7 @@ async def _create(env: NetworksEnv, *, ipv6: bool) -> None:
     request = NetworkCreateRequest(
         Name=GWBRIDGE, Driver="bridge", EnableIPv6=ipv6, Options=_OPTIONS
     )
-    # Another container's start may have created it meanwhile.
+    # A concurrent container start may have created the network already.
     with suppress(NetworkExists):
         await create(env, request)
 
@@ -67,7 +67,10 @@ async def _create(env: NetworksEnv, *, ipv6: bool) -> None:
 async def create_gwbridge_endpoint(
     env: NetworksEnv, network: NetworkRecord, owner: EndpointOwner, name: str
 ) -> EndpointRecord:
-    """Return a hidden endpoint without DNS names. Errors: as `create_endpoint`."""
+    """Create an endpoint on `docker_gwbridge`, without DNS names and hidden from inspect.
+
+    Errors:  as `create_endpoint`.
+    """
     endpoint = await create_endpoint(env, network, owner, name, EndpointSettings())
     settings = replace(endpoint.settings, DNSNames=None)
     return replace(endpoint, settings=settings, is_hidden=True)

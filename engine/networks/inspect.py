@@ -24,18 +24,18 @@ async def inspect(env: NetworksEnv, ref: str) -> Network:
     """Return a network with the containers on it. Errors: NoSuchNetwork, AmbiguousPrefix."""
     record = env.store.get(ref)
     containers = {
-        sandbox.container_id: _endpoint_resource(sandbox, record.id)
+        sandbox.container_id: _to_endpoint_resource(sandbox, record.id)
         for sandbox in env.store.sandboxes_on(record.id)
         if sandbox.container_id != GATEWAY_SANDBOX
     }
     subnets = {str(subnet.network): subnet.status() for subnet in env.store.subnets(record.id)}
     return msgspec.structs.replace(
-        summary(record), Containers=containers, Status=NetworkStatus(IPAMStatus(subnets))
+        to_network_summary(record), Containers=containers, Status=NetworkStatus(IPAMStatus(subnets))
     )
 
 
-def summary(record: NetworkRecord) -> Network:
-    """Return a network without its containers."""
+def to_network_summary(record: NetworkRecord) -> Network:
+    """Convert a network record to the API type, without its containers."""
     return Network(
         Name=record.name,
         Id=record.id,
@@ -47,7 +47,7 @@ def summary(record: NetworkRecord) -> Network:
         IPAM=record.configuration
         or IPAM(
             Options=record.ipam_options or None,
-            Config=[_ipam_config(subnet) for subnet in record.subnets],
+            Config=[_to_ipam_config(subnet) for subnet in record.subnets],
         ),
         ConfigOnly=record.configuration is not None,
         ConfigFrom=ConfigReference(record.config_from),
@@ -59,7 +59,7 @@ def summary(record: NetworkRecord) -> Network:
     )
 
 
-def _ipam_config(subnet: SubnetRecord) -> IPAMConfig:
+def _to_ipam_config(subnet: SubnetRecord) -> IPAMConfig:
     return IPAMConfig(
         Subnet=subnet.subnet,
         IPRange=subnet.ip_range or UNSET,
@@ -68,7 +68,7 @@ def _ipam_config(subnet: SubnetRecord) -> IPAMConfig:
     )
 
 
-def _endpoint_resource(sandbox: SandboxRecord, network_id: str) -> EndpointResource:
+def _to_endpoint_resource(sandbox: SandboxRecord, network_id: str) -> EndpointResource:
     endpoint = next(endpoint for endpoint in sandbox.endpoints if endpoint.network_id == network_id)
     settings = endpoint.settings
     return EndpointResource(

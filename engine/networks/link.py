@@ -1,4 +1,4 @@
-"""Build the link spec of an endpoint on a bridge."""
+"""Build the `LinkSpec` that describes the network interface of an endpoint."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from engine.networks.record import EndpointRecord, NetworkRecord
 from engine.ports.network import LinkSpec
 
 
-def bridge_link(
+def build_link_spec(
     network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
 ) -> LinkSpec:
     """Return the spec of an endpoint's veth pair, with any default routes that it provides."""

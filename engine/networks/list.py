@@ -6,7 +6,7 @@ from api.filters import Filters, InvalidFilter
 from api.types.networks import Network
 from engine.core.networks.network_filters import KEYS, matches
 from engine.networks.env import NetworksEnv
-from engine.networks.inspect import summary
+from engine.networks.inspect import to_network_summary
 from engine.networks.predefined import PREDEFINED_NAMES
 
 
@@ -19,7 +19,7 @@ async def list_networks(env: NetworksEnv, filters: Filters) -> list[Network]:
         raise InvalidFilter(f"type={unknown.pop()}")
     networks = []
     for record in env.store.all():
-        network = summary(record)
+        network = to_network_summary(record)
         kind = "builtin" if record.name in PREDEFINED_NAMES else "custom"
         is_dangling = kind == "custom" and not env.store.sandboxes_on(record.id)
         if (

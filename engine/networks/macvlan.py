@@ -15,7 +15,7 @@ from engine.networks.addresses import claim_addresses, with_mac
 from engine.networks.default_gateway import DefaultGateways
 from engine.networks.driver import DriverRules, NetworkDriver
 from engine.networks.env import NetworksEnv
-from engine.networks.link import bridge_link
+from engine.networks.link import build_link_spec
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.ports.network import LinkSpec
 
@@ -47,9 +47,9 @@ class SubinterfaceDriver(NetworkDriver):
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
         """Create the parent interface if it is missing, and record whether the engine owns it."""
-        is_created = await self._env.links.ensure_parent(network.parent)
-        # A parent created for another network is shared, and removed with the last one.
-        return replace(network, has_own_parent=is_created or self._is_parent_managed(network))
+        was_created = await self._env.links.ensure_parent(network.parent)
+        # A parent created for another network is shared, and removed with its last network.
+        return replace(network, has_own_parent=was_created or self._is_parent_managed(network))
 
     async def remove(self, network: NetworkRecord) -> None:
         """Delete the parent interface if the engine created it and no other network uses it."""
@@ -68,7 +68,7 @@ class SubinterfaceDriver(NetworkDriver):
         self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
     ) -> LinkSpec:
         """Return the spec of a subinterface of the parent."""
-        spec = bridge_link(network, endpoint, default_gateways)
+        spec = build_link_spec(network, endpoint, default_gateways)
         return dataclasses.replace(spec, kind=self._kind, parent=network.parent, mode=network.mode)
 
     async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:

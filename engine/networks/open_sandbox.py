@@ -14,9 +14,13 @@ import msgspec
 from api.errors import SkepError
 from engine.core.networks.bindings import PortRequest, parse_port_requests
 from engine.core.networks.firewall import PortMapping
-from engine.core.networks.network_options import interface_names
+from engine.core.networks.network_options import choose_interface_names
 from engine.networks.close_sandbox import close_sandbox
-from engine.networks.default_gateway import DefaultGateways, choose_gateways, publish_target
+from engine.networks.default_gateway import (
+    DefaultGateways,
+    choose_gateways,
+    select_port_mapping_endpoint,
+)
 from engine.networks.endpoint import EndpointOwner, create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
@@ -24,8 +28,8 @@ from engine.networks.gateway_bridge import create_gwbridge_endpoint, ensure_gwbr
 from engine.networks.overlap import check_no_overlap
 from engine.networks.publish import (
     PublishingFailed,
+    build_port_map,
     forward_ports,
-    port_map,
     release_ports,
     reserve_ports,
 )
@@ -72,12 +76,12 @@ async def _open(
             hostname=request.hostname,
             endpoints=endpoints,
             port_mappings=mappings,
-            ports=port_map(request.exposed, mappings) if endpoints else {},
+            ports=build_port_map(request.exposed, mappings) if endpoints else {},
             port_requests=port_requests,
             exposed=sorted(request.exposed),
             nameservers=list(request.nameservers),
         )
-        # Runs after the sandbox is released.
+        # On rollback, `after_leave` runs after the sandbox has been unregistered.
         undo.push_async_callback(env.drivers.after_leave, record, endpoints)
         env.store.register(record)
         undo.callback(env.store.unregister, request.container_id)
@@ -95,7 +99,7 @@ async def _open(
 
 
 def to_sandbox(env: NetworksEnv, record: SandboxRecord) -> Sandbox:
-    """Return the part of a sandbox that the container's record stores."""
+    """Convert a sandbox record to the `Sandbox` that is stored with the container."""
     return Sandbox(
         netns_path=env.links.namespace_path(record.container_id),
         endpoints={
@@ -118,7 +122,7 @@ def reserve_port_mappings(
 
     Errors:  PublishingFailed.
     """
-    target = publish_target(default_gateways)
+    target = select_port_mapping_endpoint(default_gateways)
     endpoint_id = target.settings.EndpointID
     if not port_requests or not endpoint_id:
         return []
@@ -139,7 +143,7 @@ async def _create_endpoints(
     owner = EndpointOwner(request.container_id, request.container_name, request.hostname)
     # The last network may be `docker_gwbridge`, which the request does not name.
     pairs = list(zip_longest(networks, request.endpoints.values()))
-    names = interface_names(
+    names = choose_interface_names(
         (network.prefix, (requested.DriverOpts if requested else None) or {})
         for network, requested in pairs
     )
@@ -181,9 +185,9 @@ async def _set_up(
         env.drivers.for_network(network).link_spec(network, endpoint, default_gateways)
         for network, endpoint in pairs
     ]
-    names = [endpoint.link for endpoint in record.endpoints if endpoint.link]
+    host_link_names = [endpoint.link for endpoint in record.endpoints if endpoint.link]
     undo.push_async_callback(env.store.delete_record, container_id)
-    undo.push_async_callback(env.links.close_namespace, container_id, names)
+    undo.push_async_callback(env.links.close_namespace, container_id, host_link_names)
     undo.push_async_callback(env.firewall.unpublish, record.port_mappings)
     await _run_concurrently(
         env.store.save(record),

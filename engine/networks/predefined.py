@@ -9,7 +9,7 @@ import msgspec
 from api.addresses import find_free_subnet, first_address, overlaps
 from api.errors import InvalidArgument
 from api.node_networks import NODE_NETWORKS
-from engine.networks.bridge import bridge_spec
+from engine.networks.bridge import build_bridge_spec
 from engine.networks.env import NetworksEnv
 from engine.networks.record import GATEWAY_AUX_NAMES, NetworkRecord, SubnetRecord
 from engine.networks.subnets import allocate_subnet
@@ -36,16 +36,16 @@ async def ensure_predefined(env: NetworksEnv) -> None:
     stored = env.store.find("bridge")
     if env.settings.current.bridge == NO_BRIDGE:
         if stored is not None and not env.store.sandboxes_on(stored.id):
-            await _drop_default_bridge(env, stored)
+            await _remove_default_bridge(env, stored)
         return
     updated = await _build_default_bridge(env, stored)
     if updated != stored:
         await env.store.put(updated)
 
 
-async def _drop_default_bridge(env: NetworksEnv, stored: NetworkRecord) -> None:
+async def _remove_default_bridge(env: NetworksEnv, stored: NetworkRecord) -> None:
     await env.store.drop(stored)
-    await env.links.remove_bridge(bridge_spec(stored))
+    await env.links.remove_bridge(build_bridge_spec(stored))
 
 
 async def _build_default_bridge(env: NetworksEnv, stored: NetworkRecord | None) -> NetworkRecord:
@@ -58,7 +58,7 @@ async def _build_default_bridge(env: NetworksEnv, stored: NetworkRecord | None) 
     )
     subnets = [await _choose_ipv4_subnet(env, stored)]
     if settings.bip6:
-        subnets.append(_from_bip(settings.bip6, settings.fixed_cidr_v6))
+        subnets.append(_parse_bip(settings.bip6, settings.fixed_cidr_v6))
     elif settings.ipv6:
         subnets.append(_choose_ipv6_subnet(env, stored))
     return msgspec.structs.replace(
@@ -108,8 +108,8 @@ async def _choose_ipv4_subnet(env: NetworksEnv, stored: NetworkRecord | None) ->
     """
     settings = env.settings.current
     if settings.bip:
-        return _from_bip(settings.bip, settings.fixed_cidr)
-    used = await env.links.host_subnets([settings.bridge])
+        return _parse_bip(settings.bip, settings.fixed_cidr)
+    used = await env.links.list_host_subnets([settings.bridge])
     used += [
         subnet.subnet
         for network in env.store.all()
@@ -125,9 +125,9 @@ async def _choose_ipv4_subnet(env: NetworksEnv, stored: NetworkRecord | None) ->
         )
         if is_in_use or not overlaps(previous.subnet, used):
             return msgspec.structs.replace(previous, ip_range=settings.fixed_cidr)
-    for address in await env.links.bridge_addresses(settings.bridge):
+    for address in await env.links.list_bridge_addresses(settings.bridge):
         if ip_interface(address).version == 4 and not overlaps(address, used):
-            return _from_bip(address, settings.fixed_cidr)
+            return _parse_bip(address, settings.fixed_cidr)
     pools = [(pool.base, pool.size) for pool in settings.address_pools if ":" not in pool.base]
     subnet = find_free_subnet(pools, used)
     return SubnetRecord(subnet=subnet, gateway=first_address(subnet), ip_range=settings.fixed_cidr)
@@ -143,6 +143,7 @@ def _choose_ipv6_subnet(env: NetworksEnv, stored: NetworkRecord | None) -> Subne
     return previous[0] if previous else allocate_subnet(env, 6, used)
 
 
-def _from_bip(bip: str, ip_range: str) -> SubnetRecord:
+def _parse_bip(bip: str, ip_range: str) -> SubnetRecord:
+    """Return the subnet for a bridge IP in CIDR form, as in `--bip`."""
     interface = ip_interface(bip)
     return SubnetRecord(subnet=str(interface.network), gateway=str(interface.ip), ip_range=ip_range)

@@ -15,11 +15,11 @@ from engine.core.networks.bindings import (
     PortAllocated,
     PortInUse,
     PortRequest,
-    candidate_ports,
-    host_addresses,
+    iter_candidate_ports,
+    select_host_addresses,
 )
-from engine.core.networks.firewall import WILDCARDS, PortMapping, is_proxied, target_address
-from engine.networks.default_gateway import PublishTarget
+from engine.core.networks.firewall import WILDCARDS, PortMapping, is_proxied, select_container_ip
+from engine.networks.default_gateway import PortMappingEndpoint
 from engine.networks.env import NetworksEnv
 
 
@@ -34,7 +34,7 @@ class PublishingFailed(SkepError):
 
 
 def reserve_ports(
-    env: NetworksEnv, requests: list[PortRequest], target: PublishTarget, default_ip: str
+    env: NetworksEnv, requests: list[PortRequest], target: PortMappingEndpoint, default_ip: str
 ) -> list[PortMapping]:
     """Reserve a host port for each request and return the port mappings; roll back on error.
 
@@ -44,19 +44,19 @@ def reserve_ports(
     """
     with ExitStack() as undo:
         reserved = [
-            mapping for request in requests for mapping in _routed_port_mappings(request, target)
+            mapping for request in requests for mapping in _build_routed_mappings(request, target)
         ]
-        endpoint = _without_routed(target)
+        endpoint = _without_routed_addresses(target)
         for request in requests:
-            addresses = _host_addresses(request, endpoint, default_ip, target.routed)
-            added = _reserve(env, request, endpoint, addresses, reserved)
+            addresses = _select_bind_addresses(request, endpoint, default_ip, target.routed)
+            added = _reserve_first_free_port(env, request, endpoint, addresses, reserved)
             undo.callback(release_ports, env, added)
             reserved += added
         undo.pop_all()
         return reserved
 
 
-def _routed_port_mappings(request: PortRequest, target: PublishTarget) -> list[PortMapping]:
+def _build_routed_mappings(request: PortRequest, target: PortMappingEndpoint) -> list[PortMapping]:
     addresses = {4: target.settings.IPAddress, 6: target.settings.GlobalIPv6Address}
     return [
         PortMapping(request.protocol, "", 0, addresses[family], request.port)
@@ -65,7 +65,7 @@ def _routed_port_mappings(request: PortRequest, target: PublishTarget) -> list[P
     ]
 
 
-def _without_routed(target: PublishTarget) -> EndpointSettings:
+def _without_routed_addresses(target: PortMappingEndpoint) -> EndpointSettings:
     """Return the endpoint without the addresses of routed families."""
     settings = target.settings
     return replace(
@@ -110,7 +110,7 @@ def release_ports(env: NetworksEnv, mappings: list[PortMapping]) -> None:
         env.reservations.release(mapping.protocol, mapping.host_ip, mapping.host_port)
 
 
-def port_map(
+def build_port_map(
     exposed: Mapping[str, object] | frozenset[str], mappings: list[PortMapping]
 ) -> dict[str, list[PortBinding] | None]:
     """Return `NetworkSettings.Ports` for inspect; ports that are only exposed map to None."""
@@ -124,15 +124,15 @@ def port_map(
     return ports
 
 
-def _host_addresses(
+def _select_bind_addresses(
     request: PortRequest, endpoint: EndpointSettings, default_ip: str, routed: Collection[int]
 ) -> list[str]:
     addresses = {4: endpoint.IPAddress, 6: endpoint.GlobalIPv6Address}
     families = [family for family, address in addresses.items() if address]
-    return host_addresses(request, default_ip, families, routed) if families else []
+    return select_host_addresses(request, default_ip, families, routed) if families else []
 
 
-def _reserve(
+def _reserve_first_free_port(
     env: NetworksEnv,
     request: PortRequest,
     endpoint: EndpointSettings,
@@ -142,12 +142,12 @@ def _reserve(
     if not addresses:
         return []
     ephemeral = env.reservations.ephemeral_range()
-    has_choice = request.first == 0 or request.last > request.first
-    for port in candidate_ports(request, ephemeral, env.store.next_ephemeral(ephemeral)):
+    may_try_next_port = request.first == 0 or request.last > request.first
+    for port in iter_candidate_ports(request, ephemeral, env.store.next_ephemeral(ephemeral)):
         try:
             return _reserve_on_addresses(env, request, port, addresses, endpoint, reserved)
         except (PortAllocated, PortInUse):
-            if not has_choice:
+            if not may_try_next_port:
                 raise
     raise NoFreePort
 
@@ -163,7 +163,9 @@ def _reserve_on_addresses(
     with ExitStack() as undo:
         mappings: list[PortMapping] = []
         for host_ip in addresses:
-            container_ip = target_address(host_ip, endpoint.IPAddress, endpoint.GlobalIPv6Address)
+            container_ip = select_container_ip(
+                host_ip, endpoint.IPAddress, endpoint.GlobalIPv6Address
+            )
             mapping = PortMapping(request.protocol, host_ip, port, container_ip, request.port)
             _check_port_free(env, mapping, reserved)
             try:

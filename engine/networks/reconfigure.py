@@ -7,47 +7,56 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from api.types.networks import EndpointSettings
-from engine.core.networks.firewall import PortMapping, retarget
-from engine.networks.default_gateway import NetworkEndpoint, choose_gateways, publish_target
+from engine.core.networks.firewall import PortMapping, retarget_mapping
+from engine.networks.default_gateway import (
+    NetworkEndpoint,
+    choose_gateways,
+    select_port_mapping_endpoint,
+)
 from engine.networks.env import NetworksEnv
 from engine.networks.open_sandbox import reserve_port_mappings
-from engine.networks.publish import forward_ports, port_map
+from engine.networks.publish import build_port_map, forward_ports
 from engine.networks.record import EndpointRecord, SandboxRecord
 from engine.ports.network import DefaultRoute
 
 
-def with_endpoints(
-    env: NetworksEnv, before: SandboxRecord, endpoints: list[EndpointRecord]
+def update_endpoints(
+    env: NetworksEnv, old_sandbox: SandboxRecord, endpoints: list[EndpointRecord]
 ) -> SandboxRecord:
-    """Return the sandbox with new endpoints, and its ports retargeted to the gateway endpoint.
+    """Return a copy of the sandbox with these endpoints, and reserve host ports if needed.
 
-    If this adds the first network that can publish ports, the host ports are reserved now. The
-    caller must release ports that are in `before` but not in the result.
+    Existing port mappings are pointed at the endpoint with the default gateway. If this adds the
+    first network that can publish ports, the host ports are reserved now. The caller must release
+    ports that are in `old_sandbox` but not in the result.
     Errors:  PublishingFailed.
     """
-    default_gateways = choose_gateways(with_networks(env, endpoints))
-    if before.port_mappings:
-        mappings = _retarget_all(before.port_mappings, publish_target(default_gateways).settings)
+    default_gateways = choose_gateways(pair_with_networks(env, endpoints))
+    if old_sandbox.port_mappings:
+        mappings = _retarget_mappings(
+            old_sandbox.port_mappings, select_port_mapping_endpoint(default_gateways).settings
+        )
     else:
         mappings = reserve_port_mappings(
-            env, before.container_name, before.port_requests, default_gateways
+            env, old_sandbox.container_name, old_sandbox.port_requests, default_gateways
         )
     return replace(
-        before,
+        old_sandbox,
         endpoints=endpoints,
         port_mappings=mappings,
-        ports=port_map(frozenset(before.exposed), mappings) if endpoints else {},
+        ports=build_port_map(frozenset(old_sandbox.exposed), mappings) if endpoints else {},
     )
 
 
-def with_networks(env: NetworksEnv, endpoints: Sequence[EndpointRecord]) -> list[NetworkEndpoint]:
+def pair_with_networks(
+    env: NetworksEnv, endpoints: Sequence[EndpointRecord]
+) -> list[NetworkEndpoint]:
     """Pair each endpoint with its network. Errors: NoSuchNetwork."""
     return [(env.store.get(endpoint.network_id), endpoint) for endpoint in endpoints]
 
 
-def default_routes(env: NetworksEnv, record: SandboxRecord) -> list[DefaultRoute]:
+def compute_default_routes(env: NetworksEnv, record: SandboxRecord) -> list[DefaultRoute]:
     """Return the default routes of a sandbox, IPv4 first."""
-    default_gateways = choose_gateways(with_networks(env, record.endpoints))
+    default_gateways = choose_gateways(pair_with_networks(env, record.endpoints))
     return [
         DefaultRoute(
             link=endpoint.name,
@@ -58,19 +67,21 @@ def default_routes(env: NetworksEnv, record: SandboxRecord) -> list[DefaultRoute
 
 
 async def apply_routes_and_ports(
-    env: NetworksEnv, before: SandboxRecord, after: SandboxRecord
+    env: NetworksEnv, old_sandbox: SandboxRecord, new_sandbox: SandboxRecord
 ) -> None:
     """Apply the differences in default routes and published ports between two records."""
-    routes = default_routes(env, after)
-    if routes != default_routes(env, before):
-        await env.links.set_default_routes(after.container_id, routes)
-    if after.port_mappings != before.port_mappings:
-        await env.firewall.unpublish(before.port_mappings)
-        await env.firewall.publish(after.port_mappings)
-        forward_ports(env, after.port_mappings)
+    routes = compute_default_routes(env, new_sandbox)
+    if routes != compute_default_routes(env, old_sandbox):
+        await env.links.set_default_routes(new_sandbox.container_id, routes)
+    if new_sandbox.port_mappings != old_sandbox.port_mappings:
+        await env.firewall.unpublish(old_sandbox.port_mappings)
+        await env.firewall.publish(new_sandbox.port_mappings)
+        forward_ports(env, new_sandbox.port_mappings)
 
 
-def _retarget_all(mappings: Sequence[PortMapping], settings: EndpointSettings) -> list[PortMapping]:
+def _retarget_mappings(
+    mappings: Sequence[PortMapping], settings: EndpointSettings
+) -> list[PortMapping]:
     addresses = settings.IPAddress, settings.GlobalIPv6Address
-    moved = [retarget(mapping, *addresses) for mapping in mappings]
-    return [mapping for mapping in moved if mapping is not None]
+    updated = [retarget_mapping(mapping, *addresses) for mapping in mappings]
+    return [mapping for mapping in updated if mapping is not None]

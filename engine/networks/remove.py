@@ -12,7 +12,7 @@ from engine.networks.record import NetworkRecord
 
 
 class PredefinedNetwork(Forbidden):
-    """bridge, host and none cannot be removed."""
+    """The predefined networks bridge, host and none cannot be removed."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"{name} is a pre-defined network and cannot be removed")
@@ -30,7 +30,7 @@ class NetworkInUse(Forbidden):
 async def remove(env: NetworksEnv, ref: str) -> None:
     """Remove a network that no running container uses.
 
-    Errors:  NoSuchNetwork, AmbiguousPrefix, PredefinedNetwork, ConfigurationInUse,
+    Errors:  NoSuchNetwork, AmbiguousPrefix, PredefinedNetwork, ConfigNetworkInUse,
              NetworkInUse, Internal.
     """
     async with env.store.change_lock:
@@ -49,5 +49,5 @@ async def remove(env: NetworksEnv, ref: str) -> None:
 async def _delete(env: NetworksEnv, record: NetworkRecord) -> None:
     async with AsyncExitStack() as steps:
         steps.push_async_callback(env.drivers.for_network(record).remove, record)
-        # Drop the record first, so that no container can connect meanwhile.
+        # Delete the record first, so that no container can connect during the teardown.
         await env.store.drop(record)

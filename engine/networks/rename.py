@@ -13,16 +13,16 @@ async def rename(env: NetworksEnv, container_id: str, name: str) -> None:
     Errors:  Internal; the old name is kept on error.
     """
     async with env.store.lock(container_id):
-        before = env.store.sandbox(container_id)
-        if before is None:
+        old_sandbox = env.store.sandbox(container_id)
+        if old_sandbox is None:
             return
         endpoints = []
-        for endpoint in before.endpoints:
+        for endpoint in old_sandbox.endpoints:
             names = [
-                name if dns_name == before.container_name else dns_name
+                name if dns_name == old_sandbox.container_name else dns_name
                 for dns_name in endpoint.settings.DNSNames or []
             ]
             settings = replace(endpoint.settings, DNSNames=names or None)
             endpoints.append(replace(endpoint, settings=settings))
-        after = replace(before, container_name=name, endpoints=endpoints)
-        await env.store.replace_sandbox(before, after)
+        new_sandbox = replace(old_sandbox, container_name=name, endpoints=endpoints)
+        await env.store.replace_sandbox(old_sandbox, new_sandbox)

@@ -9,16 +9,16 @@ from engine.core.networks.dns_cache import AnswerCache
 from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.env import NetworksEnv
 from engine.networks.record import SandboxRecord
-from engine.networks.sandbox import OWN_SANDBOXES
+from engine.networks.sandbox import SYSTEM_SANDBOXES
 
 
 def needs_resolver(record: SandboxRecord) -> bool:
     """Return whether a container can resolve other containers' names.
 
-    The default bridge has no names, and the node's own sandboxes send no queries.
+    The default bridge has no names, and the ingress and HTTP gateway sandboxes send no queries.
     """
     has_names = any(endpoint.network_name != DEFAULT_BRIDGE for endpoint in record.endpoints)
-    return has_names and record.container_id not in OWN_SANDBOXES
+    return has_names and record.container_id not in SYSTEM_SANDBOXES
 
 
 async def open_resolver(env: NetworksEnv, record: SandboxRecord) -> None:

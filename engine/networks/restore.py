@@ -17,7 +17,7 @@ from engine.networks.predefined import ensure_predefined
 from engine.networks.publish import forward_ports, needs_userland_proxy
 from engine.networks.record import SandboxRecord
 from engine.networks.resolver import open_resolver
-from engine.networks.sandbox import OWN_SANDBOXES
+from engine.networks.sandbox import SYSTEM_SANDBOXES
 
 log = structlog.get_logger(__name__)
 
@@ -34,30 +34,30 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
     """
     sandboxes = await env.store.load()
     live_ids = {*running}
-    for key in OWN_SANDBOXES:
+    for key in SYSTEM_SANDBOXES:
         if await env.links.has_namespace(key):
             live_ids.add(key)
-    live = [sandbox for sandbox in sandboxes if sandbox.container_id in live_ids]
+    live_sandboxes = [sandbox for sandbox in sandboxes if sandbox.container_id in live_ids]
     # `ensure_predefined` must see the sandboxes: a default bridge in use keeps its subnet.
-    for record in live:
+    for record in live_sandboxes:
         env.store.register(record)
     await ensure_predefined(env)
     # Only now is the set of networks final. Register again, without the endpoints on networks that
     # no longer exist, and with DNS views that include the predefined networks.
-    live = [_without_unknown_networks(env, record) for record in live]
-    for record in live:
+    live_sandboxes = [_without_unknown_networks(env, record) for record in live_sandboxes]
+    for record in live_sandboxes:
         env.store.register(record)
-    await _close_orphans(env, live)
-    driver_rules = [await driver.restore(live) for driver in env.drivers.all()]
-    for record in live:
+    await _remove_orphaned_namespaces(env, live_sandboxes)
+    driver_rules = [await driver.restore(live_sandboxes) for driver in env.drivers.all()]
+    for record in live_sandboxes:
         await _restore_sandbox(env, record)
     for record in sandboxes:
         if record.container_id not in live_ids:
             await _delete_record(env, record.container_id)
     await env.firewall.rebuild(
-        [rules for part in driver_rules for rules in part.networks],
-        [mapping for record in live for mapping in record.port_mappings],
-        {port for part in driver_rules for port in part.tunnel_ports},
+        [rules for result in driver_rules for rules in result.networks],
+        [mapping for record in live_sandboxes for mapping in record.port_mappings],
+        {port for result in driver_rules for port in result.tunnel_ports},
     )
 
 
@@ -99,7 +99,7 @@ async def _restore_sandbox(env: NetworksEnv, record: SandboxRecord) -> None:
         if not mapping.host_port:
             continue
         try:
-            await _reserve_again(env, mapping)
+            await _restore_port_reservation(env, mapping)
         except SkepError as error:
             log.warning(
                 "network.port_not_reserved",
@@ -107,7 +107,7 @@ async def _restore_sandbox(env: NetworksEnv, record: SandboxRecord) -> None:
             )  # fmt: skip
 
 
-async def _reserve_again(env: NetworksEnv, mapping: PortMapping) -> None:
+async def _restore_port_reservation(env: NetworksEnv, mapping: PortMapping) -> None:
     """Reserve a port of a running container again. Errors: PortInUse, HostAddressMissing.
 
     Retries briefly, because the userland proxy of a killed daemon may still hold the port.
@@ -123,7 +123,9 @@ async def _reserve_again(env: NetworksEnv, mapping: PortMapping) -> None:
     forward_ports(env, [mapping])
 
 
-async def _close_orphans(env: NetworksEnv, sandboxes: Collection[SandboxRecord]) -> None:
+async def _remove_orphaned_namespaces(
+    env: NetworksEnv, sandboxes: Collection[SandboxRecord]
+) -> None:
     """Remove the namespaces that belong to none of these sandboxes."""
     keys = {record.container_id for record in sandboxes}
     for key in await env.links.namespaces() - keys:

@@ -15,9 +15,9 @@ from engine.ports.network import UserNamespace
 INGRESS_SANDBOX = "ingress-sbox"
 # The pseudo container id of the sandbox in which the node's HTTP gateway runs.
 GATEWAY_SANDBOX = "gateway-sbox"
-OWN_SANDBOXES = frozenset({INGRESS_SANDBOX, GATEWAY_SANDBOX})
+SYSTEM_SANDBOXES = frozenset({INGRESS_SANDBOX, GATEWAY_SANDBOX})
 # The path of the daemon's network namespace, valid in any thread that has not called setns(2).
-HOST = "/proc/thread-self/ns/net"
+HOST_NETNS = "/proc/thread-self/ns/net"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,7 +46,7 @@ class SandboxRequest:
 class Sandbox:
     """An open sandbox: its namespace's path, and its endpoints and ports as inspect shows them.
 
-    `userns_path` is the path of its own user namespace.
+    `userns_path` is the mount path of the container's user namespace, if it has one.
     """
 
     netns_path: str

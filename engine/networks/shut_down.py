@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from engine.networks.bridge import widen_gwbridge_routes
 from engine.networks.env import NetworksEnv
-from engine.networks.sandbox import INGRESS_SANDBOX, OWN_SANDBOXES
+from engine.networks.sandbox import INGRESS_SANDBOX, SYSTEM_SANDBOXES
 
 
 async def shut_down(env: NetworksEnv) -> None:
@@ -14,8 +14,8 @@ async def shut_down(env: NetworksEnv) -> None:
     running, so its sandbox counts like a container's.
     Errors:  Internal.
     """
-    closable = {INGRESS_SANDBOX} if env.settings.current.live_restore else OWN_SANDBOXES
-    if any(sandbox.container_id not in closable for sandbox in env.store.all_sandboxes()):
+    removable_ids = {INGRESS_SANDBOX} if env.settings.current.live_restore else SYSTEM_SANDBOXES
+    if any(sandbox.container_id not in removable_ids for sandbox in env.store.all_sandboxes()):
         await widen_gwbridge_routes(env)
         return
     for driver in reversed(env.drivers.all()):

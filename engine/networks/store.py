@@ -26,12 +26,12 @@ class NetworkStore:
     def __init__(self, records: Records) -> None:
         self._records = records
         self._networks: dict[str, NetworkRecord] = {}
-        self._ids: dict[str, str] = {}
+        self._ids_by_name: dict[str, str] = {}
         self._subnets: dict[str, list[Subnet]] = {}
         self._sandboxes: dict[str, SandboxRecord] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._addresses_released = asyncio.Condition()
-        self._closing = 0
+        self._closing_count = 0
         self._last_ephemeral = 0
         self.change_lock = asyncio.Lock()
         self.dns = DnsDirectory()
@@ -50,11 +50,11 @@ class NetworkStore:
 
     def find(self, ref: str) -> NetworkRecord | None:
         """Return a network by id or name; None if there is none. Ids take precedence."""
-        return self._networks.get(ref) or self._networks.get(self._ids.get(ref, ""))
+        return self._networks.get(ref) or self._networks.get(self._ids_by_name.get(ref, ""))
 
     def has_name(self, name: str) -> bool:
         """Return whether a network of this name exists."""
-        return name in self._ids
+        return name in self._ids_by_name
 
     def reference(self, record: NetworkRecord) -> str:
         """Return a unique reference to a network: its name, or its id if the name is taken."""
@@ -84,11 +84,11 @@ class NetworkStore:
         """Delete a network, if it exists."""
         self._networks.pop(record.id, None)
         self._subnets.pop(record.id, None)
-        if self._ids.get(record.name) == record.id:
-            del self._ids[record.name]
+        if self._ids_by_name.get(record.name) == record.id:
+            del self._ids_by_name[record.name]
             for other in self._networks.values():
                 if other.name == record.name:
-                    self._ids[record.name] = other.id
+                    self._ids_by_name[record.name] = other.id
         await self._records.apply([RecordChange("network", record.id, None)])
 
     def subnets(self, network_id: str) -> list[Subnet]:
@@ -128,11 +128,11 @@ class NetworkStore:
             raise
 
     def view(self, container_id: str) -> DnsView:
-        """Return the names that a container can resolve; none without a sandbox."""
+        """Return the DNS view of a container, or an empty view if it has no sandbox."""
         return self._views.get(container_id, _EMPTY_VIEW)
 
     async def save(self, record: SandboxRecord) -> None:
-        """Write a sandbox's record."""
+        """Write a sandbox's record to disk."""
         document = msgspec.json.encode(record)
         await self._records.apply([RecordChange("endpoint", record.container_id, document)])
 
@@ -159,17 +159,17 @@ class NetworkStore:
 
     def begin_close(self) -> None:
         """Record that a sandbox is closing, so that its addresses will be released soon."""
-        self._closing += 1
+        self._closing_count += 1
 
     async def end_close(self) -> None:
         """Record that a sandbox has closed, and wake the tasks that wait for addresses."""
-        self._closing -= 1
+        self._closing_count -= 1
         async with self._addresses_released:
             self._addresses_released.notify_all()
 
     async def wait_for_release(self) -> bool:
         """Wait until a sandbox has closed; return False immediately if none is closing."""
-        if not self._closing:
+        if not self._closing_count:
             return False
         async with self._addresses_released:
             await self._addresses_released.wait()
@@ -178,7 +178,7 @@ class NetworkStore:
     def _index(self, record: NetworkRecord) -> None:
         self._networks[record.id] = record
         if not self._is_name_taken_locally(record):
-            self._ids[record.name] = record.id
+            self._ids_by_name[record.name] = record.id
         if record.id not in self._subnets or record.subnets:
             self._subnets[record.id] = [
                 Subnet(
@@ -199,6 +199,8 @@ class NetworkStore:
         Local networks take precedence over swarm networks. If two swarm networks share a name, the
         newer one wins, because the older one is being removed.
         """
-        owner = self._networks.get(self._ids.get(record.name, ""))
-        is_other = owner is not None and owner.id != record.id and owner.name == record.name
-        return is_other and owner is not None and owner.scope == LOCAL
+        existing = self._networks.get(self._ids_by_name.get(record.name, ""))
+        is_different_network = (
+            existing is not None and existing.id != record.id and existing.name == record.name
+        )
+        return is_different_network and existing is not None and existing.scope == LOCAL

@@ -24,7 +24,7 @@ class PoolOverlaps(Forbidden):
         super().__init__("invalid pool request: Pool overlaps with other one on this address space")
 
 
-class BadPool(InvalidArgument):
+class InvalidPool(InvalidArgument):
     """An IPAM pool is invalid."""
 
     def __init__(self, field: str, value: str, reason: str) -> None:
@@ -32,11 +32,11 @@ class BadPool(InvalidArgument):
 
 
 def check_pools(request: NetworkCreateRequest) -> None:
-    """Reject invalid pools, without checking whether they are free. Errors: BadPool."""
+    """Reject invalid pools, without checking whether they are free. Errors: InvalidPool."""
     versions = _enabled_versions(request)
     for pool in (request.IPAM or IPAM()).Config or []:
         if pool.Subnet:
-            _from_config(pool, versions)
+            _parse_pool(pool, versions)
 
 
 async def choose_subnets(
@@ -45,29 +45,29 @@ async def choose_subnets(
     """Return the subnets of a network, IPv4 first.
 
     For the IP versions in `without_gateway`, no gateway address is reserved unless it is requested.
-    Errors:  BadPool, PoolOverlaps, PoolsExhausted.
+    Errors:  InvalidPool, PoolOverlaps, PoolsExhausted.
     """
     versions = _enabled_versions(request)
     used = [subnet.subnet for network in env.store.all() for subnet in network.subnets]
     subnets = []
-    with_gateway: set[str] = set()
+    subnets_with_explicit_gateway: set[str] = set()
     for pool in (request.IPAM or IPAM()).Config or []:
         if not pool.Subnet:
             continue
-        record = _from_config(pool, versions)
+        record = _parse_pool(pool, versions)
         if overlaps(record.subnet, used):
             raise PoolOverlaps
         used.append(record.subnet)
-        with_gateway |= {record.subnet} if pool.Gateway else set()
+        subnets_with_explicit_gateway |= {record.subnet} if pool.Gateway else set()
         subnets.append(record)
-    host_subnets = await env.links.host_subnets()
+    host_subnets = await env.links.list_host_subnets()
     for version in versions:
         if not any(ip_network(subnet.subnet).version == version for subnet in subnets):
             subnets.append(allocate_subnet(env, version, [*used, *host_subnets]))
     subnets = [
         replace(subnet, gateway="")
         if ip_network(subnet.subnet).version in without_gateway
-        and subnet.subnet not in with_gateway
+        and subnet.subnet not in subnets_with_explicit_gateway
         else subnet
         for subnet in subnets
     ]
@@ -98,20 +98,20 @@ def allocate_subnet(env: NetworksEnv, version: int, used: list[str]) -> SubnetRe
     return SubnetRecord(subnet=subnet, gateway=first_address(subnet))
 
 
-def _from_config(pool: IPAMConfig, versions: set[int]) -> SubnetRecord:
-    network = _parse_block("subnet", str(pool.Subnet))
+def _parse_pool(pool: IPAMConfig, versions: set[int]) -> SubnetRecord:
+    network = _parse_cidr_block("subnet", str(pool.Subnet))
     if network.version not in versions:
         family = _FAMILY[network.version]
-        raise BadPool("subnet", str(network), f"{family} has not been enabled for this network")
+        raise InvalidPool("subnet", str(network), f"{family} has not been enabled for this network")
     ip_range = ""
     if pool.IPRange:
-        block = _parse_block("ip-range", pool.IPRange)
+        block = _parse_cidr_block("ip-range", pool.IPRange)
         if block.version != network.version:
             family = _FAMILY[network.version]
-            raise BadPool("ip-range", str(block), f"parent subnet is an {family} block")
+            raise InvalidPool("ip-range", str(block), f"parent subnet is an {family} block")
         if block.network_address not in network or block.prefixlen < network.prefixlen:
             reason = f"parent subnet {network} doesn't contain ip-range"
-            raise BadPool("ip-range", str(block), reason)
+            raise InvalidPool("ip-range", str(block), reason)
         ip_range = str(block)
     gateway = _parse_address("gateway", pool.Gateway, network) if pool.Gateway else ""
     auxiliary = {
@@ -120,14 +120,14 @@ def _from_config(pool: IPAMConfig, versions: set[int]) -> SubnetRecord:
     }
     return SubnetRecord(
         subnet=str(network),
-        gateway=gateway or _first_free(network, set(auxiliary.values())),
+        gateway=gateway or _find_first_free_address(network, set(auxiliary.values())),
         ip_range=ip_range,
         auxiliary=auxiliary,
         is_chosen_by_user=True,
     )
 
 
-def _first_free(network: IPv4Network | IPv6Network, taken: set[str]) -> str:
+def _find_first_free_address(network: IPv4Network | IPv6Network, taken: set[str]) -> str:
     first = int(ip_address(first_address(str(network))))
     candidates = (
         str(network.network_address + (number - int(network.network_address)))
@@ -136,15 +136,15 @@ def _first_free(network: IPv4Network | IPv6Network, taken: set[str]) -> str:
     return next(candidate for candidate in candidates if candidate not in taken)
 
 
-def _parse_block(field: str, text: str) -> IPv4Network | IPv6Network:
+def _parse_cidr_block(field: str, text: str) -> IPv4Network | IPv6Network:
     try:
         network = parse_cidr(text)
     except ValueError as error:
-        raise BadPool(field, text, "invalid CIDR block notation") from error
+        raise InvalidPool(field, text, "invalid CIDR block notation") from error
     if "/" not in text:
-        raise BadPool(field, text, "invalid CIDR block notation")
+        raise InvalidPool(field, text, "invalid CIDR block notation")
     if str(ip_address(text.split("/", maxsplit=1)[0])) != str(network.network_address):
-        raise BadPool(field, text, f"it should be {network}")
+        raise InvalidPool(field, text, f"it should be {network}")
     return network
 
 
@@ -152,9 +152,9 @@ def _parse_address(field: str, text: str, network: IPv4Network | IPv6Network) ->
     try:
         address = parse_ip(text)
     except ValueError as error:
-        raise BadPool(field, text, "invalid address") from error
+        raise InvalidPool(field, text, "invalid address") from error
     if address.version != network.version:
-        raise BadPool(field, text, f"parent subnet is an {_FAMILY[network.version]} block")
+        raise InvalidPool(field, text, f"parent subnet is an {_FAMILY[network.version]} block")
     if address not in network:
-        raise BadPool(field, text, f"parent subnet {network} doesn't contain this address")
+        raise InvalidPool(field, text, f"parent subnet {network} doesn't contain this address")
     return str(address)

@@ -1,4 +1,8 @@
-"""Reserve and release the manager-assigned addresses of standalone containers on overlays."""
+"""Reserve and release the addresses of standalone containers on overlay networks.
+
+The managers assign these addresses. A grant is their response to an attachment request. Calling
+`attachments.detached()` makes the agent release every grant that no sandbox uses.
+"""
 
 from __future__ import annotations
 
@@ -65,13 +69,13 @@ async def reserve_addresses(
                 continue
             grants.add((container_id, grant.network_id))
             state.pending_grants |= grants
-            reserved[grant.network_id] = replace(settings, IPAMConfig=_ipam_config(grant))
+            reserved[grant.network_id] = replace(settings, IPAMConfig=_to_ipam_config(grant))
         yield reserved
     except BaseException:
         state.attachments.detached()
         raise
     else:
-        if not grants <= _attachments_of(env, container_id):
+        if not grants <= _list_attachments(env, container_id):
             state.attachments.detached()
     finally:
         state.pending_grants -= grants
@@ -92,7 +96,8 @@ def release_addresses(
         env.state.attachments.detached()
 
 
-def _attachments_of(env: OverlayEnv, container_id: str) -> set[tuple[str, str]]:
+def _list_attachments(env: OverlayEnv, container_id: str) -> set[tuple[str, str]]:
+    """Return (container id, network id) for each endpoint of the container's sandbox."""
     sandbox = env.store.sandbox(container_id)
     return {
         (container_id, endpoint.network_id) for endpoint in (sandbox.endpoints if sandbox else ())
@@ -107,7 +112,7 @@ async def _attach(
     network = _find_network(env, ref)
     all_names = [*names[:1], *(settings.Aliases or []), short_id(container_id), *names[1:]]
     dns_names = [name for name in dict.fromkeys(all_names) if name]
-    addresses = _static_addresses(settings)
+    addresses = _parse_static_addresses(settings)
     # Fall back to the name: the network may have been recreated with an id unknown to this node.
     for id_or_name in dict.fromkeys([network.id if network is not None else ref, ref]):
         grant = await env.state.attachments.attach(container_id, id_or_name, dns_names, addresses)
@@ -116,7 +121,7 @@ async def _attach(
     return None
 
 
-def _static_addresses(settings: EndpointSettings) -> list[str]:
+def _parse_static_addresses(settings: EndpointSettings) -> list[str]:
     """Return the addresses that a user requested, in canonical form. Errors: InvalidArgument."""
     ipam = settings.IPAMConfig or EndpointIPAMConfig()
     addresses = []
@@ -145,7 +150,7 @@ def _find_network(env: OverlayEnv, ref: str) -> NetworkRecord | None:
         return None
 
 
-def _ipam_config(grant: AssignedAddresses) -> EndpointIPAMConfig:
+def _to_ipam_config(grant: AssignedAddresses) -> EndpointIPAMConfig:
     return EndpointIPAMConfig(
         IPv4Address=next((address for address in grant.addresses if ":" not in address), UNSET),
         IPv6Address=next((address for address in grant.addresses if ":" in address), UNSET),

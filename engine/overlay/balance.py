@@ -11,7 +11,7 @@ from engine.core.overlay.balance import BalancerTable
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.env import OverlayEnv
-from engine.overlay.namespace import network_state, overlay_networks
+from engine.overlay.namespace import get_network_state, list_overlay_networks
 from engine.ports.overlay import NftTransaction
 
 log = structlog.get_logger(__name__)
@@ -19,29 +19,29 @@ log = structlog.get_logger(__name__)
 _NO_WEIGHTS: Mapping[str, Mapping[str, int]] = {}
 
 
-async def balance_sandbox(env: OverlayEnv, record: SandboxRecord) -> None:
+async def rebuild_balancer(env: OverlayEnv, record: SandboxRecord) -> None:
     """Rebuild a sandbox's load-balancing table for its overlay networks. Errors: Internal."""
     container_id = record.container_id
     if container_id == GATEWAY_SANDBOX:
-        return  # the gateway connects to tasks directly, never to a VIP
-    networks = overlay_networks(env, record)
+        return  # the HTTP gateway connects to tasks directly, never to a VIP
+    networks = list_overlay_networks(env, record)
     if not networks and container_id not in env.state.balancers:
         return
     services: dict[str, Mapping[str, int]] = {}
     for network in networks:
-        services |= network_state(env, network).targets_by_address()
+        services |= get_network_state(env, network).targets_by_address()
     table = env.state.balancers.setdefault(container_id, BalancerTable())
     script = table.rebuild(services)
     await env.nft.run(container_id, env.links.namespace_path(container_id), script)
 
 
-def stop_balancing(env: OverlayEnv, container_id: str) -> None:
-    """Drop the state of a sandbox that is being removed."""
+def remove_balancer(env: OverlayEnv, container_id: str) -> None:
+    """Discard the load-balancing state of a sandbox that is being removed."""
     env.state.balancers.pop(container_id, None)
     env.nft.close(container_id)
 
 
-async def change_services(
+async def update_balancers(
     env: OverlayEnv,
     records: Iterable[SandboxRecord],
     services: Mapping[str, Mapping[str, int]],
@@ -55,31 +55,31 @@ async def change_services(
     """
     removed = tuple(removed_vips)
     transactions = []
-    restored = []
+    without_table = []
     for record in records:
         container_id = record.container_id
         table = env.state.balancers.get(container_id)
         if table is None:
-            restored.append(record)
+            without_table.append(record)
         elif script := table.change(services, removed, weights):
             path = env.links.namespace_path(container_id)
             transactions.append(NftTransaction(container_id, path, script))
-    failed = await env.nft.run_all(transactions) if transactions else {}
-    for container_id, error in failed.items():
+    errors = await env.nft.run_all(transactions) if transactions else {}
+    for container_id, error in errors.items():
         log.warning("network.balance_change_failed", container_id=container_id, error=error.message)
         await _rebuild(env, container_id)
-    for record in restored:
+    for record in without_table:
         await _rebuild_restored(env, record)
 
 
 async def _rebuild_restored(env: OverlayEnv, record: SandboxRecord) -> None:
     """Rebuild a running sandbox's table after a daemon restart, once all services are known.
 
-    A sandbox that is just being opened is left to `balance_sandbox`.
+    A sandbox that is just being opened is left to `rebuild_balancer`.
     """
-    networks = overlay_networks(env, record)
+    networks = list_overlay_networks(env, record)
     is_restored = record.container_id in env.state.restored
-    if is_restored and all(network_state(env, network).is_synced for network in networks):
+    if is_restored and all(get_network_state(env, network).is_synced for network in networks):
         await _rebuild(env, record.container_id)
         env.state.restored.discard(record.container_id)
 
@@ -89,7 +89,7 @@ async def _rebuild(env: OverlayEnv, container_id: str) -> None:
     if record is None:
         return
     try:
-        await balance_sandbox(env, record)
+        await rebuild_balancer(env, record)
     except SkepError as error:
         log.warning(
             "network.balance_rebuild_failed", container_id=container_id, error=error.message

@@ -15,10 +15,10 @@ from api.types.connections import ConnectionCount
 from engine.core.networks.link_names import host_link_name
 from engine.core.overlay.connections import ConnectionTable, Key
 from engine.networks.record import NetworkRecord
-from engine.networks.sandbox import GATEWAY_SANDBOX, HOST
+from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS
 from engine.overlay.env import OverlayEnv
-from engine.overlay.ingress import gwbridge_addresses
-from engine.overlay.namespace import overlay_networks
+from engine.overlay.ingress import map_gwbridge_addresses
+from engine.overlay.namespace import list_overlay_networks
 from engine.overlay.state import NetworkState
 
 log = structlog.get_logger(__name__)
@@ -30,6 +30,7 @@ _HOST_KEY = "host"
 class CountingState(Struct):
     """The node's nftables counting tables, by network id or "host". Not thread-safe.
 
+    `failed` holds the keys of the tables that could not be read.
     `is_clean` is set once the tables of earlier daemon runs are removed.
     """
 
@@ -49,9 +50,9 @@ async def count_connections(
     if not counting.is_clean:
         await _remove_stale_tables(env)
         counting.is_clean = True
-    targets_by_key = _targets_by_table(env, services) if services else {}
+    targets_by_key = _group_targets_by_table(env, services) if services else {}
     for key in counting.tables.keys() - targets_by_key.keys():
-        await _remove(env, key, counting.tables.pop(key))
+        await _remove_table(env, key, counting.tables.pop(key))
     total: dict[Key, ConnectionCount] = {}
     for key, targets in targets_by_key.items():
         try:
@@ -69,7 +70,7 @@ async def count_connections(
 
 async def stop_counting_host(env: OverlayEnv) -> None:
     """Remove the host's counting table, which is not deleted with any network namespace."""
-    await _remove(env, _HOST_KEY, _new_table(env, _HOST_KEY))
+    await _remove_table(env, _HOST_KEY, _new_table(env, _HOST_KEY))
 
 
 async def _read_counts(
@@ -86,7 +87,7 @@ async def _read_counts(
             script = table.rebuild(targets)
         else:
             script = table.change(targets)
-        path = _path(env, key)
+        path = _get_namespace_path(env, key)
         if script:
             await env.nft.run(key, path, script)
         counters = await env.nft.counters(path, table.name, table.sets)
@@ -96,22 +97,24 @@ async def _read_counts(
         return table.read(counters)
 
 
-def _targets_by_table(env: OverlayEnv, services: Collection[str]) -> dict[str, dict[str, str]]:
-    """Return the targets' ids by address, for each network and for the host."""
+def _group_targets_by_table(
+    env: OverlayEnv, services: Collection[str]
+) -> dict[str, dict[str, str]]:
+    """Return a map from target address to member id, for each network and for the host."""
     targets_by_key: dict[str, dict[str, str]] = {}
-    for network in overlay_networks(env):
+    for network in list_overlay_networks(env):
         net_state = env.state.find(network.id)
         if net_state is None or not net_state.is_open:
             continue
-        targets = _network_targets(net_state, services)
+        targets = _find_network_targets(net_state, services)
         if targets:
             targets_by_key[network.id] = targets
-        if network.is_ingress and (local := _local_targets(env, network, targets)):
+        if network.is_ingress and (local := _find_local_targets(env, network, targets)):
             targets_by_key[_HOST_KEY] = local
     return targets_by_key
 
 
-def _network_targets(net_state: NetworkState, services: Collection[str]) -> dict[str, str]:
+def _find_network_targets(net_state: NetworkState, services: Collection[str]) -> dict[str, str]:
     return {
         address: member_id
         for service_id in services
@@ -122,11 +125,11 @@ def _network_targets(net_state: NetworkState, services: Collection[str]) -> dict
     }
 
 
-def _local_targets(
+def _find_local_targets(
     env: OverlayEnv, ingress: NetworkRecord, targets: Mapping[str, str]
 ) -> dict[str, str]:
-    """Return the targets on this node, by the addresses at which the host reaches them."""
-    gwbridge = gwbridge_addresses(env, ingress.id)
+    """Return the member ids of this node's targets, keyed by their `docker_gwbridge` address."""
+    gwbridge = map_gwbridge_addresses(env, ingress.id)
     return {gwbridge[address]: member for address, member in targets.items() if address in gwbridge}
 
 
@@ -136,17 +139,17 @@ def _is_open(env: OverlayEnv, network_id: str) -> bool:
 
 
 async def _remove_stale_tables(env: OverlayEnv) -> None:
-    keys = [network.id for network in overlay_networks(env) if _is_open(env, network.id)]
+    keys = [network.id for network in list_overlay_networks(env) if _is_open(env, network.id)]
     for key in (_HOST_KEY, *keys):
-        await _remove(env, key, _new_table(env, key))
+        await _remove_table(env, key, _new_table(env, key))
 
 
-async def _remove(env: OverlayEnv, key: str, table: ConnectionTable) -> None:
+async def _remove_table(env: OverlayEnv, key: str, table: ConnectionTable) -> None:
     async with env.state.lock(key):
         if key != _HOST_KEY and not _is_open(env, key):
             return  # the table was removed with its network
         try:
-            await env.nft.run(key, _path(env, key), table.delete_table())
+            await env.nft.run(key, _get_namespace_path(env, key), table.delete_table())
         except SkepError as error:
             log.info("network.connections_still_counted", place=key, error=error.message)
 
@@ -158,10 +161,10 @@ def _new_table(env: OverlayEnv, key: str) -> ConnectionTable:
     """
     is_host = key == _HOST_KEY
     name = f"{env.settings.current.firewall_table}-connections" if is_host else TABLE
-    # The gateway reuses good connections and retries failed ones, so its counts would mislead.
+    # Ignore the HTTP gateway: it pools and retries connections, which would distort the counts.
     gateway_link = host_link_name(GATEWAY_SANDBOX, key)
     return ConnectionTable(name, is_host=is_host, ignored_link=gateway_link)
 
 
-def _path(env: OverlayEnv, key: str) -> str:
-    return HOST if key == _HOST_KEY else env.namespaces.path(key)
+def _get_namespace_path(env: OverlayEnv, key: str) -> str:
+    return HOST_NETNS if key == _HOST_KEY else env.namespaces.path(key)

@@ -7,16 +7,16 @@ from contextlib import AsyncExitStack
 
 from engine.core.overlay import esp
 from engine.core.overlay.balance import TABLE
-from engine.core.overlay.difference_lines import difference_lines
+from engine.core.overlay.difference_lines import format_differences
 from engine.core.overlay.discovery import build_service_entries
-from engine.core.overlay.overlay import TablesChange, difference
+from engine.core.overlay.overlay import TablesChange, diff_tables
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.resolver import needs_resolver
 from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.doctor_ingress import diff_ingress, diff_targets
 from engine.overlay.encryption import build_encryption_spec, compute_encryption_change, is_encrypted
 from engine.overlay.env import OverlayEnv
-from engine.overlay.namespace import network_state, overlay_networks
+from engine.overlay.namespace import get_network_state, list_overlay_networks
 from engine.overlay.source_filter import diff_source_filter
 from engine.overlay.state import NetworkState
 from engine.overlay.tunnel_filter import diff_tunnel_filter
@@ -35,7 +35,7 @@ async def diagnose(env: OverlayEnv) -> list[str]:
     if not lines:
         return gateway_lines
     async with AsyncExitStack() as stack:
-        for network_id in sorted(network.id for network in overlay_networks(env)):
+        for network_id in sorted(network.id for network in list_overlay_networks(env)):
             await stack.enter_async_context(env.state.lock(network_id))
         confirmed = set(await _find_differences(env))
     return [line for line in lines if line in confirmed] + gateway_lines
@@ -44,10 +44,10 @@ async def diagnose(env: OverlayEnv) -> list[str]:
 async def _find_differences(env: OverlayEnv) -> list[str]:
     lines: list[str] = []
     namespaces = await env.namespaces.keys()
-    networks = overlay_networks(env)
+    networks = list_overlay_networks(env)
     for network in networks:
         lines += await _diff_namespace(env, network, has_namespace=network.id in namespaces)
-        lines += _diff_dns_entries(env, network, network_state(env, network))
+        lines += _diff_dns_entries(env, network, get_network_state(env, network))
         if network.is_ingress:
             lines += await diff_ingress(env, network)
     lines += await diff_tunnel_filter(env)
@@ -64,7 +64,7 @@ async def _find_differences(env: OverlayEnv) -> list[str]:
 async def _diff_namespace(
     env: OverlayEnv, network: NetworkRecord, *, has_namespace: bool
 ) -> list[str]:
-    net_state = network_state(env, network)
+    net_state = get_network_state(env, network)
     is_used = bool(env.store.sandboxes_on(network.id))
     if is_used and not has_namespace:
         return [f"network {network.name}: its namespace is missing"]
@@ -75,7 +75,7 @@ async def _diff_namespace(
     assert network.overlay is not None
     vnis = await env.namespaces.tunnels(network.id)
     desired = {tunnel.vni for tunnel in network.overlay.tunnels}
-    lines = difference_lines(desired, vnis, "tunnel ")
+    lines = format_differences(desired, vnis, "tunnel ")
     ports = await env.namespaces.ports(network.id)
     lines += [
         f"the link of container {sandbox.container_name} is missing"
@@ -87,7 +87,7 @@ async def _diff_namespace(
     if _is_awaiting_first_update(net_state):
         lines.append("no update from the managers since the daemon started")
     else:
-        lines += _format_table_changes(difference(present, net_state.peers.tables()))
+        lines += _format_table_changes(diff_tables(present, net_state.peers.tables()))
     lines += await diff_source_filter(env, network, net_state)
     return [f"network {network.name}: {line}" for line in lines]
 
@@ -110,7 +110,7 @@ def _format_table_changes(change: TablesChange) -> Iterator[str]:
 
 async def _diff_encryption(env: OverlayEnv) -> list[str]:
     desired = build_encryption_spec(env)
-    enforced = await env.encryption.encrypted_vnis()
+    enforced = await env.encryption.read_encrypted_vnis()
     lines = [f"tunnel {vni} accepts unencrypted packets" for vni in sorted(desired.vnis - enforced)]
     lines += [
         f"unexpected encryption filter for tunnel {vni}" for vni in sorted(enforced - desired.vnis)
@@ -134,7 +134,9 @@ def _format_xfrm_changes(change: esp.AssociationsChange) -> Iterator[str]:
 
 
 async def _diff_balancer(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
-    net_states = [network_state(env, network) for network in overlay_networks(env, sandbox)]
+    net_states = [
+        get_network_state(env, network) for network in list_overlay_networks(env, sandbox)
+    ]
     if not net_states or sandbox.container_id == GATEWAY_SANDBOX:
         return []
     if any(map(_is_awaiting_first_update, net_states)):
@@ -163,6 +165,6 @@ def _diff_dns_entries(
     env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
 ) -> Iterable[str]:
     for service_id, service in net_state.services.items():
-        for owner, entry in build_service_entries(service_id, service, net_state.members).items():
-            if not env.store.dns.has(f"{network.id}/{owner}", network.id, entry):
+        for dns_key, entry in build_service_entries(service_id, service, net_state.members).items():
+            if not env.store.dns.has(f"{network.id}/{dns_key}", network.id, entry):
                 yield f"network {network.name}: no DNS entry for {', '.join(entry.names)}"

@@ -1,16 +1,16 @@
-"""`skep network doctor`: compare the routing mesh's nftables state with the managers' updates."""
+"""`skep network doctor`: compare the routing mesh's nftables tables with the desired state."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from engine.core.overlay.difference_lines import difference_lines
+from engine.core.overlay.difference_lines import format_differences
 from engine.core.overlay.mesh import Port
 from engine.networks.record import NetworkRecord
-from engine.networks.sandbox import HOST, INGRESS_SANDBOX
+from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import SANDBOX_TABLE, compute_published_targets, new_host_mesh
-from engine.overlay.namespace import network_state
+from engine.overlay.namespace import get_network_state
 
 TargetWeights = Mapping[str, Mapping[str, int]]
 """Targets and their weights, by virtual address or published port."""
@@ -18,22 +18,24 @@ TargetWeights = Mapping[str, Mapping[str, int]]
 
 async def diff_ingress(env: OverlayEnv, network: NetworkRecord) -> list[str]:
     """Return one message for each difference on the ingress network. Errors: Internal."""
-    if not network_state(env, network).is_synced:
+    if not get_network_state(env, network).is_synced:
         return []
     if env.store.sandbox(INGRESS_SANDBOX) is None:
         return [f"network {network.name}: the node's sandbox on it is missing"]
     host_targets, sandbox_targets = compute_published_targets(
         env, network, env.state.published.values()
     )
-    slots = env.nft.slots
-    on_host = await slots(HOST, new_host_mesh(env).table)
+    read_weights = env.nft.slots
+    host_weights = await read_weights(HOST_NETNS, new_host_mesh(env).table)
     path = env.links.namespace_path(INGRESS_SANDBOX)
-    in_sandbox = await slots(path, SANDBOX_TABLE)
+    sandbox_weights = await read_weights(path, SANDBOX_TABLE)
     return [
-        *diff_targets("published on the host", _with_nft_keys(host_targets), on_host),
-        *await _diff_known_ports(env, "on the host", HOST, new_host_mesh(env).table, host_targets),
+        *diff_targets("published on the host", _with_nft_keys(host_targets), host_weights),
+        *await _diff_known_ports(
+            env, "on the host", HOST_NETNS, new_host_mesh(env).table, host_targets
+        ),
         *diff_targets(
-            "published in the ingress sandbox", _with_nft_keys(sandbox_targets), in_sandbox
+            "published in the ingress sandbox", _with_nft_keys(sandbox_targets), sandbox_weights
         ),
         *await _diff_known_ports(
             env, "in the ingress sandbox", path, SANDBOX_TABLE, sandbox_targets
@@ -51,7 +53,7 @@ async def _diff_known_ports(
     elements = await env.nft.elements(path, table)
     present = {element for element in elements if element.startswith("known ")}
     desired = {f"known {protocol} . {port}" for protocol, port in ports}
-    lines = difference_lines(desired, present)
+    lines = format_differences(desired, present)
     return [f"published ports {location}: {line.removeprefix('known ')}" for line in lines]
 
 

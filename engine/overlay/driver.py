@@ -17,7 +17,7 @@ from engine.core.networks.link_names import OVERLAY_BRIDGE, derive_endpoint_mac,
 from engine.networks.addresses import claim_addresses
 from engine.networks.default_gateway import DefaultGateways
 from engine.networks.driver import DriverRules, NetworkDriver
-from engine.networks.link import bridge_link
+from engine.networks.link import build_link_spec
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.addresses import (
@@ -26,7 +26,7 @@ from engine.overlay.addresses import (
     release_addresses,
     reserve_addresses,
 )
-from engine.overlay.balance import balance_sandbox, stop_balancing
+from engine.overlay.balance import rebuild_balancer, remove_balancer
 from engine.overlay.connections import stop_counting_host
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import delete_flows_to_endpoints
@@ -38,14 +38,14 @@ from engine.overlay.namespace import (
     open_namespace,
     remove_stale_namespaces,
 )
-from engine.overlay.tunnel_filter import tunnel_ports
+from engine.overlay.tunnel_filter import list_tunnel_ports
 from engine.ports.network import LinkSpec
 
 log = structlog.get_logger(__name__)
 
 
 class OverlayDriver(NetworkDriver):
-    """Connects containers to overlay networks. Managers define these; see `networks.py`."""
+    """Connects containers to overlay networks, which the managers define (see `networks.py`)."""
 
     has_host_end = True
     needs_gwbridge = True
@@ -90,10 +90,10 @@ class OverlayDriver(NetworkDriver):
     ) -> LinkSpec:
         """Return the link from the container to the bridge in the network's namespace."""
         return dataclasses.replace(
-            bridge_link(network, endpoint, default_gateways),
+            build_link_spec(network, endpoint, default_gateways),
             bridge=OVERLAY_BRIDGE,
             bridge_namespace=self._env.namespaces.path(network.id),
-            onlink_subnets=_other_subnets(network, endpoint),
+            onlink_subnets=_find_onlink_subnets(network, endpoint),
         )
 
     async def join(self, network: NetworkRecord) -> None:
@@ -102,14 +102,14 @@ class OverlayDriver(NetworkDriver):
 
     async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
         """Set up load balancing for the services on all of the sandbox's networks."""
-        await balance_sandbox(self._env, sandbox)
+        await rebuild_balancer(self._env, sandbox)
         if self._env.state.gateway is not None:
             await self._env.state.gateway.steer(sandbox.container_id)
 
     def leave(self, sandbox: SandboxRecord) -> None:
         """Release the sandbox's addresses and discard its load-balancing state."""
         release_addresses(self._env, sandbox.container_id, sandbox.endpoints)
-        stop_balancing(self._env, sandbox.container_id)
+        remove_balancer(self._env, sandbox.container_id)
         if self._env.state.gateway is not None:
             self._env.state.gateway.forget(sandbox.container_id)
 
@@ -137,7 +137,7 @@ class OverlayDriver(NetworkDriver):
             except SkepError as error:
                 log.warning("network.overlay_lost", network=network.name, error=error.message)
         await remove_stale_namespaces(self._env)
-        return DriverRules(tunnel_ports=frozenset(tunnel_ports(self._env)))
+        return DriverRules(tunnel_ports=frozenset(list_tunnel_ports(self._env)))
 
     async def repair_link(
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
@@ -158,7 +158,7 @@ class OverlayDriver(NetworkDriver):
             await close_ingress(self._env)
 
 
-def _other_subnets(network: NetworkRecord, endpoint: EndpointRecord) -> tuple[str, ...]:
+def _find_onlink_subnets(network: NetworkRecord, endpoint: EndpointRecord) -> tuple[str, ...]:
     """Return the subnets in which the endpoint has no address; these need on-link routes."""
     addresses = [ip_address(address) for address in endpoint.addresses]
     subnets = [ip_network(subnet.subnet) for subnet in network.subnets]

@@ -13,7 +13,7 @@ from engine.core.overlay.esp import (
     REKEY_PACKETS,
     AssociationsChange,
     derive_associations,
-    difference,
+    diff_associations,
 )
 from engine.core.overlay.overlay import ENCRYPTED, EncryptionUnavailable
 from engine.networks.record import NetworkRecord
@@ -38,15 +38,15 @@ async def enable_encryption(env: OverlayEnv, network: NetworkRecord) -> None:
     if overlay is None or not is_encrypted(network):
         return
     if network.id not in encryption.networks:
-        missing = await env.encryption.missing_support(version_of(overlay.address))
-        if missing:
-            raise EncryptionUnavailable(network.name, missing)
-    before = encryption.networks.get(network.id)
+        missing_feature = await env.encryption.find_missing_support(version_of(overlay.address))
+        if missing_feature:
+            raise EncryptionUnavailable(network.name, missing_feature)
+    previous = encryption.networks.get(network.id)
     encryption.networks[network.id] = overlay
     try:
         await sync_encryption(env)
     except BaseException:
-        if before is None:
+        if previous is None:
             del encryption.networks[network.id]
         raise
 
@@ -91,11 +91,11 @@ async def sync_encryption(env: OverlayEnv) -> None:
     """
     encryption = env.state.encryption
     async with encryption.lock:
-        desired, before = build_encryption_spec(env), encryption.applied
-        if desired == before:
+        desired, applied = build_encryption_spec(env), encryption.applied
+        if desired == applied:
             return
         encryption.applied = None
-        if before is None or desired.tunnels != before.tunnels:
+        if applied is None or desired.tunnels != applied.tunnels:
             await env.encryption.require_encryption(desired.vnis, desired.ports)
         if desired.keys is not None or not desired.tunnels:
             change = await compute_encryption_change(env, desired)
@@ -109,8 +109,10 @@ async def compute_encryption_change(env: OverlayEnv, desired: EncryptionSpec) ->
     """Diff the kernel's security associations against the spec. Errors: Internal."""
     present = await env.encryption.read_associations()
     # Deriving the keys for a thousand peers takes 0.1 s.
-    target = await asyncio.to_thread(derive_associations, desired.paths, desired.keys or ())
-    return difference(present, target)
+    desired_associations = await asyncio.to_thread(
+        derive_associations, desired.paths, desired.keys or ()
+    )
+    return diff_associations(present, desired_associations)
 
 
 def build_encryption_spec(env: OverlayEnv) -> EncryptionSpec:

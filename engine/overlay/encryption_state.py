@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass, field
 
 from api.types.overlay import OverlayKey
-from engine.core.overlay.esp import Path
+from engine.core.overlay.esp import TunnelPath
 from engine.networks.record import OverlayRecord
 
 
@@ -20,7 +20,7 @@ class EncryptionSpec:
     """
 
     tunnels: frozenset[tuple[int, int]]
-    paths: frozenset[Path]
+    paths: frozenset[TunnelPath]
     keys: tuple[OverlayKey, ...] | None
 
     @property

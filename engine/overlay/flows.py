@@ -30,7 +30,7 @@ import structlog
 
 from engine.core.overlay.mesh import Port
 from engine.networks.record import EndpointRecord, SandboxRecord
-from engine.networks.sandbox import HOST, INGRESS_SANDBOX, OWN_SANDBOXES
+from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX, SYSTEM_SANDBOXES
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import Flow
 from engine.overlay.zero_weight import record_weights
@@ -62,33 +62,33 @@ async def delete_flows_to_endpoints(env: OverlayEnv, endpoints: Iterable[Endpoin
         address for endpoint in endpoints if endpoint.is_hidden for address in endpoint.addresses
     ]
     if protocols:
-        await _delete(env, [HOST], addresses, _flow_kinds(protocols))
+        await _delete(env, [HOST_NETNS], addresses, _to_flow_kinds(protocols))
 
 
 def retire_targets(
     env: OverlayEnv,
     network_id: str,
-    before: Mapping[str, Mapping[str, int]],
-    after: Mapping[str, Mapping[str, int]],
+    previous: Mapping[str, Mapping[str, int]],
+    current: Mapping[str, Mapping[str, int]],
 ) -> None:
-    """Record the targets that left their services. `before` and `after` are keyed by VIP."""
-    old_targets = {target for targets in before.values() for target in targets}
-    new_targets = {target for targets in after.values() for target in targets}
+    """Record the targets that left their services. `previous` and `current` are keyed by VIP."""
+    old_targets = {target for targets in previous.values() for target in targets}
+    new_targets = {target for targets in current.values() for target in targets}
     _retire(env, (Flow(network_id, address) for address in old_targets - new_targets))
-    record_weights(env, network_id, old_targets - new_targets, after.values())
+    record_weights(env, network_id, old_targets - new_targets, current.values())
     env.state.cancel_expiry(Flow(network_id, address) for address in new_targets)
 
 
-async def retire_published(
-    env: OverlayEnv, port: Port, before: Collection[str], after: Collection[str]
+async def retire_published_targets(
+    env: OverlayEnv, port: Port, previous: Collection[str], current: Collection[str]
 ) -> None:
     """Record the targets ("address . port") that left a published port of the host.
 
     Flows to containers that no longer exist are deleted immediately.
     """
     protocol, number = port
-    flows = [_host_flow(target) for target in {*before} - {*after}]
-    env.state.cancel_expiry(_host_flow(target) for target in after)
+    flows = [_parse_host_flow(target) for target in {*previous} - {*current}]
+    env.state.cancel_expiry(_parse_host_flow(target) for target in current)
     live_addresses = {
         address for sandbox in env.store.all_sandboxes() for address in _addresses(sandbox)
     }
@@ -96,11 +96,11 @@ async def retire_published(
     if protocol == "udp":
         _retire(env, (flow for flow in flows if flow.address in live_addresses))
     elif via_ingress := [flow.address for flow in flows if flow.address in _ingress_addresses(env)]:
-        # The sandbox would refuse pending connections, although this node may still have tasks.
-        await _delete(env, [HOST], via_ingress, FlowKind.UNANSWERED, number)
+        # The ingress sandbox would refuse pending connections, but local tasks may accept them.
+        await _delete(env, [HOST_NETNS], via_ingress, FlowKind.UNANSWERED, number)
     deleted_addresses = [flow.address for flow in flows if flow.address not in live_addresses]
     if deleted_addresses:
-        await _delete(env, [HOST], deleted_addresses, _flow_kinds({protocol}))
+        await _delete(env, [HOST_NETNS], deleted_addresses, _to_flow_kinds({protocol}))
 
 
 async def delete_unanswered_flows(env: OverlayEnv) -> None:
@@ -127,7 +127,7 @@ async def age_flows(env: OverlayEnv) -> None:
     for flow in grace_ended:
         if not flow.network_id:
             state.retired.pop(flow, None)
-            await _delete(env, [HOST], [flow.address], FlowKind.DATAGRAMS, flow.port)
+            await _delete(env, [HOST_NETNS], [flow.address], FlowKind.DATAGRAMS, flow.port)
     for network_id, addresses in _group_by_network(grace_ended).items():
         await _delete_on_network(env, network_id, addresses, FlowKind.DATAGRAMS | FlowKind.STUCK)
     for network_id, addresses in _group_by_network(past_grace).items():
@@ -159,12 +159,12 @@ def _group_by_network(flows: Iterable[Flow]) -> dict[str, list[str]]:
     return addresses
 
 
-def _flow_kinds(protocols: Collection[str]) -> FlowKind:
+def _to_flow_kinds(protocols: Collection[str]) -> FlowKind:
     datagrams = FlowKind.DATAGRAMS if "udp" in protocols else FlowKind(0)
     return datagrams | (FlowKind.STREAMS if {*protocols} - {"udp"} else FlowKind(0))
 
 
-def _host_flow(target: str) -> Flow:
+def _parse_host_flow(target: str) -> Flow:
     address, _, port = target.partition(" . ")
     return Flow("", address, int(port))
 
@@ -182,7 +182,7 @@ async def _delete_on_network(
     client_paths = [
         env.links.namespace_path(container_id)
         for container_id in ids
-        if container_id not in OWN_SANDBOXES
+        if container_id not in SYSTEM_SANDBOXES
     ]
     await _delete(env, client_paths, addresses, kinds, skip_idle=skip_idle)
     if INGRESS_SANDBOX in ids and env.state.published_ports:
@@ -201,6 +201,6 @@ async def _delete(
 ) -> None:
     if not paths or not addresses:
         return
-    failed = await env.flows.delete(paths, addresses, kinds, port, skip_idle=skip_idle)
-    for path, error in failed.items():
+    errors = await env.flows.delete(paths, addresses, kinds, port, skip_idle=skip_idle)
+    for path, error in errors.items():
         log.warning("network.flows_remain", place=path, error=error.message)

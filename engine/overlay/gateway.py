@@ -17,7 +17,10 @@ async def adopt_gateway(env: OverlayEnv) -> None:
 
 
 async def prepare_routes(env: OverlayEnv, update: OverlayUpdate, node_id: str) -> None:
-    """Load the gateway if needed, and call its `prepare`. Call this before `apply_update`."""
+    """Load the gateway if the update needs it, and let the gateway prepare for the update.
+
+    Call this before `apply_update`.
+    """
     state = env.state
     state.node_id = node_id
     if state.gateway is None and state.load_gateway is not None and _needs_gateway(update, node_id):

@@ -21,16 +21,16 @@ from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from api.types.overlay import Member, OverlayService
 from engine.core.networks.bindings import HostAddressMissing
 from engine.core.networks.firewall import PROXIED_PROTOCOLS, PortMapping
-from engine.core.overlay.mesh import MeshTable, Port, Published
-from engine.core.overlay.mesh_switch import interim_targets
+from engine.core.overlay.mesh import MeshTable, Port, TargetsByPort
+from engine.core.overlay.mesh_switch import compute_interim_targets
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
-from engine.networks.sandbox import HOST, INGRESS_SANDBOX, SandboxRequest
+from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX, SandboxRequest
 from engine.overlay.addresses import AddressMissing
 from engine.overlay.env import OverlayEnv
-from engine.overlay.flows import retire_published
-from engine.overlay.namespace import network_state
+from engine.overlay.flows import retire_published_targets
+from engine.overlay.namespace import get_network_state
 
 log = structlog.get_logger(__name__)
 
@@ -41,8 +41,8 @@ _WILDCARD_ADDRESSES = "0.0.0.0", "::"  # noqa: S104  (a published address; nothi
 class PublishedTargets(NamedTuple):
     """The weighted targets of each published port, in the host's table and in the sandbox's."""
 
-    host: Published
-    sandbox: Published
+    host: TargetsByPort
+    sandbox: TargetsByPort
 
 
 async def open_ingress(env: OverlayEnv, network_id: str, addresses: Iterable[str]) -> None:
@@ -58,7 +58,7 @@ async def open_ingress(env: OverlayEnv, network_id: str, addresses: Iterable[str
         raise AddressMissing(network.name)
     sandbox = env.store.sandbox(INGRESS_SANDBOX)
     if sandbox is not None:
-        if _addresses_on(sandbox, network_id) == by_version:
+        if _get_addresses_on_network(sandbox, network_id) == by_version:
             return
         await close_sandbox(env.networks, INGRESS_SANDBOX)
     ipam = EndpointIPAMConfig(IPv4Address=by_version[4], IPv6Address=by_version.get(6, UNSET))
@@ -88,27 +88,27 @@ async def close_ingress(env: OverlayEnv) -> None:
     state.host_mesh = state.sandbox_mesh = None
     state.published.clear()
     await env.health.set_counts({})
-    await env.nft.run("host", HOST, host.delete_table())
+    await env.nft.run("host", HOST_NETNS, host.delete_table())
     await close_sandbox(env.networks, INGRESS_SANDBOX)
 
 
-async def set_published(
+async def set_published_services(
     env: OverlayEnv,
     network_id: str,
     changes: Mapping[str, OverlayService | None],
     *,
-    is_complete: bool = False,
+    replace_all: bool = False,
 ) -> None:
     """Update services with published ports; None removes a service.
 
-    The services' targets must be known members of the network. With `is_complete`, `changes`
+    Each target must be a known member (endpoint) of the network. With `replace_all`, `changes`
     replaces all services.
     Errors:  NoSuchNetwork, Internal.
     """
     network = env.store.get(network_id)
     state = env.state
-    before = {port for id_ in changes for port in _published_ports(state.published.get(id_))}
-    if is_complete:
+    old_ports = {port for id_ in changes for port in _published_ports(state.published.get(id_))}
+    if replace_all:
         state.published.clear()
         state.host_mesh = state.sandbox_mesh = None
     for service_id, service in changes.items():
@@ -117,15 +117,15 @@ async def set_published(
         else:
             state.published[service_id] = service
     changed = [service for service in changes.values() if service is not None]
-    after = {port for service in changed for port in _published_ports(service)}
+    new_ports = {port for service in changed for port in _published_ports(service)}
     _sync_reservations(env)
-    await _apply_tables(env, network, changed, before - after)
-    await env.health.set_counts(_local_target_counts(env, network))
+    await _apply_tables(env, network, changed, old_ports - new_ports)
+    await env.health.set_counts(_count_local_targets(env, network))
 
 
-def _local_target_counts(env: OverlayEnv, network: NetworkRecord) -> dict[int, tuple[str, int]]:
+def _count_local_targets(env: OverlayEnv, network: NetworkRecord) -> dict[int, tuple[str, int]]:
     """Return each service's name and number of targets on this node, by health port."""
-    members = network_state(env, network).members
+    members = get_network_state(env, network).members
     counts = {}
     for service in env.state.published.values():
         if service.health_port:
@@ -148,46 +148,60 @@ async def _apply_tables(
     state = env.state
     host_targets, sandbox_targets = compute_published_targets(env, network, changed)
 
-    def all_published() -> PublishedTargets:
+    def compute_all_targets() -> PublishedTargets:
         # The cost grows with all services, so compute it only for a rebuild.
         return compute_published_targets(env, network, state.published.values())
 
-    host, sandbox = state.host_mesh, env.store.sandbox(INGRESS_SANDBOX)
-    before = {port: host.targets(port) for port in (*host_targets, *removed_ports)} if host else {}
-    if host and state.sandbox_mesh and sandbox:
-        interim = interim_targets(
-            host,
+    host_mesh, sandbox = state.host_mesh, env.store.sandbox(INGRESS_SANDBOX)
+    old_targets = (
+        {port: host_mesh.targets(port) for port in (*host_targets, *removed_ports)}
+        if host_mesh
+        else {}
+    )
+    if host_mesh and state.sandbox_mesh and sandbox:
+        interim = compute_interim_targets(
+            host_mesh,
             state.sandbox_mesh,
             host_targets,
             sandbox_targets,
-            _gwbridge_ips(sandbox).values(),
+            _get_gwbridge_ips(sandbox).values(),
         )
         await _run_or_rebuild(
-            env, "host", HOST, host.change(interim), host, lambda: all_published().host
+            env,
+            "host",
+            HOST_NETNS,
+            host_mesh.change(interim),
+            host_mesh,
+            lambda: compute_all_targets().host,
         )
     path = env.links.namespace_path(INGRESS_SANDBOX)
     if state.sandbox_mesh is None:
         if sandbox is not None:
             state.sandbox_mesh = MeshTable(SANDBOX_TABLE, is_host=False)
-            script = state.sandbox_mesh.rebuild(all_published().sandbox)
+            script = state.sandbox_mesh.rebuild(compute_all_targets().sandbox)
             await env.nft.run(INGRESS_SANDBOX, path, script)
     else:
         script = state.sandbox_mesh.change(sandbox_targets, removed_ports)
         await _run_or_rebuild(
-            env, INGRESS_SANDBOX, path, script, state.sandbox_mesh, lambda: all_published().sandbox
+            env,
+            INGRESS_SANDBOX,
+            path,
+            script,
+            state.sandbox_mesh,
+            lambda: compute_all_targets().sandbox,
         )
     if not env.settings.current.iptables:
         return  # Without rules on the host, this node publishes no services.
     if state.host_mesh is None:
         state.host_mesh = new_host_mesh(env)
-        await env.nft.run("host", HOST, state.host_mesh.rebuild(all_published().host))
+        await env.nft.run("host", HOST_NETNS, state.host_mesh.rebuild(compute_all_targets().host))
     else:
         script = state.host_mesh.change(host_targets, removed_ports)
         await _run_or_rebuild(
-            env, "host", HOST, script, state.host_mesh, lambda: all_published().host
+            env, "host", HOST_NETNS, script, state.host_mesh, lambda: compute_all_targets().host
         )
-        for port, targets in before.items():
-            await retire_published(env, port, targets, state.host_mesh.targets(port))
+        for port, targets in old_targets.items():
+            await retire_published_targets(env, port, targets, state.host_mesh.targets(port))
 
 
 async def _run_or_rebuild(
@@ -196,7 +210,7 @@ async def _run_or_rebuild(
     path: str,
     script: str,
     mesh: MeshTable,
-    published: Callable[[], Published],
+    published: Callable[[], TargetsByPort],
 ) -> None:
     if not script:
         return
@@ -211,31 +225,31 @@ def compute_published_targets(
     env: OverlayEnv, network: NetworkRecord, services: Iterable[OverlayService]
 ) -> PublishedTargets:
     """Return the targets for the host's table and for the sandbox's, by published port."""
-    members = network_state(env, network).members
-    gwbridge = gwbridge_addresses(env, network.id)
+    members = get_network_state(env, network).members
+    gwbridge = map_gwbridge_addresses(env, network.id)
     sandbox = env.store.sandbox(INGRESS_SANDBOX)
-    sandbox_ips = _gwbridge_ips(sandbox) if sandbox is not None else {}
+    sandbox_ips = _get_gwbridge_ips(sandbox) if sandbox is not None else {}
     host_targets: dict[Port, dict[str, int]] = {}
     sandbox_targets: dict[Port, dict[str, int]] = {}
     for service in services:
         for config in service.ports:
             port, target_port = _to_port(config), config.TargetPort
             local, remote = host_targets.setdefault(port, {}), sandbox_targets.setdefault(port, {})
-            totals: dict[int, int] = {}
-            for address, weight in _eligible_targets(env, service, members):
+            remote_weights: dict[int, int] = {}
+            for address, weight in _iter_eligible_targets(env, service, members):
                 if address in gwbridge:
                     local[f"{gwbridge[address]} . {target_port}"] = weight
                 else:
                     remote[f"{address} . {target_port}"] = weight
                     family = version_of(address)
-                    totals[family] = totals.get(family, 0) + weight
-            for version, total in totals.items():
+                    remote_weights[family] = remote_weights.get(family, 0) + weight
+            for version, total in remote_weights.items():
                 if version in sandbox_ips:
                     local[f"{sandbox_ips[version]} . {config.PublishedPort}"] = total
     return PublishedTargets(host_targets, sandbox_targets)
 
 
-def _eligible_targets(
+def _iter_eligible_targets(
     env: OverlayEnv, service: OverlayService, members: Mapping[str, Member]
 ) -> Iterator[tuple[str, int]]:
     """Yield the addresses and weights of the targets that this node may send clients to."""
@@ -246,7 +260,7 @@ def _eligible_targets(
         yield from ((address, weight) for address in member.addresses)
 
 
-def gwbridge_addresses(env: OverlayEnv, network_id: str) -> dict[str, str]:
+def map_gwbridge_addresses(env: OverlayEnv, network_id: str) -> dict[str, str]:
     """Map containers' addresses on a network to their addresses on `docker_gwbridge`.
 
     Covers this node's containers; both addresses belong to the same IP family.
@@ -255,24 +269,24 @@ def gwbridge_addresses(env: OverlayEnv, network_id: str) -> dict[str, str]:
         address: gwbridge[version]
         for sandbox in env.store.sandboxes_on(network_id)
         if sandbox.container_id != INGRESS_SANDBOX
-        for gwbridge in [_gwbridge_ips(sandbox)]
-        for version, address in _addresses_on(sandbox, network_id).items()
+        for gwbridge in [_get_gwbridge_ips(sandbox)]
+        for version, address in _get_addresses_on_network(sandbox, network_id).items()
         if version in gwbridge
     }
 
 
-def _addresses_on(sandbox: SandboxRecord, network_id: str) -> dict[int, str]:
+def _get_addresses_on_network(sandbox: SandboxRecord, network_id: str) -> dict[int, str]:
     endpoints = (endpoint for endpoint in sandbox.endpoints if endpoint.network_id == network_id)
-    return _by_family(next(endpoints, None))
+    return _get_addresses_by_version(next(endpoints, None))
 
 
-def _gwbridge_ips(sandbox: SandboxRecord) -> dict[int, str]:
-    return _by_family(
+def _get_gwbridge_ips(sandbox: SandboxRecord) -> dict[int, str]:
+    return _get_addresses_by_version(
         next((endpoint for endpoint in sandbox.endpoints if endpoint.is_hidden), None)
     )
 
 
-def _by_family(endpoint: EndpointRecord | None) -> dict[int, str]:
+def _get_addresses_by_version(endpoint: EndpointRecord | None) -> dict[int, str]:
     if endpoint is None:
         return {}
     addresses = {4: endpoint.settings.IPAddress, 6: endpoint.settings.GlobalIPv6Address}

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 import structlog
 
-from engine.core.overlay.overlay import difference
+from engine.core.overlay.overlay import diff_tables
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.overlay.encryption import (
     disable_encryption,
@@ -37,7 +37,7 @@ async def open_namespace(env: OverlayEnv, network: NetworkRecord) -> None:
     Errors:  EncryptionUnavailable, Internal.
     """
     async with env.state.lock(network.id):
-        net_state = network_state(env, network)
+        net_state = get_network_state(env, network)
         if not net_state.is_open:
             await _open(env, network, net_state)
         await sync_source_filter(env, network, net_state)
@@ -93,10 +93,10 @@ async def adopt_namespace(env: OverlayEnv, network: NetworkRecord) -> bool:
     if not await env.namespaces.exists(network.id):
         return False
     async with env.state.lock(network.id):
-        net_state = network_state(env, network)
+        net_state = get_network_state(env, network)
         if not net_state.is_open:
             await enable_encryption(env, network)
-            await env.namespaces.open(_namespace_spec(network))
+            await env.namespaces.open(_build_namespace_spec(network))
             present = await env.namespaces.tables(network.id)
             await set_tunnel_senders(env, network, set(present.forwarding.values()))
             net_state.is_open = True
@@ -104,13 +104,15 @@ async def adopt_namespace(env: OverlayEnv, network: NetworkRecord) -> bool:
     return True
 
 
-def network_state(env: OverlayEnv, network: NetworkRecord) -> NetworkState:
-    """Return the state of an overlay network."""
+def get_network_state(env: OverlayEnv, network: NetworkRecord) -> NetworkState:
+    """Return the in-memory state of an overlay network, creating it if necessary."""
     assert network.overlay is not None
     return env.state.get_or_create(network.id, tuple(network.overlay.tunnels))
 
 
-def overlay_networks(env: OverlayEnv, sandbox: SandboxRecord | None = None) -> list[NetworkRecord]:
+def list_overlay_networks(
+    env: OverlayEnv, sandbox: SandboxRecord | None = None
+) -> list[NetworkRecord]:
     """Return the node's overlay networks, or only the networks of one sandbox."""
     ids = None if sandbox is None else {endpoint.network_id for endpoint in sandbox.endpoints}
     return [
@@ -125,7 +127,7 @@ async def reconcile_tables(
 ) -> None:
     """Reconcile the neighbour and FDB entries with the known peers. Errors: Internal."""
     present = await env.namespaces.tables(network.id)
-    await env.namespaces.change(network.id, difference(present, net_state.peers.tables()))
+    await env.namespaces.change(network.id, diff_tables(present, net_state.peers.tables()))
 
 
 async def update_namespace(
@@ -134,7 +136,7 @@ async def update_namespace(
     """Update an existing namespace to match the network's record. Errors: Internal."""
     await set_tunnel_senders(env, network, net_state.peers.nodes)
     await enable_encryption(env, network)
-    await env.namespaces.open(_namespace_spec(network))
+    await env.namespaces.open(_build_namespace_spec(network))
     await reconcile_tables(env, network, net_state)
 
 
@@ -142,7 +144,7 @@ async def _open(env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
     try:
         await enable_encryption(env, network)
         await set_tunnel_senders(env, network, net_state.peers.nodes)
-        await env.namespaces.open(_namespace_spec(network))
+        await env.namespaces.open(_build_namespace_spec(network))
         await reconcile_tables(env, network, net_state)
     except BaseException:
         env.nft.close(network.id)
@@ -153,7 +155,7 @@ async def _open(env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
     net_state.is_open = True
 
 
-def _namespace_spec(network: NetworkRecord) -> OverlayNamespaceSpec:
+def _build_namespace_spec(network: NetworkRecord) -> OverlayNamespaceSpec:
     overlay = network.overlay
     assert overlay is not None
     return OverlayNamespaceSpec(

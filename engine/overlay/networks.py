@@ -21,18 +21,18 @@ from engine.core.overlay.discovery import (
 )
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
-from engine.overlay.balance import change_services
+from engine.overlay.balance import update_balancers
 from engine.overlay.encryption import is_encrypted, sync_encryption
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import delete_flows, retire_targets
 from engine.overlay.namespace import (
     close_unused_namespace,
-    network_state,
+    get_network_state,
     reconcile_tables,
     update_namespace,
 )
 from engine.overlay.state import NetworkState
-from engine.overlay.tunnel_filter import set_tunnel_senders, tunnel_ports
+from engine.overlay.tunnel_filter import list_tunnel_ports, set_tunnel_senders
 
 
 async def put_overlay(env: OverlayEnv, record: NetworkRecord) -> None:
@@ -41,11 +41,11 @@ async def put_overlay(env: OverlayEnv, record: NetworkRecord) -> None:
     async with env.store.change_lock:
         if env.store.find(record.id) == record:
             return
-        if record.overlay.port not in (ports := tunnel_ports(env)):
+        if record.overlay.port not in (ports := list_tunnel_ports(env)):
             await env.firewall.block_tunnel_ports(ports | {record.overlay.port})
         await env.store.put(record)
     async with env.state.lock(record.id):
-        net_state = network_state(env, record)
+        net_state = get_network_state(env, record)
         if net_state.is_open:
             await update_namespace(env, record, net_state)
 
@@ -60,14 +60,14 @@ async def drop_overlay(env: OverlayEnv, network_id: str) -> bool:
         if env.store.sandboxes_on(network_id):
             return False
         if env.store.lock(GATEWAY_SANDBOX).locked():
-            return False  # the gateway may still be leaving it
-        net_state = network_state(env, network)
+            return False  # the HTTP gateway may still be disconnecting from the network
+        net_state = get_network_state(env, network)
         for service_id in list(net_state.services):
             _store_service(env, network_id, net_state, service_id, None)
         for member_id in net_state.members:
             env.store.dns.drop(_dns_key(network_id, member_id))
         await env.store.drop(network)
-        if network.overlay.port not in (ports := tunnel_ports(env)):
+        if network.overlay.port not in (ports := list_tunnel_ports(env)):
             await env.firewall.block_tunnel_ports(ports)
         # The last container may still be leaving the network.
         await close_unused_namespace(env, network_id)
@@ -80,17 +80,17 @@ async def set_members(
     network_id: str,
     changes: Mapping[str, Member | None],
     *,
-    is_complete: bool = False,
+    replace_all: bool = False,
 ) -> None:
     """Update members of a network; None removes a member.
 
-    With `is_complete`, `changes` replaces all members and the kernel's tables are reconciled.
+    With `replace_all`, `changes` replaces all members and the kernel's tables are reconciled.
     Errors:  NoSuchNetwork, Internal.
     """
     network = env.store.get(network_id)
     async with env.state.lock(network.id):
-        net_state = network_state(env, network)
-        if is_complete:
+        net_state = get_network_state(env, network)
+        if replace_all:
             changes = {**dict.fromkeys(net_state.members), **changes}
         removed_addresses = [
             address
@@ -101,18 +101,18 @@ async def set_members(
         for member_id, member in changes.items():
             _store_member(env, network_id, net_state, member_id, member)
             if member is not None:
-                env.state.reuse_addresses(network_id, member.addresses)
-        nodes = net_state.peers.nodes
+                env.state.cancel_flow_deletion(network_id, member.addresses)
+        old_nodes = net_state.peers.nodes
         change = net_state.peers.change(
             {id_: to_peer(member, env.state.node_id) for id_, member in changes.items()}
         )
         if not net_state.is_open:
             return
-        if is_complete or nodes != net_state.peers.nodes:
+        if replace_all or old_nodes != net_state.peers.nodes:
             await set_tunnel_senders(env, network, net_state.peers.nodes)
             if is_encrypted(network):
                 await sync_encryption(env)
-        if is_complete:
+        if replace_all:
             await reconcile_tables(env, network, net_state)
         else:
             await env.namespaces.change(network.id, change)
@@ -130,31 +130,31 @@ async def set_services(
     network_id: str,
     changes: Mapping[str, OverlayService | None],
     *,
-    is_complete: bool = False,
+    replace_all: bool = False,
 ) -> None:
     """Update services of a network; None removes a service.
 
-    The services' targets must be known members. With `is_complete`, `changes` replaces all
+    The services' targets must be known members. With `replace_all`, `changes` replaces all
     services.
     Errors:  NoSuchNetwork.
     """
     network = env.store.get(network_id)
     async with env.state.lock(network.id):
-        net_state = network_state(env, network)
-        if is_complete:
+        net_state = get_network_state(env, network)
+        if replace_all:
             changes = {**dict.fromkeys(net_state.services), **changes}
-        before: dict[str, Mapping[str, int]] = {}
-        after: dict[str, Mapping[str, int]] = {}
+        old_targets: dict[str, Mapping[str, int]] = {}
+        new_targets: dict[str, Mapping[str, int]] = {}
         for service_id, service in changes.items():
-            if (present := net_state.services.get(service_id)) is not None:
-                before |= targets_by_address(present, net_state.members)
+            if (existing := net_state.services.get(service_id)) is not None:
+                old_targets |= targets_by_address(existing, net_state.members)
             _store_service(env, network_id, net_state, service_id, service)
             if service is not None:
-                after |= targets_by_address(service, net_state.members)
-        retire_targets(env, network_id, before, after)
-        net_state.is_synced = net_state.is_synced or is_complete
+                new_targets |= targets_by_address(service, net_state.members)
+        retire_targets(env, network_id, old_targets, new_targets)
+        net_state.is_synced = net_state.is_synced or replace_all
         sandboxes = env.store.sandboxes_on(network_id)
-        await change_services(env, sandboxes, after, before.keys() - after.keys())
+        await update_balancers(env, sandboxes, new_targets, old_targets.keys() - new_targets.keys())
 
 
 async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[TargetsChange]) -> None:
@@ -166,7 +166,7 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
     """
     network = env.store.get(network_id)
     async with env.state.lock(network.id):
-        net_state = network_state(env, network)
+        net_state = get_network_state(env, network)
         removed_targets: dict[str, Mapping[str, int]] = {}
         new_targets: dict[str, Mapping[str, int]] = {}
         # If a removed target is no longer a member, its address is unknown, so all targets of the
@@ -180,17 +180,17 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
             removed_targets |= targets_by_address(removed, net_state.members)
             added = replace(service, targets=change.targets)
             new_targets |= targets_by_address(added, net_state.members)
-            after = replace(service, targets=change.applied(service.targets))
+            updated_service = replace(service, targets=change.applied(service.targets))
             if not net_state.members.keys() >= set(change.removed):
-                full_targets |= targets_by_address(after, net_state.members)
-            net_state.services[change.service_id] = after
+                full_targets |= targets_by_address(updated_service, net_state.members)
+            net_state.services[change.service_id] = updated_service
             _update_target_entries(env, network_id, net_state, change)
         retire_targets(env, network_id, removed_targets, new_targets)
         weights = {
             vip: {**removed_targets.get(vip, {}), **new_targets.get(vip, {})}
             for vip in removed_targets | new_targets
         }
-        await change_services(
+        await update_balancers(
             env, env.store.sandboxes_on(network_id), full_targets, weights=weights
         )
 
@@ -202,27 +202,27 @@ def _update_target_entries(
     service_id = change.service_id
     dns_entries = net_state.dns_entries.setdefault(service_id, {})
     for member_id in change.removed:
-        owner = service_dns_key(service_id, member_id)
-        if dns_entries.pop(owner, None) is not None:
-            env.store.dns.drop(_dns_key(network_id, owner))
+        key = service_dns_key(service_id, member_id)
+        if dns_entries.pop(key, None) is not None:
+            env.store.dns.drop(_dns_key(network_id, key))
     changed = replace(net_state.services[service_id], targets=change.targets)
-    for owner, entry in build_service_entries(service_id, changed, net_state.members).items():
-        if dns_entries.get(owner) != entry:
-            dns_entries[owner] = entry
-            env.store.dns.put(_dns_key(network_id, owner), {network_id: entry})
+    for key, entry in build_service_entries(service_id, changed, net_state.members).items():
+        if dns_entries.get(key) != entry:
+            dns_entries[key] = entry
+            env.store.dns.put(_dns_key(network_id, key), {network_id: entry})
 
 
 def _store_member(
     env: OverlayEnv, network_id: str, net_state: NetworkState, member_id: str, member: Member | None
 ) -> None:
-    owner = _dns_key(network_id, member_id)
+    key = _dns_key(network_id, member_id)
     if member is None:
         net_state.members.pop(member_id, None)
-        env.store.dns.drop(owner)
+        env.store.dns.drop(key)
         return
     net_state.members[member_id] = member
     if member.names:
-        env.store.dns.put(owner, {network_id: build_dns_entry(member.names, member.addresses)})
+        env.store.dns.put(key, {network_id: build_dns_entry(member.names, member.addresses)})
 
 
 def _store_service(
@@ -236,11 +236,11 @@ def _store_service(
     prefix = _dns_key(network_id, "")
     old_entries = net_state.dns_entries.get(service_id, {})
     new_entries = build_service_entries(service_id, service, net_state.members)
-    for owner in old_entries.keys() - new_entries.keys():
-        env.store.dns.drop(prefix + owner)
-    for owner, entry in new_entries.items():
-        if old_entries.get(owner) != entry:
-            env.store.dns.put(prefix + owner, {network_id: entry})
+    for key in old_entries.keys() - new_entries.keys():
+        env.store.dns.drop(prefix + key)
+    for key, entry in new_entries.items():
+        if old_entries.get(key) != entry:
+            env.store.dns.put(prefix + key, {network_id: entry})
     if service is None:
         net_state.dns_entries.pop(service_id, None)
         net_state.services.pop(service_id, None)

@@ -9,29 +9,29 @@ from api.types.cluster_networks import ClusterNetwork
 from engine.core.overlay.overlay import ENCRYPTED, VxlanTunnel, default_mtu
 from engine.networks.record import NetworkRecord, OverlayRecord, SubnetRecord
 
-_VNIS = "com.docker.network.driver.overlay.vxlanid_list"
-_MTU = "com.docker.network.driver.mtu"
-_PORT = "skep.overlay.port"
+_VNI_LIST_OPTION = "com.docker.network.driver.overlay.vxlanid_list"
+_MTU_OPTION = "com.docker.network.driver.mtu"
+_PORT_OPTION = "skep.overlay.port"
 _DEFAULT_PORT = 4789
 
 
-class BadNetwork(InvalidArgument):
+class InvalidOverlayNetwork(InvalidArgument):
     """A swarm network has no subnets, or not exactly one VXLAN id per subnet."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"the network {name} has no subnets, or no VXLAN ids for them")
 
 
-def overlay_record(network: ClusterNetwork, node_address: str) -> NetworkRecord:
+def build_overlay_record(network: ClusterNetwork, node_address: str) -> NetworkRecord:
     """Return the record of an overlay network. `node_address` is the data path address.
 
-    Errors:  BadNetwork.
+    Errors:  InvalidOverlayNetwork.
     """
     spec, options = network.Spec, network.DriverState.Options
     configs = network.IPAMOptions.Configs if network.IPAMOptions is not None else []
-    vnis = [int(vni) for vni in options.get(_VNIS, "").split(",") if vni.isdecimal()]
+    vnis = [int(vni) for vni in options.get(_VNI_LIST_OPTION, "").split(",") if vni.isdecimal()]
     if not configs or len(configs) != len(vnis):
-        raise BadNetwork(spec.Name)
+        raise InvalidOverlayNetwork(spec.Name)
     is_encrypted = _is_encrypted(network)
     return NetworkRecord(
         id=network.ID,
@@ -45,7 +45,9 @@ def overlay_record(network: ClusterNetwork, node_address: str) -> NetworkRecord:
         ipv6=spec.IPv6Enabled,
         internal=spec.Internal,
         attachable=spec.Attachable,
-        mtu=_int_option(options, _MTU, default_mtu(node_address, is_encrypted=is_encrypted)),
+        mtu=_parse_int_option(
+            options, _MTU_OPTION, default_mtu(node_address, is_encrypted=is_encrypted)
+        ),
         options={**options, ENCRYPTED: ""} if is_encrypted else dict(options),
         labels=dict(spec.Labels),
         overlay=OverlayRecord(
@@ -53,7 +55,7 @@ def overlay_record(network: ClusterNetwork, node_address: str) -> NetworkRecord:
                 VxlanTunnel(config.Subnet, vni) for config, vni in zip(configs, vnis, strict=True)
             ],
             address=node_address,
-            port=_int_option(options, _PORT, _DEFAULT_PORT),
+            port=_parse_int_option(options, _PORT_OPTION, _DEFAULT_PORT),
             is_ingress=spec.Ingress,
         ),
     )
@@ -65,6 +67,6 @@ def _is_encrypted(network: ClusterNetwork) -> bool:
     return ENCRYPTED in requested or ENCRYPTED in network.DriverState.Options
 
 
-def _int_option(options: Mapping[str, str], name: str, default: int) -> int:
+def _parse_int_option(options: Mapping[str, str], name: str, default: int) -> int:
     value = options.get(name, "")
     return int(value) if value.isdecimal() else default

@@ -1,4 +1,8 @@
-"""In-memory state of overlay networks: members, services and per-sandbox load balancers."""
+"""In-memory state of overlay networks: members, services and per-sandbox load balancers.
+
+A member is an endpoint on a network, on any node. A target is a member that receives the traffic
+of a service.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ from engine.core.overlay.mesh import MeshTable, Port
 from engine.core.overlay.overlay import PeerTable, VxlanTunnel
 from engine.core.overlay.source_filter import SourceFilter
 from engine.core.overlay.tunnel_filter import TunnelFilter
-from engine.networks.sandbox import OWN_SANDBOXES
+from engine.networks.sandbox import SYSTEM_SANDBOXES
 from engine.overlay.encryption_state import EncryptionState
 from engine.ports.attachments import Attachments, NoAttachments
 from engine.ports.gateway import NodeGateway
@@ -69,8 +73,8 @@ class OverlayState:
         self.balancers: dict[str, BalancerTable] = {}
         # Sandboxes from the previous daemon run whose balancer tables have not been rebuilt yet.
         self.restored: set[str] = set()
-        # Containers whose addresses the managers allocate in advance: tasks and our own sandboxes.
-        self.preallocated: set[str] = set(OWN_SANDBOXES)
+        # Containers whose addresses the managers allocate in advance: tasks and system sandboxes.
+        self.preallocated: set[str] = set(SYSTEM_SANDBOXES)
         self.attachments: Attachments = NoAttachments()
         # (container id, network id) of addresses that are reserved but not yet used by a sandbox.
         self.pending_grants: set[tuple[str, str]] = set()
@@ -111,7 +115,7 @@ class OverlayState:
             self.retired.pop(flow, None)
             self.deleted.pop(flow, None)
 
-    def reuse_addresses(self, network_id: str, addresses: Iterable[str]) -> None:
+    def cancel_flow_deletion(self, network_id: str, addresses: Iterable[str]) -> None:
         """Cancel the pending deletion of flows to addresses that were assigned to a new member."""
         for address in addresses:
             self.deleted.pop(Flow(network_id, address), None)

@@ -7,10 +7,10 @@ from collections.abc import Collection
 import structlog
 
 from api.errors import SkepError
-from engine.core.overlay.difference_lines import difference_lines
+from engine.core.overlay.difference_lines import format_differences
 from engine.core.overlay.tunnel_filter import TunnelFilter
 from engine.networks.record import NetworkRecord
-from engine.networks.sandbox import HOST
+from engine.networks.sandbox import HOST_NETNS
 from engine.overlay.env import OverlayEnv
 
 log = structlog.get_logger(__name__)
@@ -47,7 +47,7 @@ async def clear_tunnel_senders(env: OverlayEnv, network_id: str) -> None:
 async def remove_stale_tunnel_filter(env: OverlayEnv) -> None:
     """At daemon startup, delete the table if no overlay network is in use. Errors: Internal."""
     if env.state.tunnel_filter is None:
-        await env.nft.run("host", HOST, _new_filter(env).delete_table())
+        await env.nft.run("host", HOST_NETNS, _new_filter(env).delete_table())
 
 
 async def diff_tunnel_filter(env: OverlayEnv) -> list[str]:
@@ -56,11 +56,11 @@ async def diff_tunnel_filter(env: OverlayEnv) -> list[str]:
     Errors:  Internal.
     """
     tunnel_filter = env.state.tunnel_filter or _new_filter(env)
-    present = await env.nft.elements(HOST, tunnel_filter.table)
-    lines = difference_lines(tunnel_filter.elements, present)
+    present = await env.nft.elements(HOST_NETNS, tunnel_filter.table)
+    lines = format_differences(tunnel_filter.elements, present)
     sender_lines = [f"permitted tunnel senders: {line}" for line in lines]
-    firewall_elements = await env.nft.elements(HOST, env.settings.current.firewall_table)
-    expected = {f"tunnel_ports {port}" for port in tunnel_ports(env)}
+    firewall_elements = await env.nft.elements(HOST_NETNS, env.settings.current.firewall_table)
+    expected = {f"tunnel_ports {port}" for port in list_tunnel_ports(env)}
     missing = sorted(expected - firewall_elements)
     return [
         *sender_lines,
@@ -68,7 +68,7 @@ async def diff_tunnel_filter(env: OverlayEnv) -> list[str]:
     ]
 
 
-def tunnel_ports(env: OverlayEnv) -> set[int]:
+def list_tunnel_ports(env: OverlayEnv) -> set[int]:
     """Return the UDP ports of all known networks' tunnels."""
     return {network.overlay.port for network in env.store.all() if network.overlay is not None}
 
@@ -77,11 +77,11 @@ async def _run_or_rebuild(env: OverlayEnv, tunnel_filter: TunnelFilter, script: 
     if not script:
         return
     try:
-        await env.nft.run("host", HOST, script)
+        await env.nft.run("host", HOST_NETNS, script)
     except SkepError as error:
         log.warning("network.tunnel_guard_rebuilt", error=error.message)
         script = tunnel_filter.delete_table() if tunnel_filter.is_empty else tunnel_filter.rebuild()
-        await env.nft.run("host", HOST, script)
+        await env.nft.run("host", HOST_NETNS, script)
 
 
 def _new_filter(env: OverlayEnv) -> TunnelFilter:

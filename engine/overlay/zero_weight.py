@@ -1,4 +1,6 @@
-"""Reset connections to targets with weight 0: a rollout's canary or stable tasks without traffic.
+"""Reset connections to load-balancing targets whose weight has dropped to 0.
+
+A rollout sets the weight of its canary or stable tasks to 0 to take them out of service.
 
 Clients with long-lived connections would otherwise stay on a failed canary, or on the old version,
 for as long as those tasks run. Only connections through a VIP or a published port are reset. Direct
@@ -12,14 +14,17 @@ from typing import Final
 
 import structlog
 
-from engine.networks.sandbox import HOST
+from engine.networks.sandbox import HOST_NETNS
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import Flow
 
 log = structlog.get_logger(__name__)
 
 GRACE_CALLS: Final = 5
-"""The grace period for in-flight requests, in calls of `reset_zero_weight_connections` (1/s)."""
+"""The grace period for in-flight requests, counted in `reset_zero_weight_connections` calls.
+
+The agent calls that function once per second.
+"""
 
 
 def record_weights(
@@ -64,9 +69,9 @@ async def _reset_on_network(env: OverlayEnv, network_id: str, addresses: Collect
         if endpoint.is_hidden
         for address in endpoint.addresses
     ]
-    failed = await env.flows.reset(paths, addresses) if paths else {}
+    errors = await env.flows.reset(paths, addresses) if paths else {}
     ports = {port for _, port in env.state.published_ports}
     if gwbridge_addresses and ports:
-        failed |= await env.flows.reset([HOST], gwbridge_addresses, ports)
-    for path, error in failed.items():
+        errors |= await env.flows.reset([HOST_NETNS], gwbridge_addresses, ports)
+    for path, error in errors.items():
         log.warning("network.flows_remain", place=path, error=error.message)

@@ -149,7 +149,7 @@ class Links(Protocol):
         """Return whether IP forwarding is enabled on the host for this IP version (4 or 6)."""
         ...
 
-    async def virtual_uplinks(self) -> set[str]:
+    async def list_virtual_uplinks(self) -> set[str]:
         """Return bridges and veths that connect the host to its own networks. Errors: Internal."""
         ...
 
@@ -164,10 +164,10 @@ class Links(Protocol):
     async def adopt(self, link: LinkSpec) -> bool:
         """Reattach a veth's host end to its bridge; return False if the veth does not exist."""
 
-    async def host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
+    async def list_host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
         """Return the subnets of the host's interfaces and routes, except of links in `exclude`."""
 
-    async def bridge_addresses(self, name: str) -> list[str]:
+    async def list_bridge_addresses(self, name: str) -> list[str]:
         """Return the addresses of an interface in CIDR form; [] when there is none."""
 
     async def namespaces(self) -> set[str]:
@@ -176,7 +176,7 @@ class Links(Protocol):
     async def has_namespace(self, key: str) -> bool:
         """Return whether a namespace is mounted; after a reboot only its file is left."""
 
-    async def bridge_ports(self, bridge: str) -> set[str]:
+    async def list_bridge_ports(self, bridge: str) -> set[str]:
         """Return the names of the bridge's ports; empty when there is no bridge."""
 
 
@@ -205,7 +205,7 @@ class Firewall(Protocol):
     async def isolate_ports(self) -> None:
         """Block traffic between the bridge ports in `ISOLATED_GROUP`, if the kernel supports it."""
 
-    async def end_isolation(self) -> None:
+    async def remove_port_isolation(self) -> None:
         """Undo `isolate_ports`. Idempotent."""
 
     async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:

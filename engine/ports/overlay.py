@@ -73,14 +73,14 @@ class OverlayNamespaces(Protocol):
 class Encryption(Protocol):
     """IPsec encryption of VXLAN packets between nodes."""
 
-    async def missing_support(self, version: int) -> str:
+    async def find_missing_support(self, version: int) -> str:
         """Describe the kernel feature that is missing for IPsec on this IP version; "" if none."""
         ...
 
     async def require_encryption(self, vnis: Collection[int], ports: Collection[int]) -> None:
         """Set the tunnels whose unencrypted packets are dropped. Errors: Internal."""
 
-    async def encrypted_vnis(self) -> set[int]:
+    async def read_encrypted_vnis(self) -> set[int]:
         """Return the VNIs of the tunnels that require encryption. Errors: Internal."""
         ...
 

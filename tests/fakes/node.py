@@ -381,7 +381,7 @@ class _Links:
     async def is_forwarding(self, version: int) -> bool:
         return True
 
-    async def virtual_uplinks(self) -> set[str]:
+    async def list_virtual_uplinks(self) -> set[str]:
         return set()
 
     async def enable_forwarding(self, *, ipv6: bool, key: str = "") -> None:
@@ -390,10 +390,10 @@ class _Links:
     async def adopt(self, *_: object) -> bool:
         return True
 
-    async def host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
+    async def list_host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
         return []
 
-    async def bridge_addresses(self, name: str) -> list[str]:
+    async def list_bridge_addresses(self, name: str) -> list[str]:
         return []
 
     async def has_namespace(self, key: str) -> bool:
@@ -402,7 +402,7 @@ class _Links:
     async def namespaces(self) -> set[str]:
         return self._machine.keys("netns")
 
-    async def bridge_ports(self, bridge: str) -> set[str]:
+    async def list_bridge_ports(self, bridge: str) -> set[str]:
         return set()
 
 

@@ -120,10 +120,10 @@ class FakeEncryption:
         self.guards: list[set[int]] = []
         self.calls: list[str] = []
 
-    async def missing_support(self, version: int) -> str:
+    async def find_missing_support(self, version: int) -> str:
         """Return `missing`."""
         del version
-        self.calls.append("missing_support")
+        self.calls.append("find_missing_support")
         return self.missing
 
     async def require_encryption(self, vnis: Collection[int], ports: Collection[int]) -> None:
@@ -132,7 +132,7 @@ class FakeEncryption:
         self.vnis = set(vnis)
         self.guards.append(self.vnis)
 
-    async def encrypted_vnis(self) -> set[int]:
+    async def read_encrypted_vnis(self) -> set[int]:
         """Return the guarded VNIs."""
         return self.vnis
 

@@ -25,8 +25,10 @@ MAX_CLIENTS = 1024
 _IDLE_TIMEOUT_S = 90.0
 _READ_BATCH = 64
 _BUFFER = memoryview(bytearray(64 << 10))
-# Source: ip(7) and ipv6(7), IP_PKTINFO and IPV6_PKTINFO; the former has no name in `socket`.
+# Source: ip(7) and ipv6(7), the `socket` module does not define IP_PKTINFO.
 _IP_PKTINFO = 8
+_ANCILLARY_BYTES = 256
+# Maps an address family to (socket level, option that enables pktinfo, control message type).
 _PKTINFO_OPTIONS = {
     socket.AF_INET: (socket.IPPROTO_IP, _IP_PKTINFO, _IP_PKTINFO),
     socket.AF_INET6: (socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, socket.IPV6_PKTINFO),
@@ -34,16 +36,16 @@ _PKTINFO_OPTIONS = {
 
 
 class DatagramClient:
-    """A client's socket to the container, and the source address for replies to it."""
+    """A client's socket to the container, and the pktinfo that sets the source of its replies."""
 
-    def __init__(self, server: socket.socket, reply_source: list[Any]) -> None:
-        self.server = server
-        self.reply_source = reply_source
+    def __init__(self, upstream: socket.socket, reply_pktinfo: list[Any]) -> None:
+        self.upstream = upstream
+        self.reply_pktinfo = reply_pktinfo
         self.last_active_s = time.monotonic()
 
 
 class DatagramPort:
-    """A bound socket and its clients, least recently active first."""
+    """A published UDP port: its bound socket and its clients, least recently active first."""
 
     def __init__(
         self,
@@ -88,14 +90,16 @@ class DatagramPort:
     def _on_datagram(self, _: int) -> None:
         for _ in range(_READ_BATCH):
             try:
-                count, ancillary, _flags, address = self._listener.recvmsg_into([_BUFFER], 256)
+                count, ancillary, _flags, address = self._listener.recvmsg_into(
+                    [_BUFFER], _ANCILLARY_BYTES
+                )
             except OSError:
                 return
             with contextlib.suppress(OSError):
                 # On error, for example if the send buffer is full, the datagram is dropped.
                 if address not in self._clients:
                     self._clients[address] = self._new_client(address, ancillary)
-                self._touch(address).server.send(_BUFFER[:count])
+                self._touch(address).upstream.send(_BUFFER[:count])
 
     def _touch(self, address: Any) -> DatagramClient:
         """Return a client, and mark it as the most recently active."""
@@ -109,20 +113,20 @@ class DatagramPort:
         if not self._budget.acquire(1):
             raise OSError(errno.EMFILE, "too many clients")
         family = socket.AF_INET6 if ":" in self._target[0] else socket.AF_INET
-        server = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+        upstream = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
-            server.connect(self._target)
-            self._selector.register(server, EVENT_READ, partial(self._on_reply, address))
+            upstream.connect(self._target)
+            self._selector.register(upstream, EVENT_READ, partial(self._on_reply, address))
         except OSError:
             self._budget.release(1)
-            server.close()
+            upstream.close()
             raise
         return DatagramClient(
-            server,
+            upstream,
             [
-                self._build_reply_pktinfo(item[2])
-                for item in ancillary
-                if item[1] == self._cmsg_type
+                self._build_reply_pktinfo(cmsg_data)
+                for _level, cmsg_type, cmsg_data in ancillary
+                if cmsg_type == self._cmsg_type
             ],
         )
 
@@ -130,20 +134,20 @@ class DatagramPort:
         """Return the ancillary data that sends replies from the address that the client used."""
         if self._listener.family == socket.AF_INET:
             return self._level, self._cmsg_type, struct.pack("=i4s4x", 0, info[8:12])
-        is_link_local = info[0] == 0xFE and info[1] & 0xC0 == 0x80
+        is_link_local = info[0] == 0xFE and info[1] & 0xC0 == 0x80  # fe80::/10
         return self._level, self._cmsg_type, info if is_link_local else info[:16] + bytes(4)
 
     def _on_reply(self, address: Any, _: int) -> None:
         client = self._touch(address)
         for _ in range(_READ_BATCH):
             try:
-                count = client.server.recv_into(_BUFFER)
-                self._listener.sendmsg([_BUFFER[:count]], client.reply_source, 0, address)
+                count = client.upstream.recv_into(_BUFFER)
+                self._listener.sendmsg([_BUFFER[:count]], client.reply_pktinfo, 0, address)
             except OSError:
                 return
 
     def _close_client(self, address: Any) -> None:
         client = self._clients.pop(address)
         self._budget.release(1)
-        self._selector.unregister(client.server)
-        client.server.close()
+        self._selector.unregister(client.upstream)
+        client.upstream.close()

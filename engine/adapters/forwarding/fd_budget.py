@@ -8,8 +8,8 @@ _RESERVED = 64
 class FdBudget:
     """Counts available descriptors. A quarter of the limit is kept for listening sockets."""
 
-    def __init__(self, descriptors: int) -> None:
-        self._available = (descriptors - _RESERVED) * 3 // 4
+    def __init__(self, fd_limit: int) -> None:
+        self._available = (fd_limit - _RESERVED) * 3 // 4
 
     def acquire(self, count: int) -> bool:
         """Reserve descriptors; return False if too few are left."""

@@ -50,17 +50,17 @@ class StreamPort:
     ) -> None:
         self.selector = selector
         self._budget = budget
-        self.streams: set[ProxiedConnection] = set()
+        self.connections: set[ProxiedConnection] = set()
         self._listener: socket.socket | None = listener
         self._target = target
         selector.register(listener, EVENT_READ, self._accept)
 
     def is_busy(self) -> bool:
         """Return whether connections are open."""
-        return bool(self.streams)
+        return bool(self.connections)
 
     def sweep(self) -> None:
-        """Do nothing: the kernel detects dead peers."""
+        """Do nothing: TCP keep-alive detects dead peers."""
 
     def close_listener(self) -> None:
         """Stop accepting connections."""
@@ -70,10 +70,10 @@ class StreamPort:
             self._listener = None
 
     def close(self) -> None:
-        """Stop accepting connections, and reset the open ones."""
+        """Stop accepting connections, and reset the open connections."""
         self.close_listener()
-        for stream in list(self.streams):
-            stream.reset()
+        for connection in list(self.connections):
+            connection.reset()
 
     def _accept(self, _: int) -> None:
         assert self._listener is not None
@@ -85,28 +85,28 @@ class StreamPort:
             except ConnectionError:
                 continue
             except OSError:
-                # No descriptor or memory is left, and the client still waits: do not spin.
+                # Out of descriptors or memory. The listener stays readable, so avoid a busy loop.
                 time.sleep(_ACCEPT_RETRY_S)
                 return
-            if len(self.streams) >= MAX_CONNECTIONS or not self._budget.acquire(
+            if len(self.connections) >= MAX_CONNECTIONS or not self._budget.acquire(
                 _FDS_PER_CONNECTION
             ):
                 _close_with_reset(client)
                 continue
             try:
-                self.streams.add(ProxiedConnection(self, client, self._target))
+                self.connections.add(ProxiedConnection(self, client, self._target))
             except OSError:
                 self._budget.release(_FDS_PER_CONNECTION)
                 _close_with_reset(client)
 
-    def remove_connection(self, stream: ProxiedConnection) -> None:
+    def remove_connection(self, connection: ProxiedConnection) -> None:
         """Remove a closing connection."""
-        self.streams.discard(stream)
+        self.connections.discard(connection)
         self._budget.release(_FDS_PER_CONNECTION)
 
 
 class ProxiedConnection:
-    """A client's connection (end 0), and the corresponding one to the container (end 1)."""
+    """A pair of TCP connections: from the client (end 0), and to the container (end 1)."""
 
     def __init__(self, port: StreamPort, client: socket.socket, target: tuple[str, int]) -> None:
         family = socket.AF_INET6 if ":" in target[0] else socket.AF_INET
@@ -160,7 +160,7 @@ class ProxiedConnection:
             self._update_events()
 
     def _forward(self, end: int) -> None:
-        """Forward data from an end, as much as the other one accepts. Errors: OSError."""
+        """Forward as much data from one end as the opposite end accepts. Errors: OSError."""
         source, sink = self._ends[end], self._ends[1 - end]
         self._is_blocked[end] = False
         try:

@@ -29,15 +29,15 @@ ACK = b"done"
 FORWARD_COMMAND = "lead"
 MESSAGE_BYTES = 256
 _SWEEP_INTERVAL_S = 10.0
-_NOBODY = 65534
+_NOBODY_ID = 65534
 
 
 class UserlandProxy:
     """Serves the forwarded ports and the daemon's commands in a single selector loop."""
 
-    def __init__(self, control: socket.socket, descriptors: int) -> None:
+    def __init__(self, control: socket.socket, fd_limit: int) -> None:
         self._control = control
-        self._budget = FdBudget(descriptors)
+        self._budget = FdBudget(fd_limit)
         self._selector = selectors.DefaultSelector()
         self._ports: dict[str, StreamPort | DatagramPort] = {}
         self._has_daemon = True
@@ -60,15 +60,15 @@ class UserlandProxy:
 
     def _on_command(self, _: int) -> None:
         try:
-            message, descriptors, _flags, _from = socket.recv_fds(self._control, MESSAGE_BYTES, 1)
+            message, fds, _flags, _from = socket.recv_fds(self._control, MESSAGE_BYTES, 1)
         except ConnectionError:
-            message, descriptors = b"", []
+            message, fds = b"", []
         if not message:
             self._on_daemon_exit()
             return
         command, key, *rest = message.decode().split()
         if command == FORWARD_COMMAND:
-            self._add_port(key, socket.socket(fileno=descriptors[0]), *rest)
+            self._add_port(key, socket.socket(fileno=fds[0]), *rest)
         elif key in self._ports:
             self._ports.pop(key).close()
         with contextlib.suppress(OSError):
@@ -95,12 +95,12 @@ class UserlandProxy:
 
 
 def main(arguments: list[str]) -> None:
-    """Run the process, with the highest descriptor limit and as the user nobody."""
+    """Raise the file descriptor limit, drop privileges to the user `nobody`, and run the proxy."""
     fd_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (fd_limit, fd_limit))
-    worker = UserlandProxy(socket.socket(fileno=int(arguments[0])), fd_limit)
+    proxy = UserlandProxy(socket.socket(fileno=int(arguments[0])), fd_limit)
     with contextlib.suppress(OSError):
         os.setgroups([])
-        os.setgid(_NOBODY)
-        os.setuid(_NOBODY)
-    worker.run()
+        os.setgid(_NOBODY_ID)
+        os.setuid(_NOBODY_ID)
+    proxy.run()

@@ -16,37 +16,49 @@ class BridgeRoutes:
 
     def __init__(self, host: NetlinkSocket) -> None:
         self._host = host
-        # None for a bridge of another program, whose routes stay as they are.
-        self._present: dict[BridgeSpec, set[str] | None] = {}
+        # The current routes of each bridge. None marks a bridge that another program created,
+        # whose routes are never changed.
+        self._routes_by_bridge: dict[BridgeSpec, set[str] | None] = {}
 
     def forget(self, spec: BridgeSpec) -> None:
         """Drop the cached routes of a bridge."""
-        self._present.pop(spec, None)
+        self._routes_by_bridge.pop(spec, None)
 
     def narrow(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
-        """Route only these addresses to the bridge, or its subnets if empty. Errors: OSError."""
+        """Replace the subnet routes to the bridge with a /32 route for each address.
+
+        If `addresses` is empty, the subnet routes are restored. Errors: OSError.
+        """
         interfaces = map(ip_interface, spec.addresses)
         subnets = [address.network for address in interfaces if isinstance(address, IPv4Interface)]
         if not subnets:
             return  # the host has no IPv4 address on the bridge, and so no routes to it
         index = self._host.index_of(spec.name)
-        is_known = spec in self._present
-        present = self._present.pop(spec) if is_known else self._read(spec, index, subnets)
-        if present is not None:
+        is_cached = spec in self._routes_by_bridge
+        current = (
+            self._routes_by_bridge.pop(spec)
+            if is_cached
+            else self._read_routes(spec, index, subnets)
+        )
+        if current is not None:
             desired = {f"{address}/32" for address in addresses} or set(map(str, subnets))
             # Add first, so that no container is without a route at any time.
-            for route in desired - present:
+            for route in desired - current:
                 self._host.send(netlink.add_onlink_route(index, route), ignore={errno.EEXIST})
-            for route in present - desired:
+            for route in current - desired:
                 self._host.send(netlink.delete_route(index, route), ignore={errno.ESRCH})
-            present = desired
-        self._present[spec] = present
+            current = desired
+        self._routes_by_bridge[spec] = current
 
-    def _read(self, spec: BridgeSpec, index: int, subnets: list[IPv4Network]) -> set[str] | None:
-        links = netlink.links(self._host)
+    def _read_routes(
+        self, spec: BridgeSpec, index: int, subnets: list[IPv4Network]
+    ) -> set[str] | None:
+        links = netlink.list_links(self._host)
         if not any((link.index, link.mac) == (index, spec.mac) for link in links):
             return None
-        routes = (ip_network(route) for link, route in netlink.routes(self._host) if link == index)
+        routes = (
+            ip_network(route) for link, route in netlink.list_routes(self._host) if link == index
+        )
         return {
             str(route)
             for route in routes

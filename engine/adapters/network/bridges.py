@@ -9,7 +9,7 @@ from ipaddress import ip_interface
 from api.errors import InvalidArgument
 from engine.adapters.network import netlink
 from engine.adapters.network.bridge_routes import BridgeRoutes
-from engine.adapters.network.host_links import delete, exists, translate_errors
+from engine.adapters.network.host_links import delete_link, link_exists, translate_errors
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkSocket
 from engine.adapters.network.sysctl import write_sysctl
 from engine.ports.network import BridgeSpec
@@ -23,7 +23,7 @@ class NotABridge(InvalidArgument):
 
 
 class HostBridges:
-    """The host's bridges. All methods block, and raise NetworkFailed if the kernel refuses."""
+    """Manages the host's bridges. All methods block, and raise NetworkFailed on kernel errors."""
 
     def __init__(self, host: NetlinkSocket, *, filters_loopback: bool) -> None:
         self._host = host
@@ -33,7 +33,7 @@ class HostBridges:
     def narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these addresses to the bridge, or its subnets if `addresses` is empty."""
         with translate_errors(f"set the routes to the bridge {spec.name}"):
-            if exists(spec.name):
+            if link_exists(spec.name):
                 self._routes.narrow(spec, addresses)
 
     def ensure(self, spec: BridgeSpec) -> None:
@@ -66,12 +66,16 @@ class HostBridges:
             self._set_addresses(index, spec)
 
     def _find_link(self, spec: BridgeSpec) -> netlink.LinkInfo:
-        all_links = {link.name: link for link in netlink.links(self._host)}
+        all_links = {link.name: link for link in netlink.list_links(self._host)}
         return all_links.get(spec.name, netlink.LinkInfo(0, spec.name, 0))
 
     def _use_foreign_bridge(self, index: int, spec: BridgeSpec) -> None:
         """Use a bridge that we did not create. It may be the host's uplink, so remove nothing."""
-        present = {address for owner, address in netlink.addresses(self._host) if owner == index}
+        present = {
+            address
+            for link_index, address in netlink.list_addresses(self._host)
+            if link_index == index
+        }
         missing = set(spec.addresses) - present
         self._host.send(
             netlink.set_up(index), *(netlink.add_address(index, address) for address in missing)
@@ -85,13 +89,13 @@ class HostBridges:
         with translate_errors(f"remove the bridge {spec.name}"):
             existing = self._find_link(spec)
         if (existing.kind, existing.mac) == ("bridge", spec.mac):
-            delete(self._host, spec.name)
+            delete_link(self._host, spec.name)
 
     def _set_addresses(self, index: int, spec: BridgeSpec) -> None:
         present = {
             address
-            for owner, address in netlink.addresses(self._host)
-            if owner == index and not ip_interface(address).is_link_local
+            for link_index, address in netlink.list_addresses(self._host)
+            if link_index == index and not ip_interface(address).is_link_local
         }
         desired = set(spec.addresses)
         if present != desired:

@@ -13,8 +13,8 @@ from engine.core.networks.dns import error_response
 from engine.core.networks.dns_message import (
     REFUSED,
     SERVFAIL,
+    get_rcode,
     is_answer_to,
-    rcode_of,
     with_id,
 )
 from process.streams import send
@@ -53,7 +53,7 @@ class DnsForwarder:
                     log.debug("dns.server_silent", server=server, reason=str(error))
                     continue
                 last_reply = reply
-                if rcode_of(reply) not in {SERVFAIL, REFUSED}:
+                if get_rcode(reply) not in {SERVFAIL, REFUSED}:
                     break
         return (
             with_id(last_reply, int.from_bytes(packet[:2]))

@@ -25,7 +25,7 @@ def probe_resolver(namespace: Path) -> list[str]:
 
 
 def _query_udp(query: bytes) -> bytes:
-    """Return the reply, b"" for none."""
+    """Send a query over UDP; return the reply, or b"" if there is none."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
         client.settimeout(_TIMEOUT_S)
         try:
@@ -37,7 +37,7 @@ def _query_udp(query: bytes) -> bytes:
 
 
 def _query_tcp(query: bytes) -> bytes:
-    """Return the reply, b"" for none."""
+    """Send a query over TCP; return the reply, or b"" if there is none."""
     try:
         with socket.create_connection((ADDRESS, _PORT), _TIMEOUT_S) as client:
             client.sendall(len(query).to_bytes(2) + query)

@@ -86,7 +86,8 @@ class DnsServers:
         sockets: list[socket.socket] = []
         try:
             await run_in_new_thread(lambda: _listen(Path(namespace_path), sockets))
-            resolver = _Resolver(sockets[0], sockets[1], handler, upstreams, set())
+            udp_socket, tcp_socket = sockets
+            resolver = _Resolver(udp_socket, tcp_socket, handler, upstreams, set())
             resolver.server = await asyncio.start_server(
                 lambda reader, writer: self._serve_connection(resolver, reader, writer),
                 sock=resolver.tcp_socket,
@@ -127,7 +128,7 @@ class DnsServers:
             try:
                 packet, sender = resolver.udp_socket.recvfrom(_MAX_UDP_BYTES)
             except OSError:
-                # No more datagrams, or the ICMP error of an earlier answer to a closed port.
+                # No more datagrams, or an ICMP error caused by an earlier reply to a closed port.
                 return
             reply = resolver.handler(packet, False)  # noqa: FBT003  (a callback takes no keywords)
             if isinstance(reply, Forward):
@@ -187,6 +188,10 @@ def _send(resolver: _Resolver, reply: bytes, sender: Any) -> None:
 
 
 def _listen(namespace: Path, sockets: list[socket.socket]) -> None:
+    """Bind a UDP and a TCP socket in a namespace, and redirect port 53 to them.
+
+    The sockets are appended to `sockets`, so that the caller can close them on error.
+    """
     enter_network(namespace)
     # Derive the port from the namespace's name, so that it is stable across daemon restarts:
     # existing conntrack entries still redirect to the old port.

@@ -32,7 +32,7 @@ class LinkKindUnsupported(Internal):
         )
 
 
-def exists(name: str) -> bool:
+def link_exists(name: str) -> bool:
     """Return whether an interface with this name exists in the thread's network namespace."""
     try:
         socket.if_nametoindex(name)
@@ -41,7 +41,7 @@ def exists(name: str) -> bool:
     return True
 
 
-def delete(connection: NetlinkSocket, name: str) -> None:
+def delete_link(connection: NetlinkSocket, name: str) -> None:
     """Delete an interface, if it exists. Errors: NetworkFailed."""
     with translate_errors(f"delete the interface {name}"):
         try:

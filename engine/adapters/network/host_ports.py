@@ -11,14 +11,14 @@ from engine.adapters.network.sysctl import read_sysctl
 from engine.core.networks.bindings import HostAddressMissing, PortInUse
 from engine.core.networks.firewall import PortMapping
 
-_Key = tuple[str, str, int]
+_Key = tuple[str, str, int]  # protocol, host IP, host port
 
-_KINDS = {
+_SOCKET_TYPES = {
     "tcp": (socket.SOCK_STREAM, socket.IPPROTO_TCP),
     "udp": (socket.SOCK_DGRAM, socket.IPPROTO_UDP),
     "sctp": (socket.SOCK_STREAM, socket.IPPROTO_SCTP),
 }
-_DEFAULT_RANGE = 32768, 60999
+_DEFAULT_EPHEMERAL_RANGE = 32768, 60999
 
 
 class BoundPorts:
@@ -27,7 +27,7 @@ class BoundPorts:
     def __init__(self) -> None:
         self._sockets: dict[_Key, socket.socket | None] = {}
         self._forwarder = PortForwarder()
-        # The target of each port, and the forwarder's key for it.
+        # Maps each proxied port to its target (address, port) and its key in the `PortForwarder`.
         self._proxied: dict[_Key, tuple[tuple[str, int], int]] = {}
         # Released ports whose socket the userland proxy has not closed yet, by forwarder key.
         self._closing: dict[int, tuple[str, int]] = {}
@@ -37,11 +37,15 @@ class BoundPorts:
         key = protocol, host_ip, port
         if key in self._sockets:
             raise PortInUse(protocol, host_ip, port)
-        may_share = protocol != "udp" or (protocol, port) in self._closing.values()
-        self._sockets[key] = _bind_socket(protocol, host_ip, port, may_share=may_share)
+        may_reuse_address = protocol != "udp" or (protocol, port) in self._closing.values()
+        self._sockets[key] = _bind_socket(
+            protocol, host_ip, port, may_reuse_address=may_reuse_address
+        )
 
     def forward(self, mapping: PortMapping, *, link: str = "") -> None:
-        """Proxy a reserved port to a container; with `link`, only traffic over that interface.
+        """Forward a reserved port to a container through the userland proxy.
+
+        If `link` is given, only traffic that arrives on that interface is forwarded.
 
         Errors:  PortInUse.
         """
@@ -78,7 +82,7 @@ class BoundPorts:
     def ephemeral_range(self) -> tuple[int, int]:
         """Return the first and the last port of the kernel's ephemeral range."""
         fields = read_sysctl("net/ipv4/ip_local_port_range").split()
-        return (int(fields[0]), int(fields[1])) if len(fields) == 2 else _DEFAULT_RANGE
+        return (int(fields[0]), int(fields[1])) if len(fields) == 2 else _DEFAULT_EPHEMERAL_RANGE
 
     def close(self) -> None:
         """Release all ports; forwarded connections continue."""
@@ -89,15 +93,15 @@ class BoundPorts:
 
 
 def _bind_socket(
-    protocol: str, host_ip: str, port: int, *, may_share: bool
+    protocol: str, host_ip: str, port: int, *, may_reuse_address: bool
 ) -> socket.socket | None:
     """Return a bound socket; None for a protocol that this kernel lacks (sctp module).
 
-    With `may_share`, a failed bind is retried with SO_REUSEADDR.
+    With `may_reuse_address`, a failed bind is retried with SO_REUSEADDR.
     """
     family = socket.AF_INET6 if ":" in host_ip else socket.AF_INET
     try:
-        sock = socket.socket(family, *_KINDS[protocol])
+        sock = socket.socket(family, *_SOCKET_TYPES[protocol])
     except OSError as error:
         if error.errno == errno.EAFNOSUPPORT and family == socket.AF_INET6:
             raise HostAddressMissing(protocol, host_ip, port) from error
@@ -105,7 +109,7 @@ def _bind_socket(
     try:
         if family == socket.AF_INET6:
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        _bind(sock, host_ip, port, may_share=may_share)
+        _bind(sock, host_ip, port, may_reuse_address=may_reuse_address)
     except OSError as error:
         sock.close()
         if error.errno == errno.EADDRINUSE:
@@ -114,11 +118,11 @@ def _bind_socket(
     return sock
 
 
-def _bind(sock: socket.socket, host_ip: str, port: int, *, may_share: bool) -> None:
+def _bind(sock: socket.socket, host_ip: str, port: int, *, may_reuse_address: bool) -> None:
     try:
         sock.bind((host_ip, port))
     except OSError as error:
-        if error.errno != errno.EADDRINUSE or not may_share:
+        if error.errno != errno.EADDRINUSE or not may_reuse_address:
             raise
         # Perhaps only old connections, in TIME_WAIT or still forwarded, block the port. The
         # option is cleared afterwards, so that no other program can bind the port the same way.

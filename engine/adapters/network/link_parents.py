@@ -7,7 +7,7 @@ from pathlib import Path
 
 from api.errors import InvalidArgument
 from engine.adapters.network import netlink
-from engine.adapters.network.host_links import exists, require_link_kind, translate_errors
+from engine.adapters.network.host_links import link_exists, require_link_kind, translate_errors
 from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
 from engine.core.networks.link_names import DUMMY_PREFIX
 from engine.ports.network import LinkSpec
@@ -21,10 +21,10 @@ def ensure_parent(host: NetlinkSocket, name: str) -> bool:
     Errors:  NetworkFailed, LinkKindUnsupported, InvalidArgument if the name denotes neither a
              dummy nor a VLAN interface.
     """
-    if exists(name):
+    if link_exists(name):
         return False
     with translate_errors(f"create the parent interface {name}"):
-        kind, message = _parent_message(host, name)
+        kind, message = _build_parent_message(host, name)
         with require_link_kind(kind):
             host.send(message)
     return True
@@ -48,7 +48,7 @@ def create_subinterface(host: NetlinkSocket, path: Path, link: LinkSpec) -> None
         os.close(descriptor)
 
 
-def _parent_message(host: NetlinkSocket, name: str) -> tuple[str, NetlinkMessage]:
+def _build_parent_message(host: NetlinkSocket, name: str) -> tuple[str, NetlinkMessage]:
     """Return the kind of a new parent, and the message that creates it."""
     if name.startswith(DUMMY_PREFIX):
         return "dummy", netlink.add_dummy(name)
@@ -56,6 +56,6 @@ def _parent_message(host: NetlinkSocket, name: str) -> tuple[str, NetlinkMessage
     is_vlan = vlan_id.isascii() and vlan_id.isdigit() and 1 <= int(vlan_id) <= _MAX_VLAN_ID
     if not parent or not is_vlan:
         raise InvalidArgument(f"parent interface {name} was not found on the host")
-    if not exists(parent):
+    if not link_exists(parent):
         raise InvalidArgument(f"parent interface {parent} was not found on the host")
     return "vlan", netlink.add_vlan(name, host.index_of(parent), int(vlan_id))

@@ -13,11 +13,11 @@ from typing import TypeVar
 
 from engine.adapters.network import namespaces, netlink
 from engine.adapters.network.bridges import HostBridges
-from engine.adapters.network.host_links import delete, exists, translate_errors
+from engine.adapters.network.host_links import delete_link, link_exists, translate_errors
 from engine.adapters.network.link_parents import create_subinterface, ensure_parent
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
-from engine.adapters.network.overlay_links import plug_into_overlay
+from engine.adapters.network.overlay_links import connect_to_overlay
 from engine.adapters.network.sandbox_routes import route_by_source, set_default_routes
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import create_namespaces
@@ -31,7 +31,7 @@ _MAX_THREADS = 8
 _GUEST_PORT_KINDS = frozenset({"veth", "tun"})
 _LINK_REMOVAL_TIMEOUT_S = 3.0
 _IPV6 = Path("/proc/sys/net/ipv6")
-_FORWARDING = {4: "net/ipv4/ip_forward", 6: "net/ipv6/conf/all/forwarding"}
+_FORWARDING_SYSCTLS = {4: "net/ipv4/ip_forward", 6: "net/ipv6/conf/all/forwarding"}
 
 
 class KernelLinks:
@@ -74,7 +74,7 @@ class KernelLinks:
                 await self.detach(host_name)
 
     async def attach(self, key: str, link: LinkSpec) -> None:
-        """Add one more link to an open namespace. Errors: Internal."""
+        """Add a link to an existing namespace. Errors: Internal."""
         await self._run(lambda: self._attach(self._directory / key, link))
 
     async def unplug(self, key: str, link: LinkSpec) -> None:
@@ -82,7 +82,7 @@ class KernelLinks:
         if link.kind == "veth" and not link.bridge_namespace:
             await self.detach(link.host_name)
         else:
-            await self._run(lambda: _delete_inside(self._directory / key, link.name))
+            await self._run(lambda: _delete_in_namespace(self._directory / key, link.name))
 
     async def set_default_routes(self, key: str, routes: Sequence[DefaultRoute]) -> None:
         """Replace a namespace's default routes. Errors: Internal."""
@@ -100,8 +100,8 @@ class KernelLinks:
         return await self._run(lambda: ensure_parent(self._host, name))
 
     async def detach(self, host_name: str) -> None:
-        """Remove a link, both ends, if it exists. Errors: Internal."""
-        await self._run(lambda: delete(self._host, host_name))
+        """Delete a host interface, if it exists; for a veth, both ends. Errors: Internal."""
+        await self._run(lambda: delete_link(self._host, host_name))
 
     async def ensure_bridge(self, spec: BridgeSpec) -> None:
         """Create the bridge, or configure the existing one. Errors: Internal."""
@@ -124,15 +124,15 @@ class KernelLinks:
         return _IPV6.is_dir()
 
     async def is_forwarding(self, version: int) -> bool:
-        """Return whether the kernel routes between interfaces; True if it lacks that IP version."""
-        return await self._run(lambda: read_sysctl(_FORWARDING[version]) != "0")
+        """Return whether IP forwarding is on for an IP version; True if the kernel lacks it."""
+        return await self._run(lambda: read_sysctl(_FORWARDING_SYSCTLS[version]) != "0")
 
-    async def virtual_uplinks(self) -> set[str]:
-        """Return bridges with a physical interface, and veths with an address. Errors: Internal.
+    async def list_virtual_uplinks(self) -> set[str]:
+        """Return the virtual interfaces that connect the host to its own networks.
 
-        These are uplinks to the host's own networks.
+        These are bridges with a physical port, and veths with an IP address. Errors: Internal.
         """
-        return await self._run(self._virtual_uplinks)
+        return await self._run(self._read_virtual_uplinks)
 
     async def enable_forwarding(self, *, ipv6: bool, key: str = "") -> None:
         """Enable IP forwarding on the host, or in the namespace `key`. Errors: Internal."""
@@ -143,13 +143,13 @@ class KernelLinks:
         """Reattach a veth's host end to its bridge; return False if the veth does not exist."""
         return await self._run(lambda: self._adopt(link))
 
-    async def host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
-        """Return the subnets of the host's interfaces and routes, except of links in `exclude`."""
-        return await self._run(lambda: self._host_subnets(exclude))
+    async def list_host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
+        """Return the subnets of the host's addresses and routes, ignoring links in `exclude`."""
+        return await self._run(lambda: self._read_host_subnets(exclude))
 
-    async def bridge_addresses(self, name: str) -> list[str]:
+    async def list_bridge_addresses(self, name: str) -> list[str]:
         """Return the addresses of an interface in CIDR form; [] when there is none."""
-        return await self._run(lambda: self._addresses_of(name))
+        return await self._run(lambda: self._read_addresses(name))
 
     async def namespaces(self) -> set[str]:
         """Return the keys of the namespaces on disk."""
@@ -164,12 +164,12 @@ class KernelLinks:
         """Return whether a namespace is mounted; after a reboot only its file is left."""
         return await self._run(lambda: is_pinned(self._directory / key))
 
-    async def bridge_ports(self, bridge: str) -> set[str]:
+    async def list_bridge_ports(self, bridge: str) -> set[str]:
         """Return the names of the bridge's ports; empty when there is no bridge."""
-        return await self._run(lambda: self._ports_of(bridge))
+        return await self._run(lambda: self._read_bridge_ports(bridge))
 
     def close(self) -> None:
-        """Close the socket."""
+        """Close the netlink socket."""
         self._host.close()
 
     async def _run(self, work: Callable[[], T]) -> T:
@@ -189,43 +189,46 @@ class KernelLinks:
                 if owner is not None:
                     enter_network(path)
                 # Opened after the thread has switched namespaces, so it belongs to the new one.
-                inside = NetlinkSocket()
+                sandbox_socket = NetlinkSocket()
                 try:
-                    inside.send(netlink.set_up(netlink.LOOPBACK_INDEX))
+                    sandbox_socket.send(netlink.set_up(netlink.LOOPBACK_INDEX))
                     for link in links:
                         created.append(link.host_name)
-                        self._create_link(path, inside, link)
+                        self._create_link(path, sandbox_socket, link)
                 finally:
-                    inside.close()
+                    sandbox_socket.close()
         except BaseException:
             for name in created:
-                delete(self._host, name)
+                delete_link(self._host, name)
             self._unmount(key)
             raise
 
     def _attach(self, path: Path, link: LinkSpec) -> None:
         with translate_errors("connect the container to the network"):
             enter_network(path)
-            inside = NetlinkSocket()
+            sandbox_socket = NetlinkSocket()
             try:
-                self._create_link(path, inside, link)
+                self._create_link(path, sandbox_socket, link)
             except BaseException:
-                delete(inside if link.bridge_namespace else self._host, _name_to_delete(link))
+                delete_link(
+                    sandbox_socket if link.bridge_namespace else self._host,
+                    _get_name_to_delete(link),
+                )
                 raise
             finally:
-                inside.close()
+                sandbox_socket.close()
 
-    def _create_link(self, path: Path, inside: NetlinkSocket, link: LinkSpec) -> None:
+    def _create_link(self, path: Path, sandbox_socket: NetlinkSocket, link: LinkSpec) -> None:
         """Create a link and configure its container end. The thread must be in the namespace."""
         if link.kind == "veth":
             self._create_veth(path, link)
         else:
             create_subinterface(self._host, path, link)
-        self._configure(inside, link)
+        self._configure(sandbox_socket, link)
 
     def _create_veth(self, path: Path, link: LinkSpec) -> None:
         if link.bridge_namespace:
-            plug_into_overlay(path, link)
+            connect_to_overlay(path, link)
             return
         bridge = self._host.index_of(link.bridge)
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -233,11 +236,11 @@ class KernelLinks:
             message = netlink.add_veth(
                 link.host_name, bridge, link.name, link.mac, link.mtu, descriptor
             )
-            self._host.send(message, *_port_settings(link))
+            self._host.send(message, *_build_port_settings(link))
         finally:
             os.close(descriptor)
 
-    def _configure(self, inside: NetlinkSocket, link: LinkSpec) -> None:
+    def _configure(self, sandbox_socket: NetlinkSocket, link: LinkSpec) -> None:
         has_ipv6 = any(ip_interface(address).version == 6 for address in link.addresses)
         # Set before the link is up, to disable SLAAC and router advertisements.
         for name, value in (
@@ -251,7 +254,7 @@ class KernelLinks:
             if not write_sysctl(path, value):
                 raise OSError(errno.ENOENT, f"no such setting: {path.replace('/', '.')}")
         index = socket.if_nametoindex(link.name)
-        inside.send(
+        sandbox_socket.send(
             netlink.set_up(index),
             *(netlink.add_address(index, address) for address in link.addresses),
             *(netlink.add_onlink_route(index, subnet) for subnet in link.onlink_subnets),
@@ -267,17 +270,19 @@ class KernelLinks:
         with translate_errors(f"reattach {link.host_name} to {link.bridge}"):
             bridge = self._host.index_of(link.bridge)
             try:
-                self._host.send(netlink.set_master(link.host_name, bridge), *_port_settings(link))
+                self._host.send(
+                    netlink.set_master(link.host_name, bridge), *_build_port_settings(link)
+                )
             except NetlinkError as error:
                 if error.errno not in _NOT_FOUND_ERRNOS:
                     raise
                 return False
             return True
 
-    def _host_subnets(self, exclude: Collection[str]) -> list[str]:
+    def _read_host_subnets(self, exclude: Collection[str]) -> list[str]:
         with translate_errors("read the host's addresses"):
-            names = {link.index: link.name for link in netlink.links(self._host)}
-            used = netlink.addresses(self._host) + netlink.routes(self._host)
+            names = {link.index: link.name for link in netlink.list_links(self._host)}
+            used = netlink.list_addresses(self._host) + netlink.list_routes(self._host)
             subnets = {
                 str(ip_interface(address).network)
                 for index, address in used
@@ -285,41 +290,41 @@ class KernelLinks:
             }
             return sorted(subnets)
 
-    def _addresses_of(self, name: str) -> list[str]:
+    def _read_addresses(self, name: str) -> list[str]:
         with translate_errors("read the host's addresses"):
-            if not exists(name):
+            if not link_exists(name):
                 return []
             index = socket.if_nametoindex(name)
             return [
                 address
-                for owner, address in netlink.addresses(self._host)
-                if owner == index and not ip_interface(address).is_link_local
+                for link_index, address in netlink.list_addresses(self._host)
+                if link_index == index and not ip_interface(address).is_link_local
             ]
 
-    def _virtual_uplinks(self) -> set[str]:
+    def _read_virtual_uplinks(self) -> set[str]:
         with translate_errors("read the host's interfaces"):
-            all_links = netlink.links(self._host)
-            addressed = {
+            all_links = netlink.list_links(self._host)
+            links_with_address = {
                 index
-                for index, address in netlink.addresses(self._host)
+                for index, address in netlink.list_addresses(self._host)
                 if not ip_interface(address).is_link_local
             }
-        masters = {link.master for link in all_links if link.kind not in _GUEST_PORT_KINDS}
+        uplink_bridges = {link.master for link in all_links if link.kind not in _GUEST_PORT_KINDS}
         return {
             link.name
             for link in all_links
-            if (link.kind == "bridge" and link.index in masters)
-            or (link.kind == "veth" and link.index in addressed and not link.master)
+            if (link.kind == "bridge" and link.index in uplink_bridges)
+            or (link.kind == "veth" and link.index in links_with_address and not link.master)
         }
 
-    def _ports_of(self, bridge: str) -> set[str]:
+    def _read_bridge_ports(self, bridge: str) -> set[str]:
         with translate_errors("read the host's interfaces"):
-            all_links = netlink.links(self._host)
+            all_links = netlink.list_links(self._host)
             index = next((link.index for link in all_links if link.name == bridge), None)
             return {link.name for link in all_links if index is not None and link.master == index}
 
 
-def _port_settings(link: LinkSpec) -> list[NetlinkMessage]:
+def _build_port_settings(link: LinkSpec) -> list[NetlinkMessage]:
     # Set the group first, so that a live port stays isolated while its `isolated` flag is cleared.
     group = [netlink.set_group(link.host_name, link.group)] if link.group else []
     # Hairpin: with bridge netfilter, a container's packets to its own published port return through
@@ -327,23 +332,23 @@ def _port_settings(link: LinkSpec) -> list[NetlinkMessage]:
     return [*group, netlink.set_port(link.host_name, hairpin=True, isolated=link.is_isolated)]
 
 
-def _name_to_delete(link: LinkSpec) -> str:
+def _get_name_to_delete(link: LinkSpec) -> str:
     return link.name if link.bridge_namespace else link.host_name
 
 
-def _delete_inside(path: Path, name: str) -> None:
-    with namespaces.inside(path, f"delete the interface {name}") as inside:
-        delete(inside, name)
+def _delete_in_namespace(path: Path, name: str) -> None:
+    with namespaces.enter_namespace(path, f"delete the interface {name}") as sandbox_socket:
+        delete_link(sandbox_socket, name)
 
 
 async def _wait_until_removed(host_name: str) -> bool:
-    pause_s, waited_s = 0.005, 0.0
+    delay_s, waited_s = 0.005, 0.0
     while waited_s < _LINK_REMOVAL_TIMEOUT_S:
-        if not exists(host_name):
+        if not link_exists(host_name):
             return True
-        await asyncio.sleep(pause_s)
-        waited_s += pause_s
-        pause_s = min(pause_s * 1.5, 0.1)
+        await asyncio.sleep(delay_s)
+        waited_s += delay_s
+        delay_s = min(delay_s * 1.5, 0.1)
     return False
 
 
@@ -351,10 +356,10 @@ def _enable_forwarding(path: Path | None, *, ipv6: bool) -> None:
     with translate_errors("enable IP forwarding"):
         if path is not None:
             enter_network(path)
-        write_sysctl(_FORWARDING[4], "1")
-        if ipv6 and read_sysctl(_FORWARDING[6]) == "0":
+        write_sysctl(_FORWARDING_SYSCTLS[4], "1")
+        if ipv6 and read_sysctl(_FORWARDING_SYSCTLS[6]) == "0":
             # A forwarding host ignores router advertisements by default, and would lose its route.
             for interface in os.listdir(_IPV6 / "conf"):
                 if read_sysctl(f"net/ipv6/conf/{interface}/accept_ra") == "1":
                     write_sysctl(f"net/ipv6/conf/{interface}/accept_ra", "2")
-            write_sysctl(_FORWARDING[6], "1")
+            write_sysctl(_FORWARDING_SYSCTLS[6], "1")

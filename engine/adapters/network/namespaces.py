@@ -13,13 +13,13 @@ from engine.adapters.network.netns import enter_network
 
 
 def list_pinned(directory: Path) -> Iterator[str]:
-    """Yield the names in the directory, if it exists."""
+    """Yield the names of the namespaces in `directory`, or nothing if it does not exist."""
     if directory.is_dir():
         yield from os.listdir(directory)
 
 
 @contextmanager
-def inside(path: Path, action: str) -> Iterator[NetlinkSocket]:
+def enter_namespace(path: Path, action: str) -> Iterator[NetlinkSocket]:
     """Move the thread into a namespace, yield a netlink socket there, and translate errors.
 
     Errors:  NetworkFailed, which names the `action`.

@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_interface, ip_network
 
 from engine.adapters.network.netlink_attributes import (
-    LINK,
-    attribute,
-    attributes,
-    mac_bytes,
-    string,
-    u32,
+    IFINFOMSG,
+    pack_attribute,
+    pack_mac,
+    pack_string,
+    pack_u32,
+    parse_attributes,
 )
 from engine.adapters.network.netlink_socket import GET_LINK, NetlinkMessage, NetlinkSocket
 
@@ -38,7 +38,8 @@ _IFLA_LINKINFO, _IFLA_GROUP, _IFLA_NET_NS_FD = 18, 27, 28
 _INFO_KIND, _INFO_DATA, _INFO_SLAVE_KIND, _INFO_SLAVE_DATA = 1, 2, 4, 5
 _VETH_INFO_PEER = 1
 _VLAN_ID = 1
-# By kind and mode: the attribute and its value. Source: linux/if_link.h
+# Maps each link kind and mode to the attribute type (IFLA_MACVLAN_MODE or IFLA_IPVLAN_MODE) and
+# its packed value. Source: linux/if_link.h
 _SUBINTERFACE_MODES = {
     "macvlan": {
         mode: (1, struct.pack("=I", code))
@@ -60,9 +61,12 @@ _ANY_SCOPE = 255
 
 @dataclass(frozen=True, slots=True)
 class LinkInfo:
-    """An interface; `master` is the index of its bridge, 0 for none; `flags` are the kernel's.
+    """A network interface, as the kernel reports it.
 
-    `kind` is bridge, veth, vlan and so on, or "" for a physical device; `mac` may be "".
+    master:  the index of its bridge, or 0 if it has none.
+    flags:   the IFF_* flags.
+    kind:    bridge, veth, vlan and so on, or "" for a physical device.
+    mac:     its MAC address, or "" if it has none.
     """
 
     index: int
@@ -75,13 +79,13 @@ class LinkInfo:
 
 def add_bridge(name: str, mac: str, mtu: int) -> NetlinkMessage:
     """Create a bridge and set it up. A fixed MAC keeps it from changing as ports are added."""
-    kind = attribute(_INFO_KIND, b"bridge")
+    kind = pack_attribute(_INFO_KIND, b"bridge")
     body = (
-        LINK.pack(0, 0, 0, _IFF_UP, _IFF_UP)
-        + attribute(_IFLA_IFNAME, string(name))
-        + attribute(_IFLA_ADDRESS, mac_bytes(mac))
-        + attribute(_IFLA_MTU, u32(mtu))
-        + attribute(_IFLA_LINKINFO, kind)
+        IFINFOMSG.pack(0, 0, 0, _IFF_UP, _IFF_UP)
+        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        + pack_attribute(_IFLA_ADDRESS, pack_mac(mac))
+        + pack_attribute(_IFLA_MTU, pack_u32(mtu))
+        + pack_attribute(_IFLA_LINKINFO, kind)
     )
     return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
@@ -94,21 +98,21 @@ def add_veth(
     `name` is added to the bridge and set up. `peer` is created in the namespace and stays down.
     """
     peer_attributes = (
-        LINK.pack(0, 0, 0, 0, 0)
-        + attribute(_IFLA_IFNAME, string(peer))
-        + attribute(_IFLA_ADDRESS, mac_bytes(peer_mac))
-        + attribute(_IFLA_MTU, u32(mtu))
-        + attribute(_IFLA_NET_NS_FD, u32(namespace_fd))
+        IFINFOMSG.pack(0, 0, 0, 0, 0)
+        + pack_attribute(_IFLA_IFNAME, pack_string(peer))
+        + pack_attribute(_IFLA_ADDRESS, pack_mac(peer_mac))
+        + pack_attribute(_IFLA_MTU, pack_u32(mtu))
+        + pack_attribute(_IFLA_NET_NS_FD, pack_u32(namespace_fd))
     )
-    info = attribute(_INFO_KIND, b"veth") + attribute(
-        _INFO_DATA, attribute(_VETH_INFO_PEER, peer_attributes)
+    info = pack_attribute(_INFO_KIND, b"veth") + pack_attribute(
+        _INFO_DATA, pack_attribute(_VETH_INFO_PEER, peer_attributes)
     )
     body = (
-        LINK.pack(0, 0, 0, _IFF_UP, _IFF_UP)
-        + attribute(_IFLA_IFNAME, string(name))
-        + attribute(_IFLA_MTU, u32(mtu))
-        + attribute(_IFLA_MASTER, u32(bridge_index))
-        + attribute(_IFLA_LINKINFO, info)
+        IFINFOMSG.pack(0, 0, 0, _IFF_UP, _IFF_UP)
+        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        + pack_attribute(_IFLA_MTU, pack_u32(mtu))
+        + pack_attribute(_IFLA_MASTER, pack_u32(bridge_index))
+        + pack_attribute(_IFLA_LINKINFO, info)
     )
     return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
@@ -120,29 +124,31 @@ def add_subinterface(
 
     If `mac` is "" or `mtu` is 0, the kernel chooses the value.
     """
-    key, code = _SUBINTERFACE_MODES[kind][mode]
-    info = attribute(_INFO_KIND, kind.encode()) + attribute(_INFO_DATA, attribute(key, code))
+    mode_attribute, mode_value = _SUBINTERFACE_MODES[kind][mode]
+    info = pack_attribute(_INFO_KIND, kind.encode()) + pack_attribute(
+        _INFO_DATA, pack_attribute(mode_attribute, mode_value)
+    )
     body = (
-        LINK.pack(0, 0, 0, 0, 0)
-        + attribute(_IFLA_IFNAME, string(name))
-        + (attribute(_IFLA_ADDRESS, mac_bytes(mac)) if mac else b"")
-        + (attribute(_IFLA_MTU, u32(mtu)) if mtu else b"")
-        + attribute(_IFLA_LINK, u32(parent_index))
-        + attribute(_IFLA_NET_NS_FD, u32(namespace_fd))
-        + attribute(_IFLA_LINKINFO, info)
+        IFINFOMSG.pack(0, 0, 0, 0, 0)
+        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        + (pack_attribute(_IFLA_ADDRESS, pack_mac(mac)) if mac else b"")
+        + (pack_attribute(_IFLA_MTU, pack_u32(mtu)) if mtu else b"")
+        + pack_attribute(_IFLA_LINK, pack_u32(parent_index))
+        + pack_attribute(_IFLA_NET_NS_FD, pack_u32(namespace_fd))
+        + pack_attribute(_IFLA_LINKINFO, info)
     )
     return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
 
 def add_vlan(name: str, parent_index: int, vlan_id: int) -> NetlinkMessage:
     """Create a VLAN subinterface and set it up."""
-    data = attribute(_VLAN_ID, struct.pack("=H", vlan_id))
-    info = attribute(_INFO_KIND, b"vlan") + attribute(_INFO_DATA, data)
+    data = pack_attribute(_VLAN_ID, struct.pack("=H", vlan_id))
+    info = pack_attribute(_INFO_KIND, b"vlan") + pack_attribute(_INFO_DATA, data)
     body = (
-        LINK.pack(0, 0, 0, _IFF_UP, _IFF_UP)
-        + attribute(_IFLA_IFNAME, string(name))
-        + attribute(_IFLA_LINK, u32(parent_index))
-        + attribute(_IFLA_LINKINFO, info)
+        IFINFOMSG.pack(0, 0, 0, _IFF_UP, _IFF_UP)
+        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        + pack_attribute(_IFLA_LINK, pack_u32(parent_index))
+        + pack_attribute(_IFLA_LINKINFO, info)
     )
     return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
@@ -150,23 +156,23 @@ def add_vlan(name: str, parent_index: int, vlan_id: int) -> NetlinkMessage:
 def add_dummy(name: str) -> NetlinkMessage:
     """Create a dummy interface and set it up."""
     body = (
-        LINK.pack(0, 0, 0, _IFF_UP, _IFF_UP)
-        + attribute(_IFLA_IFNAME, string(name))
-        + attribute(_IFLA_LINKINFO, attribute(_INFO_KIND, b"dummy"))
+        IFINFOMSG.pack(0, 0, 0, _IFF_UP, _IFF_UP)
+        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        + pack_attribute(_IFLA_LINKINFO, pack_attribute(_INFO_KIND, b"dummy"))
     )
     return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
 
 def set_port(name: str, *, hairpin: bool, isolated: bool) -> NetlinkMessage:
     """Set the hairpin and isolated flags of a bridge port."""
-    data = attribute(_BRPORT_MODE, bytes([hairpin])) + attribute(
+    data = pack_attribute(_BRPORT_MODE, bytes([hairpin])) + pack_attribute(
         _BRPORT_ISOLATED, bytes([isolated])
     )
-    info = attribute(_INFO_SLAVE_KIND, b"bridge") + attribute(_INFO_SLAVE_DATA, data)
+    info = pack_attribute(_INFO_SLAVE_KIND, b"bridge") + pack_attribute(_INFO_SLAVE_DATA, data)
     body = (
-        LINK.pack(0, 0, 0, 0, 0)
-        + attribute(_IFLA_IFNAME, string(name))
-        + attribute(_IFLA_LINKINFO, info)
+        IFINFOMSG.pack(0, 0, 0, 0, 0)
+        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        + pack_attribute(_IFLA_LINKINFO, info)
     )
     return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
 
@@ -174,49 +180,49 @@ def set_port(name: str, *, hairpin: bool, isolated: bool) -> NetlinkMessage:
 def set_group(name: str, group: int) -> NetlinkMessage:
     """Put an interface into a group, which firewall rules can match."""
     body = (
-        LINK.pack(0, 0, 0, 0, 0)
-        + attribute(_IFLA_IFNAME, string(name))
-        + attribute(_IFLA_GROUP, u32(group))
+        IFINFOMSG.pack(0, 0, 0, 0, 0)
+        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        + pack_attribute(_IFLA_GROUP, pack_u32(group))
     )
     return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
 
 
 def set_up(index: int) -> NetlinkMessage:
     """Set an interface up."""
-    return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, LINK.pack(0, 0, index, _IFF_UP, _IFF_UP))
+    return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, IFINFOMSG.pack(0, 0, index, _IFF_UP, _IFF_UP))
 
 
 def set_master(name: str, bridge_index: int) -> NetlinkMessage:
     """Add an interface to a bridge, and set it up."""
     body = (
-        LINK.pack(0, 0, 0, _IFF_UP, _IFF_UP)
-        + attribute(_IFLA_IFNAME, string(name))
-        + attribute(_IFLA_MASTER, u32(bridge_index))
+        IFINFOMSG.pack(0, 0, 0, _IFF_UP, _IFF_UP)
+        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        + pack_attribute(_IFLA_MASTER, pack_u32(bridge_index))
     )
     return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
 
 
 def delete_link(name: str) -> NetlinkMessage:
     """Delete an interface. Deleting a veth removes both ends."""
-    body = LINK.pack(0, 0, 0, 0, 0) + attribute(_IFLA_IFNAME, string(name))
+    body = IFINFOMSG.pack(0, 0, 0, 0, 0) + pack_attribute(_IFLA_IFNAME, pack_string(name))
     return NetlinkMessage(DELETE_LINK, _CHANGE_FLAGS, body)
 
 
 def add_address(index: int, address: str) -> NetlinkMessage:
-    """Give an interface an address in CIDR form; IPv6 skips duplicate address detection."""
-    return NetlinkMessage(NEW_ADDRESS, _CREATE_FLAGS, _address_body(index, address))
+    """Add an address in CIDR form to an interface, without IPv6 duplicate address detection."""
+    return NetlinkMessage(NEW_ADDRESS, _CREATE_FLAGS, _pack_address_body(index, address))
 
 
 def delete_address(index: int, address: str) -> NetlinkMessage:
     """Remove an address, in CIDR form, from an interface."""
-    return NetlinkMessage(DELETE_ADDRESS, _CHANGE_FLAGS, _address_body(index, address))
+    return NetlinkMessage(DELETE_ADDRESS, _CHANGE_FLAGS, _pack_address_body(index, address))
 
 
 def add_default_route(index: int, gateway: str, table: int = _TABLE_MAIN) -> NetlinkMessage:
     """Add a default route to the gateway, over this interface."""
-    family, packed = _family(gateway), ip_address(gateway).packed
+    family, packed = _get_family(gateway), ip_address(gateway).packed
     header = struct.pack("=BBBBBBBBI", family, 0, 0, 0, table, _PROTOCOL_BOOT, 0, _TYPE_UNICAST, 0)
-    body = header + attribute(_RTA_GATEWAY, packed) + attribute(_RTA_OIF, u32(index))
+    body = header + pack_attribute(_RTA_GATEWAY, packed) + pack_attribute(_RTA_OIF, pack_u32(index))
     return NetlinkMessage(NEW_ROUTE, _CREATE_FLAGS, body)
 
 
@@ -224,9 +230,11 @@ def add_source_rule(source: str, table: int) -> NetlinkMessage:
     """Add a policy routing rule (`ip rule add from SOURCE table TABLE`)."""
     packed = ip_address(source).packed
     header = struct.pack(
-        "=BBBBBBBBI", _family(source), 0, 8 * len(packed), 0, table, 0, 0, _RULE_TO_TABLE, 0
+        "=BBBBBBBBI", _get_family(source), 0, 8 * len(packed), 0, table, 0, 0, _RULE_TO_TABLE, 0
     )
-    body = header + attribute(_FRA_SRC, packed) + attribute(_FRA_PRIORITY, u32(table))
+    body = (
+        header + pack_attribute(_FRA_SRC, packed) + pack_attribute(_FRA_PRIORITY, pack_u32(table))
+    )
     return NetlinkMessage(NEW_RULE, _CREATE_FLAGS, body)
 
 
@@ -235,10 +243,14 @@ def add_onlink_route(index: int, subnet: str) -> NetlinkMessage:
     network = ip_network(subnet)
     address = network.network_address
     header = struct.pack(
-        "=BBBBBBBBI", _family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN, _PROTOCOL_BOOT,
-        _SCOPE_LINK if network.version == 4 else 0, _TYPE_UNICAST, 0,
+        "=BBBBBBBBI", _get_family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN,
+        _PROTOCOL_BOOT, _SCOPE_LINK if network.version == 4 else 0, _TYPE_UNICAST, 0,
     )  # fmt: skip
-    body = header + attribute(_RTA_DST, address.packed) + attribute(_RTA_OIF, u32(index))
+    body = (
+        header
+        + pack_attribute(_RTA_DST, address.packed)
+        + pack_attribute(_RTA_OIF, pack_u32(index))
+    )
     return NetlinkMessage(NEW_ROUTE, _CREATE_FLAGS, body)
 
 
@@ -247,10 +259,14 @@ def delete_route(index: int, subnet: str) -> NetlinkMessage:
     network = ip_network(subnet)
     address = network.network_address
     header = struct.pack(
-        "=BBBBBBBBI", _family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN, 0,
+        "=BBBBBBBBI", _get_family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN, 0,
         _ANY_SCOPE, 0, 0,
     )  # fmt: skip
-    body = header + attribute(_RTA_DST, address.packed) + attribute(_RTA_OIF, u32(index))
+    body = (
+        header
+        + pack_attribute(_RTA_DST, address.packed)
+        + pack_attribute(_RTA_OIF, pack_u32(index))
+    )
     return NetlinkMessage(DELETE_ROUTE, _CHANGE_FLAGS, body)
 
 
@@ -260,54 +276,54 @@ def delete_default_route(family: int) -> NetlinkMessage:
     return NetlinkMessage(DELETE_ROUTE, _CHANGE_FLAGS, header)
 
 
-def links(connection: NetlinkSocket) -> list[LinkInfo]:
+def list_links(connection: NetlinkSocket) -> list[LinkInfo]:
     """Return every interface of the socket's namespace."""
     interfaces = []
-    for payload in connection.dump(GET_LINK, LINK.pack(0, 0, 0, 0, 0)):
-        parts = dict(attributes(payload[LINK.size :]))
+    for payload in connection.dump(GET_LINK, IFINFOMSG.pack(0, 0, 0, 0, 0)):
+        attributes = dict(parse_attributes(payload[IFINFOMSG.size :]))
         index = struct.unpack_from("=i", payload, 4)[0]
-        master = struct.unpack("=I", parts.get(_IFLA_MASTER, b"\0\0\0\0"))[0]
-        name = parts[_IFLA_IFNAME].rstrip(b"\0").decode()
+        master = struct.unpack("=I", attributes.get(_IFLA_MASTER, b"\0\0\0\0"))[0]
+        name = attributes[_IFLA_IFNAME].rstrip(b"\0").decode()
         flags = struct.unpack_from("=I", payload, 8)[0]
-        info = dict(attributes(parts.get(_IFLA_LINKINFO, b"")))
+        info = dict(parse_attributes(attributes.get(_IFLA_LINKINFO, b"")))
         kind = info.get(_INFO_KIND, b"").rstrip(b"\0").decode()
-        mac = parts.get(_IFLA_ADDRESS, b"").hex(":")
+        mac = attributes.get(_IFLA_ADDRESS, b"").hex(":")
         interfaces.append(LinkInfo(index, name, master, flags, kind, mac))
     return interfaces
 
 
-def addresses(connection: NetlinkSocket) -> list[tuple[int, str]]:
-    """Return (interface index, address in CIDR form) of the socket's namespace."""
-    rows = []
+def list_addresses(connection: NetlinkSocket) -> list[tuple[int, str]]:
+    """Return (interface index, address in CIDR form) for each address in the namespace."""
+    addresses = []
     for payload in connection.dump(GET_ADDRESS, struct.pack("=BBBBI", 0, 0, 0, 0, 0)):
         _, prefix, _, _, index = struct.unpack_from("=BBBBI", payload)
-        parts = dict(attributes(payload[8:]))
-        packed = parts.get(_IFA_LOCAL) or parts[_IFA_ADDRESS]
-        rows.append((index, f"{ip_address(packed)}/{prefix}"))
-    return rows
+        attributes = dict(parse_attributes(payload[8:]))
+        packed = attributes.get(_IFA_LOCAL) or attributes[_IFA_ADDRESS]
+        addresses.append((index, f"{ip_address(packed)}/{prefix}"))
+    return addresses
 
 
-def routes(connection: NetlinkSocket) -> list[tuple[int, str]]:
+def list_routes(connection: NetlinkSocket) -> list[tuple[int, str]]:
     """Return (interface index, destination CIDR) for the main table's non-default routes."""
-    rows = []
+    routes = []
     for payload in connection.dump(GET_ROUTE, struct.pack("=BBBBBBBBI", *[0] * 9)):
         prefix, table = payload[1], payload[4]
-        parts = dict(attributes(payload[12:]))
-        if table == _TABLE_MAIN and prefix and _RTA_DST in parts:
-            index = struct.unpack("=I", parts.get(_RTA_OIF, b"\0\0\0\0"))[0]
-            rows.append((index, f"{ip_address(parts[_RTA_DST])}/{prefix}"))
-    return rows
+        attributes = dict(parse_attributes(payload[12:]))
+        if table == _TABLE_MAIN and prefix and _RTA_DST in attributes:
+            index = struct.unpack("=I", attributes.get(_RTA_OIF, b"\0\0\0\0"))[0]
+            routes.append((index, f"{ip_address(attributes[_RTA_DST])}/{prefix}"))
+    return routes
 
 
-def _address_body(index: int, address: str) -> bytes:
+def _pack_address_body(index: int, address: str) -> bytes:
     interface = ip_interface(address)
     packed = interface.ip.packed
     flags = _IFA_FLAG_PERMANENT if interface.version == 4 else _IFA_FLAG_NODAD
     header = struct.pack(
-        "=BBBBI", _family(str(interface.ip)), interface.network.prefixlen, flags, 0, index
+        "=BBBBI", _get_family(str(interface.ip)), interface.network.prefixlen, flags, 0, index
     )
-    return header + attribute(_IFA_LOCAL, packed) + attribute(_IFA_ADDRESS, packed)
+    return header + pack_attribute(_IFA_LOCAL, packed) + pack_attribute(_IFA_ADDRESS, packed)
 
 
-def _family(address: str) -> int:
+def _get_family(address: str) -> int:
     return socket.AF_INET if ip_address(address).version == 4 else socket.AF_INET6

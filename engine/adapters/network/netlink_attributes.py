@@ -5,37 +5,39 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator
 
+_HEADER_BYTES = 4  # struct nlattr: length and type
+_NLA_TYPE_MASK = 0x3FFF
 # struct ifinfomsg: family, device type, interface index, flags, change mask.
-LINK = struct.Struct("=BxHiII")
+IFINFOMSG = struct.Struct("=BxHiII")
 
 
-def attribute(kind: int, payload: bytes) -> bytes:
+def pack_attribute(kind: int, payload: bytes) -> bytes:
     """Return one attribute, padded to four bytes."""
-    length = len(payload) + 4
+    length = len(payload) + _HEADER_BYTES
     return struct.pack("=HH", length, kind) + payload + b"\0" * (-length % 4)
 
 
-def attributes(payload: bytes) -> Iterator[tuple[int, bytes]]:
+def parse_attributes(payload: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield (type, payload) for each attribute, with the NLA_F_* bits cleared from the type."""
     offset = 0
-    while offset + 4 <= len(payload):
+    while offset + _HEADER_BYTES <= len(payload):
         length, kind = struct.unpack_from("=HH", payload, offset)
-        if length < 4:
+        if length < _HEADER_BYTES:
             return
-        yield kind & 0x3FFF, payload[offset + 4 : offset + length]
+        yield kind & _NLA_TYPE_MASK, payload[offset + _HEADER_BYTES : offset + length]
         offset += length + (-length % 4)
 
 
-def string(text: str) -> bytes:
+def pack_string(text: str) -> bytes:
     """Encode a NUL-terminated string."""
     return text.encode() + b"\0"
 
 
-def mac_bytes(text: str) -> bytes:
+def pack_mac(text: str) -> bytes:
     """Convert a colon-separated MAC address to its six bytes."""
     return bytes.fromhex(text.replace(":", ""))
 
 
-def u32(number: int) -> bytes:
+def pack_u32(number: int) -> bytes:
     """Encode an unsigned 32-bit integer in native byte order."""
     return struct.pack("=I", number)

@@ -1,4 +1,4 @@
-"""The netlink messages that overlay networks need: VXLAN devices, forwarding and neighbours.
+"""Build the netlink messages for overlay networks: VXLAN devices, FDB and neighbour entries.
 
 Source:  linux/if_link.h (IFLA_VXLAN_*, IFLA_BRPORT_*), linux/neighbour.h.
 """
@@ -14,12 +14,12 @@ from msgspec import Struct
 
 from engine.adapters.network.netlink import NEW_LINK, set_master
 from engine.adapters.network.netlink_attributes import (
-    LINK,
-    attribute,
-    attributes,
-    mac_bytes,
-    string,
-    u32,
+    IFINFOMSG,
+    pack_attribute,
+    pack_mac,
+    pack_string,
+    pack_u32,
+    parse_attributes,
 )
 from engine.adapters.network.netlink_socket import GET_LINK, NetlinkMessage, NetlinkSocket
 from engine.core.overlay.overlay import Key
@@ -66,100 +66,102 @@ def add_vxlan(
     """
     address = ip_address(local)
     data = (
-        attribute(_VXLAN_ID, u32(vni))
-        + attribute(_VXLAN_LOCAL if address.version == 4 else _VXLAN_LOCAL6, address.packed)
-        + attribute(_VXLAN_LEARNING, b"\0")
-        + attribute(_VXLAN_PROXY, b"\1")
-        + attribute(_VXLAN_PORT, struct.pack(">H", port))
+        pack_attribute(_VXLAN_ID, pack_u32(vni))
+        + pack_attribute(_VXLAN_LOCAL if address.version == 4 else _VXLAN_LOCAL6, address.packed)
+        + pack_attribute(_VXLAN_LEARNING, b"\0")
+        + pack_attribute(_VXLAN_PROXY, b"\1")
+        + pack_attribute(_VXLAN_PORT, struct.pack(">H", port))
     )
-    info = attribute(_INFO_KIND, b"vxlan") + attribute(_INFO_DATA, data)
+    info = pack_attribute(_INFO_KIND, b"vxlan") + pack_attribute(_INFO_DATA, data)
     body = (
-        LINK.pack(0, 0, 0, 0, 0)
-        + attribute(_IFLA_IFNAME, string(name))
-        + attribute(_IFLA_MTU, u32(mtu))
-        + attribute(_IFLA_NET_NS_FD, u32(namespace_fd))
-        + attribute(_IFLA_LINKINFO, info)
+        IFINFOMSG.pack(0, 0, 0, 0, 0)
+        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        + pack_attribute(_IFLA_MTU, pack_u32(mtu))
+        + pack_attribute(_IFLA_NET_NS_FD, pack_u32(namespace_fd))
+        + pack_attribute(_IFLA_LINKINFO, info)
     )
     return NetlinkMessage(NEW_LINK, _REQUEST | _ACK | _CREATE | _EXCLUSIVE, body)
 
 
 def add_bridge_port(name: str, bridge_index: int) -> list[NetlinkMessage]:
     """Add a link to the bridge and set it up, with learning and unicast flooding disabled."""
-    data = attribute(_BRPORT_LEARNING, b"\0") + attribute(_BRPORT_UNICAST_FLOOD, b"\0")
-    info = attribute(_INFO_SLAVE_KIND, b"bridge") + attribute(_INFO_SLAVE_DATA, data)
+    data = pack_attribute(_BRPORT_LEARNING, b"\0") + pack_attribute(_BRPORT_UNICAST_FLOOD, b"\0")
+    info = pack_attribute(_INFO_SLAVE_KIND, b"bridge") + pack_attribute(_INFO_SLAVE_DATA, data)
     body = (
-        LINK.pack(0, 0, 0, 0, 0)
-        + attribute(_IFLA_IFNAME, string(name))
-        + attribute(_IFLA_LINKINFO, info)
+        IFINFOMSG.pack(0, 0, 0, 0, 0)
+        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        + pack_attribute(_IFLA_LINKINFO, info)
     )
     return [set_master(name, bridge_index), NetlinkMessage(NEW_LINK, _REQUEST | _ACK, body)]
 
 
 def disable_snooping(bridge: str) -> NetlinkMessage:
     """Disable multicast snooping, so that neighbour discovery works without memberships."""
-    data = attribute(_BR_MCAST_SNOOPING, b"\0")
-    info = attribute(_INFO_KIND, b"bridge") + attribute(_INFO_DATA, data)
+    data = pack_attribute(_BR_MCAST_SNOOPING, b"\0")
+    info = pack_attribute(_INFO_KIND, b"bridge") + pack_attribute(_INFO_DATA, data)
     body = (
-        LINK.pack(0, 0, 0, 0, 0)
-        + attribute(_IFLA_IFNAME, string(bridge))
-        + attribute(_IFLA_LINKINFO, info)
+        IFINFOMSG.pack(0, 0, 0, 0, 0)
+        + pack_attribute(_IFLA_IFNAME, pack_string(bridge))
+        + pack_attribute(_IFLA_LINKINFO, info)
     )
     return NetlinkMessage(NEW_LINK, _REQUEST | _ACK, body)
 
 
-def forward_to_node(tunnel_index: int, mac: str, node: str) -> list[NetlinkMessage]:
+def add_remote_fdb_entries(tunnel_index: int, mac: str, node: str) -> list[NetlinkMessage]:
     """Add the FDB entries that send frames for this MAC through the tunnel to a node."""
     return [
-        _fdb_entry(tunnel_index, _STATIC, _NTF_SELF, mac, node),
-        forward_to_port(tunnel_index, mac),
+        _add_fdb_entry(tunnel_index, _STATIC, _NTF_SELF, mac, node),
+        add_port_fdb_entry(tunnel_index, mac),
     ]
 
 
-def forward_to_port(port_index: int, mac: str) -> NetlinkMessage:
+def add_port_fdb_entry(port_index: int, mac: str) -> NetlinkMessage:
     """Add a static FDB entry for this MAC on a bridge port."""
-    return _fdb_entry(port_index, _STATIC, _NTF_MASTER, mac)
+    return _add_fdb_entry(port_index, _STATIC, _NTF_MASTER, mac)
 
 
-def delete_forwarding(tunnel_index: int, mac: str) -> list[NetlinkMessage]:
-    """Undo `forward_to_node`."""
+def delete_remote_fdb_entries(tunnel_index: int, mac: str) -> list[NetlinkMessage]:
+    """Delete the FDB entries that `add_remote_fdb_entries` added."""
     return [
         NetlinkMessage(
             DELETE_NEIGHBOUR,
             _REQUEST | _ACK,
             _NEIGHBOUR.pack(_AF_BRIDGE, tunnel_index, 0, flag, 0)
-            + attribute(_NDA_LLADDR, mac_bytes(mac)),
+            + pack_attribute(_NDA_LLADDR, pack_mac(mac)),
         )
         for flag in (_NTF_SELF, _NTF_MASTER)
     ]
 
 
 def set_neighbour(tunnel_index: int, address: str, mac: str) -> NetlinkMessage:
-    """Have the tunnel answer ARP and neighbour discovery for an address."""
-    body = _neighbour_header(tunnel_index, address) + attribute(_NDA_LLADDR, mac_bytes(mac))
+    """Add a permanent neighbour entry, from which the VXLAN device answers ARP and NDP requests."""
+    body = _pack_neighbour_header(tunnel_index, address) + pack_attribute(
+        _NDA_LLADDR, pack_mac(mac)
+    )
     return NetlinkMessage(NEW_NEIGHBOUR, _REQUEST | _ACK | _CREATE | _REPLACE, body)
 
 
 def delete_neighbour(tunnel_index: int, address: str) -> NetlinkMessage:
-    """Undo `set_neighbour`."""
+    """Delete the neighbour entry that `set_neighbour` added."""
     return NetlinkMessage(
-        DELETE_NEIGHBOUR, _REQUEST | _ACK, _neighbour_header(tunnel_index, address)
+        DELETE_NEIGHBOUR, _REQUEST | _ACK, _pack_neighbour_header(tunnel_index, address)
     )
 
 
-def tunnels(connection: NetlinkSocket) -> list[TunnelInfo]:
+def list_tunnels(connection: NetlinkSocket) -> list[TunnelInfo]:
     """Return the VXLAN devices of the socket's namespace."""
     entries = []
-    for payload in connection.dump(GET_LINK, LINK.pack(0, 0, 0, 0, 0)):
-        parts = dict(attributes(payload[LINK.size :]))
-        info = dict(attributes(parts.get(_IFLA_LINKINFO, b"")))
+    for payload in connection.dump(GET_LINK, IFINFOMSG.pack(0, 0, 0, 0, 0)):
+        attributes = dict(parse_attributes(payload[IFINFOMSG.size :]))
+        info = dict(parse_attributes(attributes.get(_IFLA_LINKINFO, b"")))
         if info.get(_INFO_KIND, b"").rstrip(b"\0") != b"vxlan":
             continue
-        data = dict(attributes(info[_INFO_DATA]))
+        data = dict(parse_attributes(info[_INFO_DATA]))
         local = data.get(_VXLAN_LOCAL) or data.get(_VXLAN_LOCAL6) or b""
         entries.append(
             TunnelInfo(
                 index=struct.unpack_from("=i", payload, 4)[0],
-                name=parts[_IFLA_IFNAME].rstrip(b"\0").decode(),
+                name=attributes[_IFLA_IFNAME].rstrip(b"\0").decode(),
                 vni=struct.unpack("=I", data[_VXLAN_ID])[0],
                 port=struct.unpack(">H", data[_VXLAN_PORT])[0],
                 local=str(ip_address(local)) if local else "",
@@ -168,52 +170,52 @@ def tunnels(connection: NetlinkSocket) -> list[TunnelInfo]:
     return entries
 
 
-def forwarding(connection: NetlinkSocket) -> dict[tuple[int, str], str]:
+def read_fdb(connection: NetlinkSocket) -> dict[tuple[int, str], str]:
     """Return the FDB as a map from (tunnel index, MAC) to the remote node's address."""
     entries = {}
-    head = LINK.pack(0, 0, 0, 0, 0).replace(b"\0", bytes([_AF_BRIDGE]), 1)
-    for payload in connection.dump(GET_NEIGHBOUR, head):
-        index, parts = _parse_neighbour(payload)
-        if _NDA_DST in parts and _NDA_LLADDR in parts:
-            entries[index, parts[_NDA_LLADDR].hex(":")] = str(ip_address(parts[_NDA_DST]))
+    header = IFINFOMSG.pack(0, 0, 0, 0, 0).replace(b"\0", bytes([_AF_BRIDGE]), 1)
+    for payload in connection.dump(GET_NEIGHBOUR, header):
+        index, attributes = _parse_neighbour(payload)
+        if _NDA_DST in attributes and _NDA_LLADDR in attributes:
+            entries[index, attributes[_NDA_LLADDR].hex(":")] = str(ip_address(attributes[_NDA_DST]))
     return entries
 
 
-def neighbours(connection: NetlinkSocket) -> dict[tuple[int, str], str]:
+def read_neighbours(connection: NetlinkSocket) -> dict[tuple[int, str], str]:
     """Return the permanent neighbour entries as a map from (tunnel index, IP) to MAC."""
     entries = {}
     for family in _IP_FAMILIES:
-        head = _NEIGHBOUR.pack(family, 0, 0, 0, 0)
-        for payload in connection.dump(GET_NEIGHBOUR, head):
-            index, parts = _parse_neighbour(payload)
+        header = _NEIGHBOUR.pack(family, 0, 0, 0, 0)
+        for payload in connection.dump(GET_NEIGHBOUR, header):
+            index, attributes = _parse_neighbour(payload)
             state = struct.unpack_from("=H", payload, 8)[0]
-            if state & _NUD_PERMANENT and _NDA_DST in parts and _NDA_LLADDR in parts:
-                key = index, str(ip_address(parts[_NDA_DST]))
-                entries[key] = parts[_NDA_LLADDR].hex(":")
+            if state & _NUD_PERMANENT and _NDA_DST in attributes and _NDA_LLADDR in attributes:
+                key = index, str(ip_address(attributes[_NDA_DST]))
+                entries[key] = attributes[_NDA_LLADDR].hex(":")
     return entries
 
 
-def by_vni(table: dict[tuple[int, str], str], vnis: dict[int, int]) -> dict[Key, str]:
-    """Return a table keyed by VNI instead of the tunnel's index, without foreign devices."""
+def rekey_by_vni(table: dict[tuple[int, str], str], vnis: dict[int, int]) -> dict[Key, str]:
+    """Replace the interface index in each key with the VNI; skip devices that are not in `vnis`."""
     return {(vnis[index], key): value for (index, key), value in table.items() if index in vnis}
 
 
-def _fdb_entry(index: int, state: int, flags: int, mac: str, node: str = "") -> NetlinkMessage:
-    body = _NEIGHBOUR.pack(_AF_BRIDGE, index, state, flags, 0) + attribute(
-        _NDA_LLADDR, mac_bytes(mac)
+def _add_fdb_entry(index: int, state: int, flags: int, mac: str, node: str = "") -> NetlinkMessage:
+    body = _NEIGHBOUR.pack(_AF_BRIDGE, index, state, flags, 0) + pack_attribute(
+        _NDA_LLADDR, pack_mac(mac)
     )
     if node:
-        body += attribute(_NDA_DST, ip_address(node).packed)
+        body += pack_attribute(_NDA_DST, ip_address(node).packed)
     return NetlinkMessage(NEW_NEIGHBOUR, _REQUEST | _ACK | _CREATE | _REPLACE, body)
 
 
-def _neighbour_header(index: int, address: str) -> bytes:
+def _pack_neighbour_header(index: int, address: str) -> bytes:
     parsed = ip_address(address)
     family = socket.AF_INET if parsed.version == 4 else socket.AF_INET6
-    head = _NEIGHBOUR.pack(family, index, _NUD_PERMANENT, 0, 0)
-    return head + attribute(_NDA_DST, parsed.packed)
+    header = _NEIGHBOUR.pack(family, index, _NUD_PERMANENT, 0, 0)
+    return header + pack_attribute(_NDA_DST, parsed.packed)
 
 
 def _parse_neighbour(payload: bytes) -> tuple[int, dict[int, bytes]]:
     index: int = struct.unpack_from("=i", payload, 4)[0]
-    return index, dict(attributes(payload[_NEIGHBOUR.size :]))
+    return index, dict(parse_attributes(payload[_NEIGHBOUR.size :]))

@@ -13,16 +13,18 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
 from engine.adapters.network.netlink_attributes import (
-    LINK,
-    attribute,
-    attributes,
-    string,
+    IFINFOMSG,
+    pack_attribute,
+    pack_string,
+    parse_attributes,
 )
 
 _REQUEST, _DUMP = 0x1, 0x300
 GET_LINK = 18
 _IFLA_IFNAME = 3
 _ERROR, _DONE = 2, 3
+_NLM_F_CAPPED, _NLM_F_ACK_TLVS = 0x100, 0x200
+_NLMSGERR_ATTR_MSG = 1
 _SOL_NETLINK, _EXT_ACK = 270, 11
 _TIMEOUT_S = 20.0
 _HEADER = struct.Struct("=IHHII")
@@ -76,7 +78,7 @@ class NetlinkSocket:
             self._socket.send(_pack(NetlinkMessage(kind, _REQUEST | _DUMP, body), self._sequence))
             bodies: list[bytes] = []
             while True:
-                for reply_type, _, sequence, payload in _split(self._socket.recv(1 << 18)):
+                for reply_type, _, sequence, payload in _split_messages(self._socket.recv(1 << 18)):
                     if sequence != self._sequence:
                         continue
                     if reply_type == _DONE:
@@ -87,16 +89,18 @@ class NetlinkSocket:
 
     def index_of(self, name: str) -> int:
         """Return the index of an interface. Errors: NetlinkError, with ENODEV if there is none."""
-        body = LINK.pack(0, 0, 0, 0, 0) + attribute(_IFLA_IFNAME, string(name))
+        body = IFINFOMSG.pack(0, 0, 0, 0, 0) + pack_attribute(_IFLA_IFNAME, pack_string(name))
         with self._lock:
             self._sequence += 1
             self._socket.send(_pack(NetlinkMessage(GET_LINK, _REQUEST, body), self._sequence))
             while True:
-                for reply_type, flags, sequence, payload in _split(self._socket.recv(1 << 16)):
+                for reply_type, flags, sequence, payload in _split_messages(
+                    self._socket.recv(1 << 16)
+                ):
                     if sequence != self._sequence:
                         continue
                     if reply_type == _ERROR:
-                        raise _parse_error(payload, _extended_ack(payload, flags))
+                        raise _parse_error(payload, _parse_extended_ack(payload, flags))
                     index: int = struct.unpack_from("=i", payload, 4)[0]
                     return index
 
@@ -106,15 +110,15 @@ class NetlinkSocket:
 
     def _await_acks(self, first: int, last: int, ignore: Collection[int]) -> None:
         failure: NetlinkError | None = None
-        missing = last - first + 1
-        while missing:
-            for reply_type, flags, sequence, payload in _split(self._socket.recv(1 << 16)):
+        pending_acks = last - first + 1
+        while pending_acks:
+            for reply_type, flags, sequence, payload in _split_messages(self._socket.recv(1 << 16)):
                 if reply_type != _ERROR or not first <= sequence <= last:
                     continue  # a late reply to an earlier request that timed out
-                missing -= 1
+                pending_acks -= 1
                 code = -struct.unpack_from("=i", payload)[0]
                 if code and code not in ignore and failure is None:
-                    failure = _parse_error(payload, _extended_ack(payload, flags))
+                    failure = _parse_error(payload, _parse_extended_ack(payload, flags))
         if failure is not None:
             raise failure
 
@@ -124,7 +128,7 @@ def _pack(message: NetlinkMessage, sequence: int) -> bytes:
     return _HEADER.pack(length, message.kind, message.flags, sequence, 0) + message.body
 
 
-def _split(packet: bytes) -> Iterator[tuple[int, int, int, bytes]]:
+def _split_messages(packet: bytes) -> Iterator[tuple[int, int, int, bytes]]:
     """Yield (type, flags, sequence, payload) of each message of a packet."""
     offset = 0
     while offset + _HEADER.size <= len(packet):
@@ -133,14 +137,14 @@ def _split(packet: bytes) -> Iterator[tuple[int, int, int, bytes]]:
         offset += length + (-length % 4)
 
 
-def _extended_ack(payload: bytes, flags: int) -> bytes:
+def _parse_extended_ack(payload: bytes, flags: int) -> bytes:
     """Return the extended ACK message (NLMSGERR_ATTR_MSG) of an error, or b""."""
-    if not flags & 0x200:  # NLM_F_ACK_TLVS
+    if not flags & _NLM_F_ACK_TLVS:
         return b""
-    capped = bool(flags & 0x100)  # NLM_F_CAPPED: the request is echoed as a header only
+    is_capped = bool(flags & _NLM_F_CAPPED)  # the request is echoed as a header only
     request_length = struct.unpack_from("=I", payload, 4)[0]
-    start = 4 + (_HEADER.size if capped else request_length + (-request_length % 4))
-    return dict(attributes(payload[start:])).get(1, b"").rstrip(b"\0")
+    start = 4 + (_HEADER.size if is_capped else request_length + (-request_length % 4))
+    return dict(parse_attributes(payload[start:])).get(_NLMSGERR_ATTR_MSG, b"").rstrip(b"\0")
 
 
 def _parse_error(payload: bytes, explanation: bytes) -> NetlinkError:

@@ -21,8 +21,8 @@ from engine.core.networks.firewall import (
     NetworkRules,
     PortMapping,
     add_network_script,
-    clients_script,
-    is_translated,
+    is_handled_by_nftables,
+    masqueraded_clients_script,
     publish_script,
     remove_network_script,
     tunnel_ports_script,
@@ -54,7 +54,7 @@ class FirewallFailed(Internal):
 
 
 class ForeignTable(Conflict):
-    """Another program already owns a table with our table's name."""
+    """Another program owns an nftables table with the configured name."""
 
     def __init__(self, table: str) -> None:
         super().__init__(
@@ -67,7 +67,7 @@ class Nftables:
     """Implements `Firewall` with one `inet` table, plus accept rules in foreign chains.
 
     One thread makes all changes: libnftables' context is not thread-safe, and order matters. When
-    other programs change the ruleset, it checks their chains again, and restores flushed tables.
+    other programs change the ruleset, the thread rechecks their chains and restores flushed tables.
     """
 
     def __init__(self, table: str, families: Collection[int] = FAMILIES) -> None:
@@ -85,7 +85,7 @@ class Nftables:
         mappings: Sequence[PortMapping],
         tunnel_ports: Collection[int],
     ) -> None:
-        """Replace the whole table by one with exactly this content.
+        """Replace the whole table with exactly this content.
 
         Errors:  Internal; ForeignTable, which is left unchanged.
         """
@@ -136,9 +136,9 @@ class Nftables:
         """Block traffic between the bridge ports in `ISOLATED_GROUP`, if the kernel supports it."""
         await self._run(self._isolate_ports)
 
-    async def end_isolation(self) -> None:
+    async def remove_port_isolation(self) -> None:
         """Undo `isolate_ports`. Idempotent."""
-        await self._run(self._end_isolation)
+        await self._run(self._remove_port_isolation)
 
     async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:
         """Replace the set of masqueraded clients. Errors: Internal.
@@ -156,19 +156,19 @@ class Nftables:
         """Publish the ports atomically. Errors: Internal."""
         script = publish_script(self._table, mappings)
         if script:
-            translated = filter(is_translated, mappings)
+            translated = filter(is_handled_by_nftables, mappings)
             await self._change(script, lambda: self._content.publish(translated))
 
     async def unpublish(self, mappings: Sequence[PortMapping]) -> None:
-        """Remove mappings, if they exist. Errors: Internal."""
-        translated = [mapping for mapping in mappings if is_translated(mapping)]
+        """Remove port mappings, if they exist. Errors: Internal."""
+        translated = [mapping for mapping in mappings if is_handled_by_nftables(mapping)]
         if translated:
             await self._run(self._unpublish, translated)
 
     async def remove_table(self) -> None:
         """Remove the whole table, if it exists. Errors: Internal."""
         await self._change(delete_table_script(self._table), self._record_table_removed)
-        await self._run(self._end_isolation)
+        await self._run(self._remove_port_isolation)
 
     async def block_routing(self, version: int, interfaces: Collection[str]) -> None:
         """Drop traffic between the host's own networks. Errors: Internal."""
@@ -217,13 +217,13 @@ class Nftables:
         else:
             self._content.isolates_ports = True
 
-    def _end_isolation(self) -> None:
+    def _remove_port_isolation(self) -> None:
         self._content.isolates_ports = False
         with suppress(FirewallFailed):  # a kernel without the bridge family has no such table
             self._apply(isolation_removal_script(self._table))
 
     def _masquerade_clients(self, clients: frozenset[MasqueradedClients]) -> None:
-        script = clients_script(self._table, self._content.clients, clients)
+        script = masqueraded_clients_script(self._table, self._content.clients, clients)
         if script and self._content.should_exist:
             # After a flush by another program, the table is restored with the new clients.
             self._apply_removal(script)
@@ -254,17 +254,17 @@ class Nftables:
                 raise
 
     def _check_not_foreign(self) -> None:
-        if is_foreign_table(self._ruleset(), self._table):
+        if is_foreign_table(self._read_ruleset(), self._table):
             raise ForeignTable(self._table)
 
     def _reconcile(self) -> None:
-        """Restore our missing tables, and accept our bridges before other programs' drop rules.
+        """Restore our missing tables, and add accept rules for our bridges to foreign chains.
 
         Errors are logged.
         """
         bridges = sorted(self._content.bridges)
         try:
-            ruleset = self._ruleset()
+            ruleset = self._read_ruleset()
             if script := self._content.restore_script(ruleset):
                 self._apply(script)
                 log.warning("firewall.restored", reason="another program flushed the ruleset")
@@ -275,11 +275,11 @@ class Nftables:
             log.warning("firewall.foreign_drop_remains", bridges=bridges, error=error.message)
 
     def _remove_accept_rules(self, bridge: str) -> None:
-        script = remove_accept_rules_script(self._ruleset(), bridge)
+        script = remove_accept_rules_script(self._read_ruleset(), bridge)
         if script:
             self._apply(script)
 
-    def _ruleset(self) -> dict[str, Any]:
+    def _read_ruleset(self) -> dict[str, Any]:
         ruleset: dict[str, Any] = json.loads(self._get_context().run("list ruleset", as_json=True))
         return ruleset
 
@@ -329,11 +329,13 @@ class NftContext:
         """Run one transaction and return its output. Errors: FirewallFailed."""
         library, context = self._library, self._context
         library.nft_ctx_output_set_flags(context, _OUTPUT_JSON if as_json else 0)
-        failed = library.nft_run_cmd_from_buffer(context, script.encode())
+        status = library.nft_run_cmd_from_buffer(context, script.encode())
         output = (library.nft_ctx_get_output_buffer(context) or b"").decode(errors="replace")
         errors = (library.nft_ctx_get_error_buffer(context) or b"").decode(errors="replace")
-        if failed:
+        if status:
             # Report only the first error: its message and the offending line.
-            first = " ".join(errors.split("Error: ")[1:2]).split("\n")[0:2]
-            raise FirewallFailed(": ".join(first) or errors.strip() or "no reason given")
+            first_error_lines = " ".join(errors.split("Error: ")[1:2]).split("\n")[0:2]
+            raise FirewallFailed(
+                ": ".join(first_error_lines) or errors.strip() or "no reason given"
+            )
         return str(output)

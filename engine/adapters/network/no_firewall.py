@@ -50,7 +50,7 @@ class NoFirewall:
     async def isolate_ports(self) -> None:
         """Do nothing."""
 
-    async def end_isolation(self) -> None:
+    async def remove_port_isolation(self) -> None:
         """Do nothing."""
 
     async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:

@@ -11,7 +11,7 @@ from engine.adapters.network.netns import enter_network
 from engine.ports.network import LinkSpec
 
 
-def plug_into_overlay(path: Path, link: LinkSpec) -> None:
+def connect_to_overlay(path: Path, link: LinkSpec) -> None:
     """Create a veth pair between the container's namespace at `path` and the overlay's bridge.
 
     The container's end stays down.
@@ -45,4 +45,4 @@ def _create_veth(overlay_socket: NetlinkSocket, link: LinkSpec, namespace_fd: in
         *netlink_overlay.add_bridge_port(link.host_name, bridge),
     )
     index = overlay_socket.index_of(link.host_name)
-    overlay_socket.send(netlink_overlay.forward_to_port(index, link.mac))
+    overlay_socket.send(netlink_overlay.add_port_fdb_entry(index, link.mac))

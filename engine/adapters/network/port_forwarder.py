@@ -27,7 +27,7 @@ _BACKLOG = 4096
 
 @dataclass(frozen=True, slots=True)
 class _Listener:
-    """A bound socket for clients, and its target."""
+    """A bound socket that accepts clients, and the container address to forward them to."""
 
     socket: socket.socket
     protocol: str
@@ -79,7 +79,7 @@ class PortForwarder:
             on_closed()
 
     def close(self) -> None:
-        """Disconnect from the process. It frees the ports, and exits after its last connection."""
+        """Disconnect from the proxy, which frees its ports and exits when no connection remains."""
         self._is_closed = True
         loop = asyncio.get_running_loop()
         for listener in self._listeners.values():
@@ -99,18 +99,18 @@ class PortForwarder:
             self._send_listener(key, listener)
 
     def _send_listener(self, key: int, listener: _Listener) -> None:
-        # The caller may close its socket before the thread gets to this.
+        # The caller may close its socket before the executor sends the command.
         sock = listener.socket.dup()
         address, port = listener.target
         command = f"{FORWARD_COMMAND} {key} {listener.protocol} {address} {port}"
         self._submit(self._send_command, command, sock).add_done_callback(lambda _: sock.close())
 
-    def _watch(self, descriptor: int) -> None:
-        self._pidfd = descriptor
+    def _watch_pidfd(self, pidfd: int) -> None:
+        self._pidfd = pidfd
         if self._is_closed:
             self._close_pidfd()
         else:
-            asyncio.get_running_loop().add_reader(descriptor, self._on_exit)
+            asyncio.get_running_loop().add_reader(pidfd, self._on_exit)
 
     def _close_pidfd(self) -> None:
         if self._pidfd >= 0:
@@ -142,17 +142,17 @@ class PortForwarder:
                 self._process = Popen(
                     command, pass_fds=[child_end.fileno()], stdin=DEVNULL, start_new_session=True
                 )
-            descriptor = os.pidfd_open(self._process.pid)
+            pidfd = os.pidfd_open(self._process.pid)
         except OSError as error:
             log.warning("network.forwarder_not_started", error=error.strerror)
             daemon_end.close()
             loop.call_soon_threadsafe(loop.call_later, _RESTART_DELAY_S, self._wait_for_clients)
             return
         self._control = daemon_end
-        loop.call_soon_threadsafe(self._watch, descriptor)
+        loop.call_soon_threadsafe(self._watch_pidfd, pidfd)
 
     def _send_command(self, command: str, sock: socket.socket | None) -> None:
-        """Send a command to the process; kill the process if it fails."""
+        """Send a command to the proxy; kill the proxy if it does not acknowledge the command."""
         if self._control is None or self._process is None:
             return
         try:

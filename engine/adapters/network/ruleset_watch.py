@@ -1,4 +1,4 @@
-"""Watch changes of the nftables ruleset by other programs.
+"""Watch for changes that other programs make to the nftables ruleset.
 
 Source:  linux/netfilter/nfnetlink.h, nf_tables.h: every message begins with its table's name.
 """
@@ -19,7 +19,7 @@ _DELETED_TABLE, _NEW_CHAIN, _DELETED_CHAIN, _NEW_RULE, _DELETED_RULE = 2, 3, 5, 
 _RULE_EVENTS = frozenset({_NEW_CHAIN, _DELETED_CHAIN, _NEW_RULE, _DELETED_RULE})
 _HEADER = struct.Struct("=IHHII")
 _ATTRIBUTE = struct.Struct("=HH")
-_FIRST_ATTRIBUTE = _HEADER.size + 4
+_FIRST_ATTRIBUTE = _HEADER.size + 4  # after struct nlmsghdr and struct nfgenmsg
 _BUFFER_BYTES = 1 << 18
 # Programs often change many rules one at a time, so debounce events for up to `_MAX_ROUNDS` polls.
 _DEBOUNCE_MS = 300
@@ -65,28 +65,28 @@ class RulesetWatch:
 
     def _has_relevant_event(self) -> bool:
         try:
-            received = self._events.recv(_BUFFER_BYTES)
+            packet = self._events.recv(_BUFFER_BYTES)
         except OSError:
             return True  # ENOBUFS: the kernel has dropped messages
-        return any(self._is_relevant(kind, table) for kind, table in parse_messages(received))
+        return any(self._is_relevant(kind, table) for kind, table in parse_messages(packet))
 
     def _is_relevant(self, kind: int, table: str) -> bool:
         return kind == _DELETED_TABLE if table == self._own_table else kind in _RULE_EVENTS
 
 
-def parse_messages(received: bytes) -> Iterator[tuple[int, str]]:
+def parse_messages(packet: bytes) -> Iterator[tuple[int, str]]:
     """Yield the message type and table name of each nftables event."""
     offset = 0
-    while offset + _HEADER.size <= len(received):
-        length, kind, *_ = _HEADER.unpack_from(received, offset)
+    while offset + _HEADER.size <= len(packet):
+        length, kind, *_ = _HEADER.unpack_from(packet, offset)
         if length < _HEADER.size:
             return
         if kind >> 8 == _SUBSYSTEM_NFTABLES:
-            yield kind & 0xFF, _table_name(received[offset : offset + length])
-        offset += length + 3 & ~3
+            yield kind & 0xFF, _parse_table_name(packet[offset : offset + length])
+        offset += length + 3 & ~3  # NLMSG_ALIGN
 
 
-def _table_name(message: bytes) -> str:
+def _parse_table_name(message: bytes) -> str:
     """Return the first attribute: the table's name, except in the last message of a batch."""
     if len(message) < _FIRST_ATTRIBUTE + _ATTRIBUTE.size:
         return ""

@@ -1,4 +1,4 @@
-"""Kernel settings under /proc/sys, of the network namespace of the calling thread."""
+"""Read and write sysctls (/proc/sys) in the calling thread's network namespace."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def write_sysctl(name: str, value: str) -> bool:
 
 
 def read_sysctl(name: str) -> str:
-    """Return a value, "" when this kernel has no such setting."""
+    """Return the value of a sysctl, or "" if this kernel lacks it."""
     try:
         return (_ROOT / name).read_text().strip()
     except FileNotFoundError:

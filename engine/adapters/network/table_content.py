@@ -9,11 +9,11 @@ from engine.core.networks.firewall import (
     MasqueradedClients,
     NetworkRules,
     PortMapping,
-    clients_script,
+    masqueraded_clients_script,
     table_script,
 )
-from engine.core.networks.port_isolation import isolation_script, isolation_table
-from engine.core.networks.routing_filter import block_routing_script, parse_router_tables
+from engine.core.networks.port_isolation import isolation_script, isolation_table_name
+from engine.core.networks.routing_filter import block_routing_script, parse_routing_filter_tables
 
 
 class TableContent:
@@ -47,9 +47,9 @@ class TableContent:
         mappings: Sequence[PortMapping],
         tunnel_ports: Iterable[int],
     ) -> str:
-        """Return the script that replaces the table by one with exactly this content."""
+        """Return the script that replaces the table with exactly this content."""
         table = table_script(self._table, networks, mappings, tunnel_ports, self._families)
-        return f"{table}\n{clients_script(self._table, frozenset(), self.clients)}"
+        return f"{table}\n{masqueraded_clients_script(self._table, frozenset(), self.clients)}"
 
     def replace(
         self,
@@ -68,7 +68,7 @@ class TableContent:
         self._networks[rules.bridge] = rules
 
     def remove_network(self, rules: NetworkRules) -> None:
-        """Forget a network, if known."""
+        """Remove a network from the record, if present."""
         self._networks.pop(rules.bridge, None)
 
     def block_tunnel_ports(self, ports: Iterable[int]) -> None:
@@ -76,11 +76,11 @@ class TableContent:
         self._tunnel_ports = tuple(ports)
 
     def publish(self, mappings: Iterable[PortMapping]) -> None:
-        """Record mappings."""
+        """Record port mappings."""
         self._port_mappings.update(dict.fromkeys(mappings))
 
     def unpublish(self, mappings: Iterable[PortMapping]) -> None:
-        """Forget mappings, if known."""
+        """Remove port mappings from the record, if present."""
         for mapping in mappings:
             self._port_mappings.pop(mapping, None)
 
@@ -102,9 +102,9 @@ class TableContent:
             yield self.rebuild_script(
                 self._networks.values(), [*self._port_mappings], self._tunnel_ports
             )
-        if self.isolates_ports and ("bridge", isolation_table(self._table)) not in present:
+        if self.isolates_ports and ("bridge", isolation_table_name(self._table)) not in present:
             yield isolation_script(self._table)
-        blocked = parse_router_tables(ruleset, self._table)
+        blocked = parse_routing_filter_tables(ruleset, self._table)
         for version in self._blocked_routing.keys() - blocked.keys():
             yield block_routing_script(self._table, version, self._blocked_routing[version])
         self._blocked_routing |= blocked

@@ -21,11 +21,11 @@ from engine.ports.network import UserNamespace
 _TIMEOUT_S = 10.0
 
 
-def create_namespaces(network: Path, user: Path, owner: UserNamespace) -> None:
-    """Mount a new network namespace at `network` that belongs to a user namespace.
+def create_namespaces(netns_path: Path, userns_path: Path, owner: UserNamespace) -> None:
+    """Create a network namespace owned by a user namespace, and mount it at `netns_path`.
 
     If `owner.path` is set, that user namespace is used. Otherwise a new user namespace is created
-    and mounted at `user`.
+    and mounted at `userns_path`.
     Errors:  OSError; no mount is left behind.
     """
     command = ["unshare", "--net", "cat"]
@@ -33,22 +33,22 @@ def create_namespaces(network: Path, user: Path, owner: UserNamespace) -> None:
         command = ["nsenter", f"--user={owner.path}", *command]
     else:
         command.insert(1, "--user")
-    with _run_holder(command) as pid:
+    with _run_helper(command) as pid:
         if owner.path:
-            pin_namespace(f"/proc/{pid}/ns/net", network)
+            pin_namespace(f"/proc/{pid}/ns/net", netns_path)
             return
-        _write(f"/proc/{pid}/uid_map", owner.ids.users.table())
-        _write(f"/proc/{pid}/gid_map", owner.ids.groups.table())
-        pin_namespace(f"/proc/{pid}/ns/user", user)
+        _write_id_map(f"/proc/{pid}/uid_map", owner.ids.users.table())
+        _write_id_map(f"/proc/{pid}/gid_map", owner.ids.groups.table())
+        pin_namespace(f"/proc/{pid}/ns/user", userns_path)
         try:
-            pin_namespace(f"/proc/{pid}/ns/net", network)
+            pin_namespace(f"/proc/{pid}/ns/net", netns_path)
         except OSError:
-            unpin_namespace(user)
+            unpin_namespace(userns_path)
             raise
 
 
 @contextmanager
-def _run_holder(command: list[str]) -> Iterator[int]:
+def _run_helper(command: list[str]) -> Iterator[int]:
     """Run a command that execs `cat`, wait until it echoes a line, and yield its pid."""
     with subprocess.Popen(
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE
@@ -67,9 +67,9 @@ def _run_holder(command: list[str]) -> Iterator[int]:
 
 def _has_started(process: subprocess.Popen[bytes]) -> bool:
     assert process.stdout is not None
-    output = select.poll()  # select(2) cannot watch descriptors above 1023
-    output.register(process.stdout, select.POLLIN)
-    ready = output.poll(_TIMEOUT_S * 1000)
+    poller = select.poll()  # select(2) cannot watch descriptors above 1023
+    poller.register(process.stdout, select.POLLIN)
+    ready = poller.poll(_TIMEOUT_S * 1000)
     return bool(ready) and bool(os.read(process.stdout.fileno(), 1))
 
 
@@ -79,7 +79,7 @@ def _read_stderr(process: subprocess.Popen[bytes]) -> str:
     return stderr or "the process that creates the user namespace does not answer"
 
 
-def _write(path: str, text: str) -> None:
+def _write_id_map(path: str, text: str) -> None:
     # An ID map can be written only once, and must be written in a single write(2).
     descriptor = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
     try:

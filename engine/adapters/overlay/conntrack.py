@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import NamedTuple
 
-from engine.adapters.network.netlink_attributes import attribute, attributes, u32
+from engine.adapters.network.netlink_attributes import pack_attribute, pack_u32, parse_attributes
 from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
 
 _NETLINK_NETFILTER = 12
@@ -36,14 +36,14 @@ _SYSCTL_DIRECTORY = Path("/proc/sys/net/netfilter")
 class TrackedFlow(NamedTuple):
     """A conntrack entry.
 
-    origin:         the raw original-direction tuple (CTA_TUPLE_ORIG), which identifies the entry.
+    original_tuple: the raw original-direction tuple (CTA_TUPLE_ORIG), which identifies the entry.
     is_translated:  DNAT was applied.
     unacked_s:      the time since the last packet of a TCP flow with unacknowledged data, or None
                     if all data was acknowledged.
     """
 
     family: int
-    origin: bytes
+    original_tuple: bytes
     protocol: int
     is_translated: bool
     is_answered: bool
@@ -52,9 +52,9 @@ class TrackedFlow(NamedTuple):
 
     def endpoints(self) -> tuple[tuple[bytes, int], tuple[bytes, int]]:
         """Return the packed address and port of the client, and of its original destination."""
-        parts = dict(attributes(self.origin))
-        addresses = dict(attributes(parts[_TUPLE_IP]))
-        ports = dict(attributes(parts[_TUPLE_PROTO]))
+        attributes = dict(parse_attributes(self.original_tuple))
+        addresses = dict(parse_attributes(attributes[_TUPLE_IP]))
+        ports = dict(parse_attributes(attributes[_TUPLE_PROTO]))
         source = _SOURCE_ATTRIBUTES[self.family]  # the destination's attribute type is `source + 1`
         return (
             (addresses[source], int.from_bytes(ports.get(_PROTO_SOURCE_PORT, b""))),
@@ -72,24 +72,26 @@ class Conntrack:
         self._connection = NetlinkSocket(_NETLINK_NETFILTER)
         self._unacked_timeout_s = _read_unacked_timeout_s()
 
-    def flows(
+    def list_flows(
         self, targets: Iterable[str], port: int = 0, *, protocol: int = 0
     ) -> Iterator[TrackedFlow]:
         """Yield flows to these addresses, and to this port unless it is 0.
 
         From Linux 5.8 on, the kernel filters by protocol; older kernels return all flows.
         """
-        for family, targets_packed in _by_family(targets).items():
-            for payload in self._connection.dump(_GET, _dump_request(family, protocol)):
+        for family, packed_targets in _group_by_family(targets).items():
+            for payload in self._connection.dump(_GET, _build_dump_request(family, protocol)):
                 # Searching the raw bytes first is much cheaper than parsing every entry.
-                if any(address in payload for address in targets_packed):
-                    flow = self._parse_flow(family, payload, targets_packed, port)
+                if any(address in payload for address in packed_targets):
+                    flow = self._parse_flow(family, payload, packed_targets, port)
                     if flow is not None and protocol in {0, flow.protocol}:
                         yield flow
 
     def delete(self, flow: TrackedFlow) -> None:
         """Delete a flow, if it still exists, so that its next packet is balanced again."""
-        body = _header(flow.family) + attribute(_TUPLE_ORIG | _NESTED, flow.origin)
+        body = _pack_nfgenmsg(flow.family) + pack_attribute(
+            _TUPLE_ORIG | _NESTED, flow.original_tuple
+        )
         self._connection.send(NetlinkMessage(_DELETE, _REQUEST | _ACK, body), ignore={_ENOENT})
 
     def close(self) -> None:
@@ -97,27 +99,27 @@ class Conntrack:
         self._connection.close()
 
     def _parse_flow(
-        self, family: int, payload: bytes, targets_packed: Collection[bytes], port: int
+        self, family: int, payload: bytes, packed_targets: Collection[bytes], port: int
     ) -> TrackedFlow | None:
-        parts = dict(attributes(payload[len(_header(family)) :]))
-        reply = dict(attributes(parts.get(_TUPLE_REPLY, b"")))
-        addresses = dict(attributes(reply.get(_TUPLE_IP, b"")))
-        transport = dict(attributes(reply.get(_TUPLE_PROTO, b"")))
+        attributes = dict(parse_attributes(payload[len(_pack_nfgenmsg(family)) :]))
+        reply = dict(parse_attributes(attributes.get(_TUPLE_REPLY, b"")))
+        addresses = dict(parse_attributes(reply.get(_TUPLE_IP, b"")))
+        transport = dict(parse_attributes(reply.get(_TUPLE_PROTO, b"")))
         target_port = int.from_bytes(transport.get(_PROTO_SOURCE_PORT, b""))
-        if addresses.get(_SOURCE_ATTRIBUTES[family], b"") not in targets_packed or port not in {
+        if addresses.get(_SOURCE_ATTRIBUTES[family], b"") not in packed_targets or port not in {
             0,
             target_port,
         }:
             return None
-        status = int.from_bytes(parts.get(_STATUS, b""))
-        details = dict(attributes(parts.get(_PROTOINFO, b"")))
-        tcp = dict(attributes(details.get(_PROTOINFO_TCP, b"")))
-        remaining_s = int.from_bytes(parts.get(_TIMEOUT, b""))
+        status = int.from_bytes(attributes.get(_STATUS, b""))
+        details = dict(parse_attributes(attributes.get(_PROTOINFO, b"")))
+        tcp = dict(parse_attributes(details.get(_PROTOINFO_TCP, b"")))
+        remaining_s = int.from_bytes(attributes.get(_TIMEOUT, b""))
         is_established = tcp.get(_TCP_STATE) == bytes([_ESTABLISHED])
         is_unacked = is_established and remaining_s <= self._unacked_timeout_s
         return TrackedFlow(
             family=family,
-            origin=parts[_TUPLE_ORIG],
+            original_tuple=attributes[_TUPLE_ORIG],
             protocol=transport.get(_PROTO_NUMBER, b"\0")[0],
             is_translated=bool(status & _IPS_DST_NAT),
             is_answered=bool(status & _IPS_SEEN_REPLY),
@@ -127,8 +129,8 @@ class Conntrack:
 
 
 @contextmanager
-def conntrack() -> Iterator[Conntrack]:
-    """Open the tracking table of the calling thread's namespace. Errors: OSError."""
+def open_conntrack() -> Iterator[Conntrack]:
+    """Open the conntrack table of the calling thread's namespace. Errors: OSError."""
     table = Conntrack()
     try:
         yield table
@@ -149,11 +151,11 @@ def _read_unacked_timeout_s() -> int:
     return unacked_s if established_s > unacked_s else -1
 
 
-def _header(family: int) -> bytes:
+def _pack_nfgenmsg(family: int) -> bytes:
     return bytes([family, 0, 0, 0])
 
 
-def _by_family(addresses: Iterable[str]) -> dict[int, set[bytes]]:
+def _group_by_family(addresses: Iterable[str]) -> dict[int, set[bytes]]:
     by_family: dict[int, set[bytes]] = {}
     for address in map(ip_address, addresses):
         family = int(socket.AF_INET if address.version == 4 else socket.AF_INET6)
@@ -161,12 +163,16 @@ def _by_family(addresses: Iterable[str]) -> dict[int, set[bytes]]:
     return by_family
 
 
-def _dump_request(family: int, protocol: int) -> bytes:
+def _build_dump_request(family: int, protocol: int) -> bytes:
     if not protocol:
-        return _header(family)
-    selector = attribute(_TUPLE_PROTO | _NESTED, attribute(_PROTO_NUMBER, bytes([protocol])))
-    flags = attribute(_FILTER_ORIG, u32(0)) + attribute(_FILTER_REPLY, u32(_BY_PROTOCOL))
+        return _pack_nfgenmsg(family)
+    selector = pack_attribute(
+        _TUPLE_PROTO | _NESTED, pack_attribute(_PROTO_NUMBER, bytes([protocol]))
+    )
+    flags = pack_attribute(_FILTER_ORIG, pack_u32(0)) + pack_attribute(
+        _FILTER_REPLY, pack_u32(_BY_PROTOCOL)
+    )
     return (
-        _header(family) + attribute(_TUPLE_REPLY | _NESTED, selector)
-        + attribute(_FILTER | _NESTED, flags)
+        _pack_nfgenmsg(family) + pack_attribute(_TUPLE_REPLY | _NESTED, selector)
+        + pack_attribute(_FILTER | _NESTED, flags)
     )  # fmt: skip

@@ -1,4 +1,4 @@
-"""Encryption between nodes in the kernel: ESP through XFRM, enforced by nftables."""
+"""Configure IPsec between nodes: XFRM states and policies, and the nftables filter."""
 
 from __future__ import annotations
 
@@ -29,7 +29,8 @@ _UNSUPPORTED = frozenset(
 )
 # Documentation addresses (RFC 5737, RFC 3849), which no host has.
 _PROBE_ADDRESSES = {4: ("192.0.2.1", "192.0.2.2"), 6: ("2001:db8::1", "2001:db8::2")}
-_PROBE_KEY_BYTES = 36
+_PROBE_KEY_BYTES = 36  # an AES-256 key and a 4-byte salt
+_FIRST_SPI = 256  # lower SPIs are reserved (RFC 4303)
 
 
 class KernelEsp:
@@ -38,7 +39,7 @@ class KernelEsp:
     def __init__(self, table: str) -> None:
         self._table = table
 
-    async def missing_support(self, version: int) -> str:
+    async def find_missing_support(self, version: int) -> str:
         """Describe the kernel feature that is missing for IPsec on this IP version; "" if none.
 
         Support is probed by creating and deleting a dummy XFRM state.
@@ -54,7 +55,7 @@ class KernelEsp:
         )
         await run_in_new_thread(lambda: run_in_current_namespace(script))
 
-    async def encrypted_vnis(self) -> set[int]:
+    async def read_encrypted_vnis(self) -> set[int]:
         """Return the VNIs of the tunnels that require encryption. Errors: Internal."""
         return await run_in_new_thread(lambda: _read_encrypted_vnis(self._table))
 
@@ -64,7 +65,7 @@ class KernelEsp:
 
     async def max_packets_sent(self) -> int:
         """Return the highest packet count of our sending states. Errors: Internal."""
-        return await run_in_new_thread(_max_packets_sent)
+        return await run_in_new_thread(_read_max_packets_sent)
 
     async def change(self, change: AssociationsChange) -> None:
         """Apply a change. Deleting an absent entry is not an error. Errors: Internal."""
@@ -74,7 +75,7 @@ class KernelEsp:
 
 def _probe_support(version: int) -> str:
     source, target = _PROBE_ADDRESSES[version]
-    key = source, target, secrets.randbelow(1 << 31) + 256
+    key = source, target, secrets.randbelow(1 << 31) + _FIRST_SPI
     try:
         connection = NetlinkSocket(NETLINK_XFRM)
     except OSError:
@@ -106,24 +107,24 @@ def _read_encrypted_vnis(table: str) -> set[int]:
 
 
 def _read_associations() -> Associations:
-    with _xfrm_socket("read the IPsec states and policies") as connection:
+    with _open_xfrm_socket("read the IPsec states and policies") as connection:
         if connection is None:
             return Associations()
-        states = netlink_xfrm.states(connection)
+        states = netlink_xfrm.list_states(connection)
         return Associations(
             # The kernel creates a state without a key while it waits for one; skip it.
             states={key: secret for key, secret in states if secret},
-            policies=dict(netlink_xfrm.policies(connection)),
+            policies=dict(netlink_xfrm.list_policies(connection)),
         )
 
 
-def _max_packets_sent() -> int:
-    with _xfrm_socket("read the IPsec packet counters") as connection:
+def _read_max_packets_sent() -> int:
+    with _open_xfrm_socket("read the IPsec packet counters") as connection:
         return netlink_xfrm.max_packets_sent(connection) if connection is not None else 0
 
 
 def _apply_change(change: AssociationsChange) -> None:
-    with _xfrm_socket("update the IPsec states and policies") as connection:
+    with _open_xfrm_socket("update the IPsec states and policies") as connection:
         if connection is None:
             raise OSError(errno.EPROTONOSUPPORT, "the kernel does not support XFRM")
         for key, secret in change.states.items():
@@ -144,8 +145,8 @@ def _send(connection: NetlinkSocket, messages: Sequence[NetlinkMessage]) -> None
 
 
 @contextmanager
-def _xfrm_socket(action: str) -> Iterator[NetlinkSocket | None]:
-    """Open an XFRM socket, None if the kernel has no XFRM; translate errors of the block."""
+def _open_xfrm_socket(action: str) -> Iterator[NetlinkSocket | None]:
+    """Yield an XFRM socket, or None if the kernel lacks XFRM. Errors: NetworkFailed."""
     with translate_errors(action):
         try:
             connection = NetlinkSocket(NETLINK_XFRM)

@@ -9,7 +9,7 @@ from functools import partial
 
 import structlog
 
-from engine.core.overlay.ingress_health import HEAD_LIMIT_BYTES, health_response
+from engine.core.overlay.ingress_health import HEAD_LIMIT_BYTES, build_health_response
 from process.streams import send
 
 log = structlog.get_logger(__name__)
@@ -24,7 +24,7 @@ class HealthServers:
     def __init__(self) -> None:
         self._servers: dict[int, asyncio.Server] = {}
         self._counts: dict[int, tuple[str, int]] = {}
-        # In order of arrival.
+        # The open connections, oldest first; the dict serves as an ordered set.
         self._connections: dict[asyncio.StreamWriter, None] = {}
 
     async def set_counts(self, counts: Mapping[int, tuple[str, int]]) -> None:
@@ -56,7 +56,7 @@ class HealthServers:
                 with suppress(OSError, ValueError, EOFError, TimeoutError):
                     async with asyncio.timeout(_TIMEOUT_S):
                         head = await reader.readuntil(b"\r\n\r\n")
-                        await send(writer, health_response(head, *self._counts[port]))
+                        await send(writer, build_health_response(head, *self._counts[port]))
         except asyncio.LimitOverrunError:
             log.debug("network.health_head_too_long", port=port)
         finally:

@@ -1,4 +1,7 @@
-"""Overlay networks in the kernel: each has a namespace with a bridge, and a tunnel per subnet."""
+"""Manage the kernel state of overlay networks.
+
+Each network has a network namespace with a bridge, and one VXLAN device (tunnel) per subnet.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from engine.adapters.network import namespaces, netlink, netlink_overlay
-from engine.adapters.network.host_links import delete, require_link_kind, translate_errors
+from engine.adapters.network.host_links import delete_link, require_link_kind, translate_errors
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
 from engine.adapters.network.sysctl import write_sysctl
@@ -30,7 +33,7 @@ from engine.ports.overlay import OverlayNamespaceSpec
 T = TypeVar("T")
 
 _MAX_THREADS = 4
-# As many messages as fit into the socket's buffers together with their acks.
+# The number of netlink messages per send. They and their ACKs must fit in the socket buffers.
 _BATCH = 128
 _ADDR_GEN_MODE_NONE = "1"
 _BRIDGE_NETFILTER_HOOKS = "iptables", "ip6tables", "arptables"
@@ -82,7 +85,7 @@ class KernelOverlayNamespaces:
             await self._run(lambda: _apply_change(self._directory / key, change))
 
     def close_socket(self) -> None:
-        """Close the socket."""
+        """Close the netlink socket."""
         self._host.close()
 
     async def _run(self, work: Callable[[], T]) -> T:
@@ -94,54 +97,56 @@ class KernelOverlayNamespaces:
         is_new = not is_pinned(path)
         try:
             with translate_errors(f"create the namespace of the overlay network {spec.key}"):
-                spec = replace(spec, local=self._source_address(spec.local))
+                spec = replace(spec, local=self._choose_source_address(spec.local))
                 if is_new:
                     path.unlink(missing_ok=True)
                     unshare_network(path)
                 else:
                     enter_network(path)
-                inside = NetlinkSocket()
+                connection = NetlinkSocket()
                 try:
-                    self._set_up_links(path, inside, spec)
+                    self._set_up_links(path, connection, spec)
                 finally:
-                    inside.close()
+                    connection.close()
         except BaseException:
             if is_new:
                 self._close(spec.key)
             raise
 
-    def _source_address(self, address: str) -> str:
+    def _choose_source_address(self, address: str) -> str:
         """Return the VXLAN source address, or the wildcard if `address` is not local (NAT)."""
         parsed = ip_address(address)
-        local = (ip_interface(cidr).ip for _, cidr in netlink.addresses(self._host))
+        local = (ip_interface(cidr).ip for _, cidr in netlink.list_addresses(self._host))
         return address if parsed.is_loopback or parsed in local else str(type(parsed)(0))
 
-    def _set_up_links(self, path: Path, inside: NetlinkSocket, spec: OverlayNamespaceSpec) -> None:
-        # Bridge and tunnels need no addresses: they only forward, and answer ARP for others.
+    def _set_up_links(
+        self, path: Path, connection: NetlinkSocket, spec: OverlayNamespaceSpec
+    ) -> None:
+        # Bridge and tunnels need no addresses: they only forward frames and act as ARP proxies.
         write_sysctl("net/ipv6/conf/default/addr_gen_mode", _ADDR_GEN_MODE_NONE)
         write_sysctl("net/ipv6/conf/default/accept_ra", "0")
         # Frames need not pass iptables here: the namespace has no rules. Kernels before 5.3 lack
         # this setting in namespaces, and those without br_netfilter lack it everywhere.
         for family in _BRIDGE_NETFILTER_HOOKS:
             write_sysctl(f"net/bridge/bridge-nf-call-{family}", "0")
-        bridge = _ensure_bridge(inside, spec)
+        bridge = _ensure_bridge(connection, spec)
         desired = {tunnel.vni for tunnel in spec.tunnels}
         up_to_date = set()
         local = "" if ip_address(spec.local).is_unspecified else spec.local
-        for present in netlink_overlay.tunnels(inside):
-            matches = (present.local, present.port) == (local, spec.port)
-            if present.vni in desired and matches:
-                up_to_date.add(present.vni)
+        for existing in netlink_overlay.list_tunnels(connection):
+            is_current = (existing.local, existing.port) == (local, spec.port)
+            if existing.vni in desired and is_current:
+                up_to_date.add(existing.vni)
             else:
-                delete(inside, present.name)
+                delete_link(connection, existing.name)
         for tunnel in spec.tunnels:
             if tunnel.vni not in up_to_date:
-                self._create_tunnel(path, inside, spec, tunnel, bridge)
+                self._create_tunnel(path, connection, spec, tunnel, bridge)
 
     def _create_tunnel(
         self,
         path: Path,
-        inside: NetlinkSocket,
+        connection: NetlinkSocket,
         spec: OverlayNamespaceSpec,
         tunnel: VxlanTunnel,
         bridge: int,
@@ -154,17 +159,17 @@ class KernelOverlayNamespaces:
                     name, tunnel.vni, spec.local, spec.port, spec.mtu, descriptor
                 )
                 with require_link_kind("vxlan"):
-                    self._send_create(message, path, spec, tunnel)
+                    self._send_create_tunnel(message, path, spec, tunnel)
         finally:
             os.close(descriptor)
         try:
-            inside.send(*netlink_overlay.add_bridge_port(name, bridge))
+            connection.send(*netlink_overlay.add_bridge_port(name, bridge))
         except NetlinkError as error:
             if error.errno != errno.EADDRINUSE:
                 raise
             raise TunnelPortTaken(spec.port) from error
 
-    def _send_create(
+    def _send_create_tunnel(
         self, message: NetlinkMessage, path: Path, spec: OverlayNamespaceSpec, tunnel: VxlanTunnel
     ) -> None:
         """Create a tunnel; if a removed network left its tunnel behind, replace it.
@@ -180,7 +185,7 @@ class KernelOverlayNamespaces:
                 raise
             for key in namespaces.list_pinned(self._directory):
                 if key != spec.key:
-                    _drop_tunnel(self._directory / key, tunnel.vni, spec.port)
+                    _delete_tunnel(self._directory / key, tunnel.vni, spec.port)
             enter_network(path)
             try:
                 self._host.send(message)
@@ -195,67 +200,71 @@ class KernelOverlayNamespaces:
             try:
                 enter_network(path)
             except OSError as error:
-                # EINVAL: a file without a mount
+                # EINVAL: the file exists, but no namespace is mounted on it.
                 if error.errno not in {*netlink_overlay.NOT_FOUND_ERRNOS, errno.EINVAL}:
                     raise
             else:
-                inside = NetlinkSocket()
+                connection = NetlinkSocket()
                 try:
                     # The kernel destroys namespaces asynchronously, so delete the tunnels now to
                     # free their VXLAN ids.
-                    for tunnel in netlink_overlay.tunnels(inside):
-                        delete(inside, tunnel.name)
+                    for tunnel in netlink_overlay.list_tunnels(connection):
+                        delete_link(connection, tunnel.name)
                 finally:
-                    inside.close()
+                    connection.close()
             unpin_namespace(path)
 
 
-def _drop_tunnel(path: Path, vni: int, port: int) -> None:
-    with namespaces.inside(path, "delete a stale tunnel") as inside:
-        for tunnel in netlink_overlay.tunnels(inside):
+def _delete_tunnel(path: Path, vni: int, port: int) -> None:
+    with namespaces.enter_namespace(path, "delete a stale tunnel") as connection:
+        for tunnel in netlink_overlay.list_tunnels(connection):
             if (tunnel.vni, tunnel.port) == (vni, port):
-                delete(inside, tunnel.name)
+                delete_link(connection, tunnel.name)
 
 
-def _ensure_bridge(inside: NetlinkSocket, spec: OverlayNamespaceSpec) -> int:
+def _ensure_bridge(connection: NetlinkSocket, spec: OverlayNamespaceSpec) -> int:
     mac = mac_from_bytes(spec.tunnels[0].vni.to_bytes(4))
     try:
-        inside.send(netlink.add_bridge(OVERLAY_BRIDGE, mac, spec.mtu))
+        connection.send(netlink.add_bridge(OVERLAY_BRIDGE, mac, spec.mtu))
     except NetlinkError as error:
         if error.errno != errno.EEXIST:
             raise
-    index = inside.index_of(OVERLAY_BRIDGE)
-    inside.send(netlink.set_up(netlink.LOOPBACK_INDEX), netlink.set_up(index))
+    index = connection.index_of(OVERLAY_BRIDGE)
+    connection.send(netlink.set_up(netlink.LOOPBACK_INDEX), netlink.set_up(index))
     # A kernel without snooping forwards all multicast anyway.
-    inside.send(netlink_overlay.disable_snooping(OVERLAY_BRIDGE), ignore={errno.EOPNOTSUPP})
+    connection.send(netlink_overlay.disable_snooping(OVERLAY_BRIDGE), ignore={errno.EOPNOTSUPP})
     return index
 
 
 def _read_vnis(path: Path) -> set[int]:
-    with namespaces.inside(path, "read the tunnels of an overlay network") as inside:
-        return {tunnel.vni for tunnel in netlink_overlay.tunnels(inside)}
+    with namespaces.enter_namespace(path, "read the tunnels of an overlay network") as connection:
+        return {tunnel.vni for tunnel in netlink_overlay.list_tunnels(connection)}
 
 
 def _read_ports(path: Path) -> set[str]:
-    with namespaces.inside(path, "read the links of an overlay network") as inside:
-        tunnels = {tunnel.index for tunnel in netlink_overlay.tunnels(inside)}
+    with namespaces.enter_namespace(path, "read the links of an overlay network") as connection:
+        tunnels = {tunnel.index for tunnel in netlink_overlay.list_tunnels(connection)}
         return {
-            link.name for link in netlink.links(inside) if link.master and link.index not in tunnels
+            link.name
+            for link in netlink.list_links(connection)
+            if link.master and link.index not in tunnels
         }
 
 
 def _read_tables(path: Path) -> KernelTables:
-    with namespaces.inside(path, "read the tables of an overlay network") as inside:
-        vnis = {tunnel.index: tunnel.vni for tunnel in netlink_overlay.tunnels(inside)}
+    with namespaces.enter_namespace(path, "read the tables of an overlay network") as connection:
+        vnis = {tunnel.index: tunnel.vni for tunnel in netlink_overlay.list_tunnels(connection)}
         return KernelTables(
-            neighbours=netlink_overlay.by_vni(netlink_overlay.neighbours(inside), vnis),
-            forwarding=netlink_overlay.by_vni(netlink_overlay.forwarding(inside), vnis),
+            neighbours=netlink_overlay.rekey_by_vni(
+                netlink_overlay.read_neighbours(connection), vnis
+            ),
+            forwarding=netlink_overlay.rekey_by_vni(netlink_overlay.read_fdb(connection), vnis),
         )
 
 
 def _apply_change(path: Path, change: TablesChange) -> None:
-    with namespaces.inside(path, "change the tables of an overlay network") as inside:
-        indexes = {tunnel.vni: tunnel.index for tunnel in netlink_overlay.tunnels(inside)}
+    with namespaces.enter_namespace(path, "change the tables of an overlay network") as connection:
+        indexes = {tunnel.vni: tunnel.index for tunnel in netlink_overlay.list_tunnels(connection)}
         deletions = [
             netlink_overlay.delete_neighbour(indexes[vni], address)
             for vni, address in change.removed_neighbours
@@ -263,24 +272,26 @@ def _apply_change(path: Path, change: TablesChange) -> None:
         ]
         for vni, mac in change.removed_forwarding:
             if vni in indexes:
-                deletions += netlink_overlay.delete_forwarding(indexes[vni], mac)
-        _send(inside, deletions, ignore=netlink_overlay.NOT_FOUND_ERRNOS)
+                deletions += netlink_overlay.delete_remote_fdb_entries(indexes[vni], mac)
+        _send(connection, deletions, ignore=netlink_overlay.NOT_FOUND_ERRNOS)
         additions = [
             message
             for (vni, mac), node in change.forwarding.items()
             if vni in indexes  # another network may have taken over the tunnel
-            for message in netlink_overlay.forward_to_node(indexes[vni], mac, node)
+            for message in netlink_overlay.add_remote_fdb_entries(indexes[vni], mac, node)
         ]
         additions += [
             netlink_overlay.set_neighbour(indexes[vni], address, mac)
             for (vni, address), mac in change.neighbours.items()
             if vni in indexes
         ]
-        _send(inside, additions)
+        _send(connection, additions)
 
 
 def _send(
-    inside: NetlinkSocket, messages: Sequence[NetlinkMessage], ignore: frozenset[int] = frozenset()
+    connection: NetlinkSocket,
+    messages: Sequence[NetlinkMessage],
+    ignore: frozenset[int] = frozenset(),
 ) -> None:
     for start in range(0, len(messages), _BATCH):
-        inside.send(*messages[start : start + _BATCH], ignore=ignore)
+        connection.send(*messages[start : start + _BATCH], ignore=ignore)

@@ -1,4 +1,4 @@
-"""Run nftables transactions inside sandboxes."""
+"""Run nftables transactions and queries inside the network namespaces of sandboxes."""
 
 from __future__ import annotations
 
@@ -36,15 +36,15 @@ class SandboxNft:
     async def run(self, key: str, namespace_path: str, script: str) -> None:
         """Run a transaction in the namespace. Errors: Internal."""
         async with self._locks.setdefault(key, asyncio.Lock()):
-            context = self._take(key)
+            context = self._take_context(key)
             if context is None:
-                context = await run_in_new_thread(lambda: _open(Path(namespace_path)))
+                context = await run_in_new_thread(lambda: _open_context(Path(namespace_path)))
             try:
                 await run_in_new_thread(lambda: context.run(script))
             except BaseException:
                 context.close()
                 raise
-            self._cache({key: context})
+            self._cache_contexts({key: context})
 
     async def run_all(self, transactions: Sequence[NftTransaction]) -> dict[str, SkepError]:
         """Run a transaction in each of several sandboxes, in a single thread."""
@@ -52,25 +52,28 @@ class SandboxNft:
             # Lock in sorted order to avoid deadlock.
             for key in sorted({transaction.key for transaction in transactions}):
                 await locks.enter_async_context(self._locks.setdefault(key, asyncio.Lock()))
-            used = {
+            contexts = {
                 transaction.key: context
                 for transaction in transactions
-                if (context := self._take(transaction.key)) is not None
+                if (context := self._take_context(transaction.key)) is not None
             }
             try:
-                failed = await run_in_new_thread(lambda: _run_all(transactions, used))
+                errors = await run_in_new_thread(lambda: _run_all(transactions, contexts))
             except BaseException:
-                for context in used.values():
+                for context in contexts.values():
                     context.close()
                 raise
-            self._cache(used)
-        return failed
+            self._cache_contexts(contexts)
+        return errors
 
     async def slots(self, namespace_path: str, table: str) -> dict[str, dict[str, int]]:
-        """Return the targets and their numbers of slots, by virtual address or published port."""
-        listed = await run_in_new_thread(lambda: _list(Path(namespace_path), table))
+        """Return the load-balancing targets and their weights, by VIP or published port.
+
+        The weight of a target is its number of slots: entries in the maps `slots4` and `slots6`.
+        """
+        items = await run_in_new_thread(lambda: _list_table(Path(namespace_path), table))
         slots_by_key: dict[str, dict[str, int]] = {}
-        for item in listed:
+        for item in items:
             for element in item.get("map", {}).get("elem", []):
                 if not item["map"]["name"].startswith("slots"):
                     continue
@@ -90,15 +93,15 @@ class SandboxNft:
 
         Skips interval sets.
         """
-        listed = await run_in_new_thread(lambda: _list(Path(namespace_path), table, family))
-        mapped = {
+        items = await run_in_new_thread(lambda: _list_table(Path(namespace_path), table, family))
+        map_elements = {
             f"{item['map']['name']} {_format_element(key)} : {_format_element(value)}"
-            for item in (listed if with_maps else ())
+            for item in (items if with_maps else ())
             for key, value in item.get("map", {}).get("elem", [])
         }
-        return mapped | {
+        return map_elements | {
             f"{item['set']['name']} {_format_element(element)}"
-            for item in listed
+            for item in items
             if "interval" not in item.get("set", {}).get("flags", [])
             for element in item.get("set", {}).get("elem", [])
         }
@@ -107,8 +110,12 @@ class SandboxNft:
         self, namespace_path: str, table: str, sets: Sequence[str]
     ) -> dict[str, dict[tuple[str, int], int]]:
         """Return the packet counts of a bridge-family table, by set name and (address, port)."""
-        listed = await run_in_new_thread(lambda: _list_sets(Path(namespace_path), table, sets))
-        return {name: dict(map(_parse_counter, elements)) for name, elements in listed.items()}
+        elements_by_set = await run_in_new_thread(
+            lambda: _list_sets(Path(namespace_path), table, sets)
+        )
+        return {
+            name: dict(map(_parse_counter, elements)) for name, elements in elements_by_set.items()
+        }
 
     def close(self, key: str) -> None:
         """Close a sandbox's cached context, if any."""
@@ -123,18 +130,18 @@ class SandboxNft:
         for key in list(self._contexts):
             self.close(key)
 
-    def _take(self, key: str) -> NftContext | None:
+    def _take_context(self, key: str) -> NftContext | None:
         """Remove and return the cached context, for use under the key's lock."""
         self._closed.discard(key)
         return self._contexts.pop(key, None)
 
-    def _cache(self, used: Mapping[str, NftContext]) -> None:
-        """Cache contexts, except those of sandboxes that were closed meanwhile.
+    def _cache_contexts(self, contexts: Mapping[str, NftContext]) -> None:
+        """Cache contexts, unless their sandbox was closed while the context was in use.
 
         A cached context keeps its namespace alive, and would be mistaken for that of the next
         sandbox with the same key.
         """
-        for key, context in used.items():
+        for key, context in contexts.items():
             if key in self._closed:
                 context.close()
             else:
@@ -151,8 +158,8 @@ def _format_element(element: object) -> str:
     return _format_concat(element["concat"]) if isinstance(element, dict) else str(element)
 
 
-def _list(path: Path, table: str, family: str = INET) -> list[dict[str, Any]]:
-    context = _open(path)
+def _list_table(path: Path, table: str, family: str = INET) -> list[dict[str, Any]]:
+    context = _open_context(path)
     try:
         return _query(context, f"list table {family} {table}")
     finally:
@@ -161,7 +168,7 @@ def _list(path: Path, table: str, family: str = INET) -> list[dict[str, Any]]:
 
 def _list_sets(path: Path, table: str, sets: Sequence[str]) -> dict[str, list[dict[str, Any]]]:
     """Return the elements of these sets only; the table's other sets may be large."""
-    context = _open(path)
+    context = _open_context(path)
     try:
         return {
             item["set"]["name"]: [element["elem"] for element in item["set"].get("elem", [])]
@@ -193,27 +200,27 @@ def _parse_counter(element: Mapping[str, Any]) -> tuple[tuple[str, int], int]:
 def _run_all(
     transactions: Sequence[NftTransaction], contexts: dict[str, NftContext]
 ) -> dict[str, SkepError]:
-    """Run all transactions; return the failed ones.
+    """Run all transactions; return the errors by sandbox key.
 
     `contexts` is updated in place: new contexts are added, and failed contexts are removed.
     """
-    failed: dict[str, SkepError] = {}
+    errors: dict[str, SkepError] = {}
     for transaction in transactions:
         context = contexts.pop(transaction.key, None)
         try:
             if context is None:
-                context = _open(Path(transaction.namespace_path))
+                context = _open_context(Path(transaction.namespace_path))
             context.run(transaction.script)
         except SkepError as error:
-            failed[transaction.key] = error
+            errors[transaction.key] = error
             if context is not None:
                 context.close()
         else:
             contexts[transaction.key] = context
-    return failed
+    return errors
 
 
-def _open(path: Path) -> NftContext:
+def _open_context(path: Path) -> NftContext:
     with translate_errors("enter a sandbox"):
         enter_network(path)
     # A context stays bound to the namespace in which it was created, whichever thread uses it.

@@ -16,14 +16,14 @@ from pathlib import Path
 from api.errors import SkepError
 from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netns import enter_network
-from engine.adapters.overlay.conntrack import Conntrack, TrackedFlow, conntrack
+from engine.adapters.overlay.conntrack import Conntrack, TrackedFlow, open_conntrack
 from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.dns import ADDRESS
 from engine.core.overlay.stuck_flows import StuckFlowDetector
 from engine.core.overlay.syn_ack import build_syn_ack
 from engine.ports.flows import FlowKind
 
-_NO_NAMESPACE = {errno.ENOENT, errno.EINVAL}  # EINVAL: a file, and no mount any more
+_NO_NAMESPACE = {errno.ENOENT, errno.EINVAL}  # EINVAL: the file is no longer a mount point
 _PROC_NET = Path("/proc/thread-self/net")
 _CONNTRACK_COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
 # The embedded DNS server's address as /proc/net/udp prints it: hex, in native byte order.
@@ -64,7 +64,7 @@ class KernelFlows:
     async def reset(
         self, namespace_paths: Sequence[str], targets: Collection[str], ports: Collection[int] = ()
     ) -> dict[str, SkepError]:
-        """Delete the translated flows to these addresses, and reset their clients' connections."""
+        """Delete the DNATed flows to these addresses, and reset the clients' TCP connections."""
         return await self._run_in_namespaces(namespace_paths, lambda _: _reset(targets, ports))
 
     async def _run_in_namespaces(
@@ -73,7 +73,7 @@ class KernelFlows:
         """Run an action in each namespace that has flows; return the errors by namespace."""
 
         def work() -> dict[str, SkepError]:
-            failed: dict[str, SkepError] = {}
+            errors: dict[str, SkepError] = {}
             with self._lock:
                 for path in paths:
                     try:
@@ -81,8 +81,8 @@ class KernelFlows:
                             if self._enter(path) and _has_conntrack_entries():
                                 action(path)
                     except SkepError as error:
-                        failed[path] = error
-            return failed
+                        errors[path] = error
+            return errors
 
         return await run_in_new_thread(work)
 
@@ -93,7 +93,7 @@ class KernelFlows:
             if error.errno not in _NO_NAMESPACE:
                 raise
             self._stats.pop(path, None)
-            return False  # the client's container has been removed too
+            return False  # the namespace was removed with its container
         return True
 
     def _delete(
@@ -108,16 +108,19 @@ class KernelFlows:
         if not kinds:
             return
         only_datagrams = kinds is FlowKind.DATAGRAMS
-        with conntrack() as table:
+        with open_conntrack() as table:
             protocol = socket.IPPROTO_UDP if only_datagrams else 0
-            _delete_matching(table, [*table.flows(targets, port, protocol=protocol)], kinds, stats)
+            _delete_matching(
+                table, [*table.list_flows(targets, port, protocol=protocol)], kinds, stats
+            )
 
 
 def _reset(targets: Collection[str], ports: Collection[int]) -> None:
-    with conntrack() as table:
-        for flow in [*table.flows(targets)]:
+    with open_conntrack() as table:
+        for flow in [*table.list_flows(targets)]:
             client, server = flow.endpoints()
-            if flow.is_translated and (not ports or server[1] in ports):
+            _, server_port = server
+            if flow.is_translated and (not ports or server_port in ports):
                 table.delete(flow)
                 if flow.is_established:
                     _trigger_reset(flow.family, server, client)
@@ -151,8 +154,8 @@ def _detect_possible_kinds(stats: _NamespaceStats) -> FlowKind:
     kinds = FlowKind(0)
     if _may_send_datagrams():
         kinds |= FlowKind.DATAGRAMS
-    before, stats.retransmits = stats.retransmits, _count_retransmits()
-    if stats.detector or stats.retransmits != before:
+    previous_retransmits, stats.retransmits = stats.retransmits, _count_retransmits()
+    if stats.detector or stats.retransmits != previous_retransmits:
         kinds |= FlowKind.UNANSWERED | FlowKind.STUCK | FlowKind.STREAMS
     return kinds
 
@@ -185,7 +188,7 @@ def _delete_matching(
     for flow in flows:
         if _should_delete(flow, kinds, stats.detector, now_s):
             table.delete(flow)
-            stats.detector.clear(flow.origin)
+            stats.detector.clear(flow.original_tuple)
 
 
 def _should_delete(
@@ -198,5 +201,5 @@ def _should_delete(
     if FlowKind.STREAMS in kinds or (FlowKind.UNANSWERED in kinds and not flow.is_answered):
         return True
     return FlowKind.STUCK in kinds and detector.is_stuck(
-        flow.origin, is_answered=flow.is_answered, unacked_s=flow.unacked_s, now_s=now_s
+        flow.original_tuple, is_answered=flow.is_answered, unacked_s=flow.unacked_s, now_s=now_s
     )

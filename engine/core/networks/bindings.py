@@ -18,7 +18,9 @@ class PortAllocated(Internal):
     """Another container has published the port."""
 
     def __init__(self, host_ip: str, port: int) -> None:
-        super().__init__(f"Bind for {_bracketed(host_ip)}:{port} failed: port is already allocated")
+        super().__init__(
+            f"Bind for {_format_host(host_ip)}:{port} failed: port is already allocated"
+        )
 
 
 class PortInUse(Internal):
@@ -26,7 +28,7 @@ class PortInUse(Internal):
 
     def __init__(self, protocol: str, host_ip: str, port: int) -> None:
         super().__init__(
-            f"failed to bind host port {_bracketed(host_ip)}:{port}/{protocol}: "
+            f"failed to bind host port {_format_host(host_ip)}:{port}/{protocol}: "
             "address already in use"
         )
 
@@ -36,7 +38,7 @@ class HostAddressMissing(Internal):
 
     def __init__(self, protocol: str, host_ip: str, port: int) -> None:
         super().__init__(
-            f"failed to bind host port {_bracketed(host_ip)}:{port}/{protocol}: "
+            f"failed to bind host port {_format_host(host_ip)}:{port}/{protocol}: "
             "cannot assign requested address"
         )
 
@@ -47,7 +49,7 @@ class FamilyMissing(Internal):
     def __init__(self, protocol: str, host_ip: str) -> None:
         family = "IPv6" if ":" in host_ip else "IPv4"
         super().__init__(
-            f"cannot publish {protocol} on {_bracketed(host_ip)}: the container has no {family} "
+            f"cannot publish {protocol} on {_format_host(host_ip)}: the container has no {family} "
             f"address, and only {' and '.join(PROXIED_PROTOCOLS)} can be forwarded to another "
             "family"
         )
@@ -105,7 +107,7 @@ def parse_host_port(text: str) -> tuple[int, int]:
 def parse_port_requests(
     bindings: Mapping[str, list[PortBinding] | None], exposed: Iterable[str], *, publish_all: bool
 ) -> list[PortRequest]:
-    """Return the ports to publish, by port and protocol, fixed host ports first.
+    """Return the ports to publish: fixed host ports first, then by container port and protocol.
 
     With `publish_all` every exposed port without bindings gets an ephemeral port.
     Errors:  InvalidArgument for malformed ports, ranges or addresses.
@@ -119,9 +121,11 @@ def parse_port_requests(
                 PortRequest(port, protocol, _parse_host_ip(binding.HostIp), first, last)
             )
     if publish_all:
-        bound = {(request.port, request.protocol) for request in requests}
-        open_ports = {parse_port(port) for port in exposed} | {parse_port(key) for key in bindings}
-        requests += [PortRequest(*pair) for pair in open_ports - bound]
+        bound_ports = {(request.port, request.protocol) for request in requests}
+        exposed_ports = {parse_port(port) for port in exposed} | {
+            parse_port(key) for key in bindings
+        }
+        requests += [PortRequest(*pair) for pair in exposed_ports - bound_ports]
     return sorted(
         requests,
         key=lambda request: (
@@ -133,8 +137,10 @@ def parse_port_requests(
     )
 
 
-def candidate_ports(request: PortRequest, ephemeral: tuple[int, int], start: int) -> Iterator[int]:
-    """Yield the host ports to try, in order; ephemeral ones begin at `start` and wrap around."""
+def iter_candidate_ports(
+    request: PortRequest, ephemeral: tuple[int, int], start: int
+) -> Iterator[int]:
+    """Yield the host ports to try, in order. Ephemeral ports begin at `start` and wrap around."""
     if request.first:
         yield from range(request.first, request.last + 1)
         return
@@ -144,8 +150,8 @@ def candidate_ports(request: PortRequest, ephemeral: tuple[int, int], start: int
         yield low + (start - low + step) % count
 
 
-def host_addresses(
-    request: PortRequest, default: str, families: Collection[int], routed: Collection[int] = ()
+def select_host_addresses(
+    request: PortRequest, default_ip: str, families: Collection[int], routed: Collection[int] = ()
 ) -> list[str]:
     """Return the host addresses to bind, for an endpoint with these IP versions (4, 6).
 
@@ -154,15 +160,15 @@ def host_addresses(
     IP versions use no host port, because the container's own port is opened.
     Errors:  FamilyMissing.
     """
-    possible = {4, 6} if request.protocol in PROXIED_PROTOCOLS else families
-    host_ip = request.host_ip or default
-    if host_ip and _version(host_ip) not in {*possible, *routed}:
+    supported_versions = {4, 6} if request.protocol in PROXIED_PROTOCOLS else families
+    host_ip = request.host_ip or default_ip
+    if host_ip and _ip_version(host_ip) not in {*supported_versions, *routed}:
         raise FamilyMissing(request.protocol, host_ip)
-    versions = {*possible} - {*routed}
+    versions = {*supported_versions} - {*routed}
     return [
         address
         for address in ([host_ip] if host_ip else WILDCARDS)
-        if _version(address) in versions
+        if _ip_version(address) in versions
     ]
 
 
@@ -184,9 +190,9 @@ def _parse_port_number(text: str, spec: str, *, lowest: int) -> int:
     return number
 
 
-def _version(address: str) -> int:
+def _ip_version(address: str) -> int:
     return 6 if ":" in address else 4
 
 
-def _bracketed(host_ip: str) -> str:
+def _format_host(host_ip: str) -> str:
     return f"[{host_ip}]" if ":" in host_ip else host_ip

@@ -41,22 +41,22 @@ FORWARD = Forward()
 class DnsEntry(Struct, frozen=True):
     """A container's names and addresses on one network. The primary name comes first.
 
-    Names are case-insensitive; a missing address is "". If `is_main` is set, reverse (PTR)
+    Names are case-insensitive; a missing address is "". If `has_ptr_record` is set, reverse (PTR)
     lookups of the addresses return the primary name.
     """
 
     names: tuple[str, ...]
     ipv4: str = ""
     ipv6: str = ""
-    is_main: bool = True
+    has_ptr_record: bool = True
 
 
 class DnsView(Struct, frozen=True, kw_only=True):
     """The names that one container can resolve.
 
-    `networks` are (id, name) in search order; `links` are this container's `--link` aliases for
-    others, with keys in lower case. `subnets` are those of its networks, in CIDR form. Queries of a
-    container with only internal networks are not forwarded (data exfiltration, CVE-2024-29018).
+    `networks` are (id, name) in search order; `links` are this container's `--link` aliases, in
+    lower case. `subnets` are the subnets of its networks, in CIDR form. `may_forward` is False if
+    all its networks are internal, to prevent data exfiltration over DNS (CVE-2024-29018).
     """
 
     networks: tuple[tuple[str, str], ...]
@@ -82,9 +82,9 @@ class DnsDirectory:
             names = self._names.setdefault(network_id, {})
             for name in entry.names:
                 names.setdefault(name.lower(), {})[container_id] = entry
-            if entry.names and entry.is_main:
+            if entry.names and entry.has_ptr_record:
                 addresses = self._addresses.setdefault(network_id, {})
-                addresses.update(dict.fromkeys(_addresses(entry), entry.names[0]))
+                addresses.update(dict.fromkeys(_iter_addresses(entry), entry.names[0]))
 
     def drop(self, container_id: str) -> None:
         """Delete a container's entries, if it has any."""
@@ -96,14 +96,14 @@ class DnsDirectory:
                 if not names[name]:
                     del names[name]
             addresses = self._addresses.get(network_id, {})
-            for address in _addresses(entry) if entry.is_main else ():
+            for address in _iter_addresses(entry) if entry.has_ptr_record else ():
                 if entry.names and addresses.get(address) == entry.names[0]:
                     del addresses[address]
 
-    def has(self, owner: str, network_id: str, entry: DnsEntry) -> bool:
-        """Return whether an owner has exactly this entry on a network, under all its names."""
+    def has(self, key: str, network_id: str, entry: DnsEntry) -> bool:
+        """Return whether this entry is stored under `key` on a network, for all of its names."""
         names = self._names.get(network_id, {})
-        return all(names.get(name.lower(), {}).get(owner) == entry for name in entry.names)
+        return all(names.get(name.lower(), {}).get(key) == entry for name in entry.names)
 
     def find(self, view: DnsView, name: str) -> list[DnsEntry]:
         """Return a name's entries from the first network in the search order that has any."""
@@ -121,7 +121,7 @@ class DnsDirectory:
         return []
 
     def reverse_lookup(self, view: DnsView, address: str) -> str:
-        """Return the name of an address's owner, "" if there is none.
+        """Return the primary name for an IP address, or "" if there is none.
 
         The network's name is appended if it is a valid domain suffix.
         """
@@ -148,9 +148,9 @@ def answer_query(
         rcode = REFUSED if query.has_query_opcode else NOT_IMPLEMENTED
         return pack_answer(query, rcode=rcode, limit=limit)
     if query.qtype == PTR:
-        records = _ptr_records(query, directory, view)
+        records = _find_ptr_records(query, directory, view)
     else:
-        records = _address_records(query, directory, view)
+        records = _find_address_records(query, directory, view)
     if records is not None:
         first = rotation % len(records) if records else 0
         return pack_answer(query, records[first:] + records[:first], limit=limit)
@@ -168,7 +168,7 @@ def error_response(packet: bytes, rcode: int = SERVFAIL) -> bytes:
     return pack_answer(query, rcode=rcode, limit=query.limit)
 
 
-def _address_records(query: Query, directory: DnsDirectory, view: DnsView) -> list[str] | None:
+def _find_address_records(query: Query, directory: DnsDirectory, view: DnsView) -> list[str] | None:
     entries = directory.find(view, query.name)
     if not entries:
         return None
@@ -179,7 +179,7 @@ def _address_records(query: Query, directory: DnsDirectory, view: DnsView) -> li
     return []
 
 
-def _ptr_records(query: Query, directory: DnsDirectory, view: DnsView) -> list[str] | None:
+def _find_ptr_records(query: Query, directory: DnsDirectory, view: DnsView) -> list[str] | None:
     address = parse_ptr_name(query.name)
     name = directory.reverse_lookup(view, address) if address else ""
     return [name] if name else None
@@ -198,5 +198,5 @@ def _is_local_zone(query: Query, view: DnsView) -> bool:
     )
 
 
-def _addresses(entry: DnsEntry) -> Iterable[str]:
+def _iter_addresses(entry: DnsEntry) -> Iterable[str]:
     return (address for address in (entry.ipv4, entry.ipv6) if address)

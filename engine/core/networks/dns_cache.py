@@ -27,13 +27,13 @@ class AnswerCache:
         *,
         over_tcp: bool = False,
     ) -> bytes | Forward | None:
-        """Return the result of `dns.answer_query`."""
+        """Answer a query from the cache if possible, and otherwise with `dns.answer_query`."""
         if over_tcp:
             return answer_query(packet, directory, view, rotation, over_tcp=True)
         if directory.generation != self._generation or view is not self._view:
             self._answers.clear()
             self._generation, self._view = directory.generation, view
-        key = packet[2:]
+        key = packet[2:]  # the query without its 2-byte message id
         cached = self._answers.get(key)
         if cached is not None:
             return packet[:2] + cached

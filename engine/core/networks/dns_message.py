@@ -20,8 +20,8 @@ TTL_S = 600
 MAX_TCP_BYTES = 65535
 
 _HEADER = struct.Struct("!6H")
-_IS_RESPONSE, _OPCODE, _TRUNCATED = 0x8000, 0x7800, 0x0200
-_STATUS = 0x1000
+_IS_RESPONSE, _OPCODE_MASK, _TRUNCATED = 0x8000, 0x7800, 0x0200
+_OPCODE_STATUS = 0x1000
 _RECURSION_DESIRED, _RECURSION_AVAILABLE = 0x0100, 0x0080
 _MAX_NAME_BYTES, _MAX_UDP_BYTES, _EDNS_UDP_BYTES = 255, 512, 1232
 _QNAME_POINTER = b"\xc0\x0c"  # a pointer to byte 12, where the question's name is
@@ -49,7 +49,7 @@ class Query(Struct, frozen=True):
     @property
     def has_query_opcode(self) -> bool:
         """Whether the opcode is QUERY, as opposed to STATUS, UPDATE and so on."""
-        return not self.flags & _OPCODE
+        return not self.flags & _OPCODE_MASK
 
     @property
     def is_standard(self) -> bool:
@@ -59,7 +59,11 @@ class Query(Struct, frozen=True):
 
 def pack_status_query(message_id: int) -> bytes:
     """Return a query for the server's status, which a resolver refuses without forwarding it."""
-    return _HEADER.pack(message_id, _STATUS, 1, 0, 0, 0) + b"\0" + struct.pack("!HH", A, CLASS_IN)
+    return (
+        _HEADER.pack(message_id, _OPCODE_STATUS, 1, 0, 0, 0)
+        + b"\0"
+        + struct.pack("!HH", A, CLASS_IN)
+    )
 
 
 def parse_query(packet: bytes) -> Query | None:
@@ -78,14 +82,14 @@ def parse_query(packet: bytes) -> Query | None:
     qtype, qclass = struct.unpack_from("!HH", packet, end)
     udp_size = 0
     if additional and not answers and not authorities:
-        udp_size = _edns_size(packet, end + 4)
+        udp_size = _parse_edns_size(packet, end + 4)
     return Query(
         message_id,
         flags,
         name,
         qtype,
         qclass,
-        packet[12 : end + 4],
+        packet[_HEADER.size : end + 4],
         max(udp_size, _MAX_UDP_BYTES),
         udp_size > 0,
     )
@@ -94,14 +98,19 @@ def parse_query(packet: bytes) -> Query | None:
 def pack_answer(
     query: Query, records: Sequence[str] = (), rcode: int = NO_ERROR, *, limit: int
 ) -> bytes:
-    """Return the answer: addresses for A and AAAA, names for PTR; truncated at `limit`."""
+    """Build a response with these records, truncated to `limit` bytes.
+
+    `records` are IP addresses for A and AAAA queries, and names for PTR queries.
+    """
     packed_records = [_pack_record(query.qtype, record) for record in records]
     opt_record = _OPT_RECORD.pack(0, OPT, _EDNS_UDP_BYTES, 0, 0) if query.has_edns else b""
     free_bytes = limit - _HEADER.size - len(query.question) - len(opt_record)
     record_count = len(packed_records)
     while record_count and sum(map(len, packed_records[:record_count])) > free_bytes:
         record_count -= 1
-    flags = _IS_RESPONSE | (query.flags & (_OPCODE | _RECURSION_DESIRED)) | _RECURSION_AVAILABLE
+    flags = (
+        _IS_RESPONSE | (query.flags & (_OPCODE_MASK | _RECURSION_DESIRED)) | _RECURSION_AVAILABLE
+    )
     if record_count < len(packed_records):
         flags |= _TRUNCATED
     header = _HEADER.pack(query.id, flags | rcode, 1, record_count, 0, len(opt_record) > 0)
@@ -109,7 +118,7 @@ def pack_answer(
 
 
 def with_id(packet: bytes, message_id: int) -> bytes:
-    """Return the message with another id."""
+    """Return a copy of the message with its id replaced."""
     return message_id.to_bytes(2) + packet[2:]
 
 
@@ -126,10 +135,13 @@ def is_answer_to(packet: bytes, query_packet: bytes) -> bool:
     parsed = _parse_name(query_packet)
     assert parsed is not None, "the query was parsed before"
     end = parsed[1] + 4
-    return not questions or packet[12:end].lower() == query_packet[12:end].lower()
+    return (
+        not questions
+        or packet[_HEADER.size : end].lower() == query_packet[_HEADER.size : end].lower()
+    )
 
 
-def rcode_of(packet: bytes) -> int:
+def get_rcode(packet: bytes) -> int:
     """Return the RCODE of a response."""
     return packet[3] & 0x0F
 
@@ -165,8 +177,8 @@ def _parse_name(packet: bytes) -> tuple[str, int] | None:
     return None
 
 
-def _edns_size(packet: bytes, offset: int) -> int:
-    """Return the client's UDP size if the first additional record is EDNS0's, else 0."""
+def _parse_edns_size(packet: bytes, offset: int) -> int:
+    """Return the UDP payload size from the EDNS0 OPT record at `offset`, or 0 if there is none."""
     if len(packet) < offset + _OPT_RECORD.size:
         return 0
     root, kind, size, _, _ = _OPT_RECORD.unpack_from(packet, offset)

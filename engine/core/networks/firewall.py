@@ -30,6 +30,8 @@ FAMILIES = frozenset({4, 6})
 # Protocols that the userland proxy can forward where NAT is not possible.
 PROXIED_PROTOCOLS = ("tcp", "udp")
 
+# The set `talkative` holds the bridges that allow inter-container communication (`enable_icc`).
+# `open4` and `open6` hold the container ports that are reachable without NAT, on routed networks.
 _TABLE = """
 map publish4 { type inet_proto . ipv4_addr . inet_service : ipv4_addr . inet_service; }
 map publish4_any { type inet_proto . inet_service : ipv4_addr . inet_service; }
@@ -104,7 +106,7 @@ chain postrouting {
     ip saddr @masquerade4 masquerade
     ip6 saddr @masquerade6 masquerade
 }
-"""  # noqa: E501  (a rule is a line)
+"""  # noqa: E501  (each rule must fit on one line)
 
 
 class PortMapping(Struct, frozen=True):
@@ -122,7 +124,7 @@ class PortMapping(Struct, frozen=True):
     container_port: int
 
 
-def is_translated(mapping: PortMapping) -> bool:
+def is_handled_by_nftables(mapping: PortMapping) -> bool:
     """Return whether nftables handles a published port, rather than only the userland proxy."""
     is_mixed = (":" in mapping.host_ip) != (":" in mapping.container_ip)
     return not mapping.host_port or not is_mixed
@@ -134,24 +136,27 @@ def is_proxied(mapping: PortMapping, families: Collection[int] = FAMILIES) -> bo
     These are clients of the other IP family, and clients from ::1, which is not routed. If the
     firewall has rules only for some `families`, all clients of the other families count too.
     """
-    is_possible = mapping.host_port and mapping.protocol in PROXIED_PROTOCOLS
+    may_proxy = mapping.host_port and mapping.protocol in PROXIED_PROTOCOLS
     is_ipv6 = ":" in mapping.host_ip
-    return bool(is_possible) and (is_ipv6 or 4 not in families or not is_translated(mapping))
+    return bool(may_proxy) and (is_ipv6 or 4 not in families or not is_handled_by_nftables(mapping))
 
 
-def target_address(host_ip: str, ipv4: str, ipv6: str) -> str:
+def select_container_ip(host_ip: str, ipv4: str, ipv6: str) -> str:
     """Return the container address for a host IP, preferring the same IP family."""
     return (ipv6 or ipv4) if ":" in host_ip else (ipv4 or ipv6)
 
 
-def retarget(mapping: PortMapping, ipv4: str, ipv6: str) -> PortMapping | None:
-    """Point a mapping at new container addresses ("" if absent); None if none is usable."""
+def retarget_mapping(mapping: PortMapping, ipv4: str, ipv6: str) -> PortMapping | None:
+    """Return a port mapping that forwards to the container's new address.
+
+    `ipv4` or `ipv6` is "" if the container has no such address. Returns None if neither is usable.
+    """
     if mapping.host_port:
-        address = target_address(mapping.host_ip, ipv4, ipv6)
+        address = select_container_ip(mapping.host_ip, ipv4, ipv6)
     else:
         address = ipv6 if ":" in mapping.container_ip else ipv4
     updated = replace(mapping, container_ip=address)
-    return updated if address and (is_translated(updated) or is_proxied(updated)) else None
+    return updated if address and (is_handled_by_nftables(updated) or is_proxied(updated)) else None
 
 
 class NetworkRules(Struct, frozen=True, kw_only=True):
@@ -181,10 +186,10 @@ class MasqueradedClients(Struct, frozen=True):
     subnet: str
 
 
-def clients_script(
+def masqueraded_clients_script(
     table: str, before: Set[MasqueradedClients], after: Set[MasqueradedClients]
 ) -> str:
-    """Return the script that changes the masqueraded clients, "" for none."""
+    """Return the script that updates the masqueraded clients, or "" if nothing changes."""
     batch = NftBatch(table)
     for change, changed in ((batch.delete, before - after), (batch.add, after - before)):
         for clients in changed:
@@ -200,11 +205,11 @@ def table_script(
     tunnel_ports: Iterable[int] = (),
     families: Collection[int] = FAMILIES,
 ) -> str:
-    """Return the script that replaces the table by one with exactly this content.
+    """Return the script that replaces the table with exactly this content.
 
     Packets of IP versions that are not in `families` pass it untouched.
     """
-    elements = (_network_elements("add", table, rules) for rules in networks)
+    elements = (_format_network_elements("add", table, rules) for rules in networks)
     ports = tunnel_ports_script(table, tunnel_ports)
     bypass_rules = "".join(
         f"    meta nfproto ipv{version} accept\n" for version in FAMILIES - {*families}
@@ -225,7 +230,7 @@ def tunnel_ports_script(table: str, ports: Iterable[int]) -> str:
 
 def add_network_script(table: str, rules: NetworkRules) -> str:
     """Return the script that adds a network."""
-    return _network_elements("add", table, rules)
+    return _format_network_elements("add", table, rules)
 
 
 def remove_network_script(table: str, rules: NetworkRules) -> str:
@@ -233,29 +238,30 @@ def remove_network_script(table: str, rules: NetworkRules) -> str:
 
     It adds the elements first, since the deletion of a missing element would fail.
     """
-    added = _network_elements("add", table, rules)
-    return f"{added}\n{_network_elements('delete', table, rules)}"
+    added = _format_network_elements("add", table, rules)
+    return f"{added}\n{_format_network_elements('delete', table, rules)}"
 
 
 def publish_script(table: str, mappings: Iterable[PortMapping]) -> str:
     """Return the script that publishes ports, or "". It fails if a port is already mapped."""
     return "\n".join(
-        f"create element inet {table} {_map_name(mapping)} {{ {_key(mapping)}{_target(mapping)} }}"
+        f"create element inet {table} {_get_map_name(mapping)} "
+        f"{{ {_format_key(mapping)}{_format_target(mapping)} }}"
         for mapping in mappings
-        if is_translated(mapping)
+        if is_handled_by_nftables(mapping)
     )
 
 
 def unpublish_script(table: str, mappings: Iterable[PortMapping]) -> str:
-    """Return the script that removes mappings from the table, "" for none."""
+    """Return the script that removes port mappings from the table, or "" if there are none."""
     return "\n".join(
-        f"delete element inet {table} {_map_name(mapping)} {{ {_key(mapping)} }}"
+        f"delete element inet {table} {_get_map_name(mapping)} {{ {_format_key(mapping)} }}"
         for mapping in mappings
-        if is_translated(mapping)
+        if is_handled_by_nftables(mapping)
     )
 
 
-def _network_elements(command: str, table: str, rules: NetworkRules) -> str:
+def _format_network_elements(command: str, table: str, rules: NetworkRules) -> str:
     bridge = f'"{rules.bridge}"'
     elements = [("bridges", bridge)]
     if rules.allows_icc:
@@ -275,21 +281,21 @@ def _network_elements(command: str, table: str, rules: NetworkRules) -> str:
     )
 
 
-def _map_name(mapping: PortMapping) -> str:
+def _get_map_name(mapping: PortMapping) -> str:
     family = ip_address(mapping.container_ip).version
     if not mapping.host_port:
         return f"open{family}"
     return f"publish{family}{'_any' if mapping.host_ip in WILDCARDS else ''}"
 
 
-def _key(mapping: PortMapping) -> str:
+def _format_key(mapping: PortMapping) -> str:
     if not mapping.host_port:
         return f"{mapping.protocol} . {mapping.container_ip} . {mapping.container_port}"
     host_part = "" if mapping.host_ip in WILDCARDS else f"{mapping.host_ip} . "
     return f"{mapping.protocol} . {host_part}{mapping.host_port}"
 
 
-def _target(mapping: PortMapping) -> str:
+def _format_target(mapping: PortMapping) -> str:
     if not mapping.host_port:
         return ""
     return f" : {mapping.container_ip} . {mapping.container_port}"

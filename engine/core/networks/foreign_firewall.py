@@ -22,7 +22,7 @@ _MAY_DROP = _DROP_VERDICTS | {"jump", "goto", "queue", "vmap"}
 _DROP_TARGETS = frozenset({"DROP", "REJECT"})
 
 # Tables with a set of these names belong to a Skep daemon, not necessarily this one.
-_OWN_SETS = frozenset({"tunnel_ports", "closed_interfaces"})
+_SKEP_SETS = frozenset({"tunnel_ports", "closed_interfaces"})
 
 Expression = Mapping[str, Any]
 
@@ -44,32 +44,32 @@ _Rules = Mapping[_ChainRef, Sequence[_Rule]]
 def add_accept_rules_script(
     ruleset: Mapping[str, Any], bridges: Collection[str], families: Collection[int] = (4, 6)
 ) -> str:
-    """Return the script that accepts bridges, "" if nothing blocks them.
+    """Return the script that adds accept rules for bridges, or "" if no chain blocks them.
 
-    Chains that see packets of other IP versions than `families` are left alone.
-    Our rules are moved if other rules were added after them.
-    `ruleset` is the output of `nft -j list ruleset`.
+    Chains that also filter an IP version outside `families` are not changed. Our existing rules are
+    moved if rules that may drop packets were added after them. `ruleset` is the output of
+    `nft -j list ruleset`.
     """
-    rules = _rules_by_chain(ruleset)
+    rules = _group_rules_by_chain(ruleset)
     lines: list[str] = []
-    for chain_ref, policy in _forward_chains(ruleset):
+    for chain_ref, policy in _find_foreign_forward_chains(ruleset):
         if not _VERSIONS[chain_ref.family] <= {*families}:
             continue
         chain_rules = rules.get(chain_ref, [])
-        end = next(
+        drop_index = next(
             (i for i, rule in enumerate(chain_rules) if _drops_all(rule, chain_ref, rules)), None
         )
-        if policy == "drop" or end is not None:
-            lines += _accept_rule_changes(chain_ref, chain_rules, end, bridges)
+        if policy == "drop" or drop_index is not None:
+            lines += _reposition_accept_rules(chain_ref, chain_rules, drop_index, bridges)
     return "\n".join(lines)
 
 
 def remove_accept_rules_script(ruleset: Mapping[str, Any], bridge: str) -> str:
-    """Return the script that removes these rules of a bridge, "" if there are none."""
-    rules = _rules_by_chain(ruleset)
+    """Return the script that removes the accept rules of a bridge, or "" if there are none."""
+    rules = _group_rules_by_chain(ruleset)
     return "\n".join(
-        _delete_command(chain_ref, rule)
-        for chain_ref, _ in _forward_chains(ruleset)
+        _format_delete_command(chain_ref, rule)
+        for chain_ref, _ in _find_foreign_forward_chains(ruleset)
         for rule in rules.get(chain_ref, ())
         if _parse_accept_rule(rule, {bridge})
     )
@@ -83,35 +83,38 @@ def is_foreign_table(ruleset: Mapping[str, Any], table: str) -> bool:
         for kind, body in items
         if kind in {"chain", "set", "map"} and (body["family"], body["table"]) == ("inet", table)
     ]
-    return bool(content) and not any(kind == "set" and name in _OWN_SETS for kind, name in content)
+    return bool(content) and not any(kind == "set" and name in _SKEP_SETS for kind, name in content)
 
 
-def _accept_rule_changes(
-    chain_ref: _ChainRef, chain_rules: Sequence[_Rule], end: int | None, bridges: Collection[str]
+def _reposition_accept_rules(
+    chain_ref: _ChainRef,
+    chain_rules: Sequence[_Rule],
+    drop_index: int | None,
+    bridges: Collection[str],
 ) -> Iterator[str]:
-    """Yield commands that put our rules after all rules that may drop, and before index `end`.
+    """Yield commands that put our rules after all rules that may drop, but before the default drop.
 
-    `end` is the index of the catch-all drop rule, or None if the chain has only a drop policy.
+    `drop_index` locates the catch-all drop rule; it is None if the chain has only a drop policy.
     """
-    last = len(chain_rules) if end is None else end
+    last = len(chain_rules) if drop_index is None else drop_index
     first = 1 + max(
         (i for i, rule in enumerate(chain_rules[:last]) if _MAY_DROP & _statement_names(rule)),
         default=-1,
     )
     present = set()
-    for number, rule in enumerate(chain_rules):
+    for index, rule in enumerate(chain_rules):
         accepted = _parse_accept_rule(rule, bridges)
         if accepted is None:
             continue
-        if first <= number < last:
+        if first <= index < last:
             present.add(accepted)
         else:
-            yield _delete_command(chain_ref, rule)
+            yield _format_delete_command(chain_ref, rule)
     location = " ".join(chain_ref)
     command = (
         f"add rule {location}"
-        if end is None
-        else f"insert rule {location} handle {chain_rules[end].handle}"
+        if drop_index is None
+        else f"insert rule {location} handle {chain_rules[drop_index].handle}"
     )
     for bridge in sorted(bridges):
         for direction in _DIRECTIONS:
@@ -119,15 +122,15 @@ def _accept_rule_changes(
                 yield f'{command} {direction} "{bridge}" counter accept'
 
 
-def _delete_command(chain_ref: _ChainRef, rule: _Rule) -> str:
+def _format_delete_command(chain_ref: _ChainRef, rule: _Rule) -> str:
     return f"delete rule {' '.join(chain_ref)} handle {rule.handle}"
 
 
-def _forward_chains(ruleset: Mapping[str, Any]) -> Iterator[tuple[_ChainRef, str]]:
+def _find_foreign_forward_chains(ruleset: Mapping[str, Any]) -> Iterator[tuple[_ChainRef, str]]:
     """Yield other programs' base chains for forwarded packets, with their policies."""
     sets = (item["set"] for item in ruleset.get("nftables", ()) if "set" in item)
     own_tables = {
-        (nft_set["family"], nft_set["table"]) for nft_set in sets if nft_set["name"] in _OWN_SETS
+        (nft_set["family"], nft_set["table"]) for nft_set in sets if nft_set["name"] in _SKEP_SETS
     }
     for item in ruleset.get("nftables", ()):
         chain = item.get("chain", {})
@@ -140,7 +143,7 @@ def _forward_chains(ruleset: Mapping[str, Any]) -> Iterator[tuple[_ChainRef, str
             yield chain_ref, chain.get("policy", "accept")
 
 
-def _rules_by_chain(ruleset: Mapping[str, Any]) -> _Rules:
+def _group_rules_by_chain(ruleset: Mapping[str, Any]) -> _Rules:
     rules_by_chain: dict[_ChainRef, list[_Rule]] = {}
     for item in ruleset.get("nftables", ()):
         if rule := item.get("rule"):
@@ -160,7 +163,7 @@ def _drops_all(rule: _Rule, chain_ref: _ChainRef, rules: _Rules) -> bool:
             )
             return first is not None and _drops_all(first, target_ref, rules)
         case [only]:
-            return bool(_DROP_VERDICTS & _keys(only))
+            return bool(_DROP_VERDICTS & _get_statement_kinds(only))
     return False
 
 
@@ -169,16 +172,19 @@ def _significant_expressions(rule: _Rule) -> list[Expression]:
     return [
         expression
         for expression in rule.expressions
-        if not _keys(expression) & {"counter", "log", "note"}
+        if not _get_statement_kinds(expression) & {"counter", "log", "note"}
     ]
 
 
 def _statement_names(rule: _Rule) -> set[str]:
-    return {key for expression in rule.expressions for key in _keys(expression)}
+    return {key for expression in rule.expressions for key in _get_statement_kinds(expression)}
 
 
-def _keys(expression: Expression) -> set[str]:
-    """Return an expression's statement names, mapping xtables extensions to nft equivalents."""
+def _get_statement_kinds(expression: Expression) -> set[str]:
+    """Return an expression's statement names, mapping xtables extensions to nft equivalents.
+
+    The LOG target and comments map to "note", because they do not affect the packet.
+    """
     match expression:
         case {"xt": {"type": "target", "name": name}}:
             return {"reject" if name in _DROP_TARGETS else "note" if name == "LOG" else "jump"}
@@ -188,7 +194,7 @@ def _keys(expression: Expression) -> set[str]:
 
 
 def _parse_accept_rule(rule: _Rule, bridges: Collection[str]) -> tuple[str, str] | None:
-    """Return direction and bridge if the rule is one of ours."""
+    """Return (direction, bridge) if this is one of our accept rules, and None otherwise."""
     match _significant_expressions(rule):
         case [
             {"match": {"op": "==", "left": {"meta": {"key": direction}}, "right": name}},

@@ -1,4 +1,4 @@
-"""Filters of networks for list and prune."""
+"""Match networks against the `--filter` options of `docker network ls`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ KEYS = frozenset({"dangling", "driver", "id", "label", "name", "scope", "type"})
 
 
 def matches(network: Network, filters: Filters) -> bool:
-    """Return whether a network matches driver, label and scope, and patterns of id and name."""
+    """Return whether a network matches the driver, id, name, scope and label filters."""
     return (
         _any_or_empty(network.Driver == driver for driver in filters.get("driver", ()))
         and _matches_patterns(network.Id, filters.get("id", ()))

@@ -13,17 +13,17 @@ from api.errors import InvalidArgument, NotFound, Unsupported
 from engine.core.networks.link_names import DUMMY_PREFIX
 
 DRIVERS = frozenset({"bridge", "macvlan", "ipvlan"})
-_DOCKER = "com.docker.network."
-_BRIDGE = "com.docker.network.bridge."
-_MTU = "com.docker.network.driver.mtu"
-_PREFIX = "com.docker.network.container_iface_prefix"
-_IFNAME = "com.docker.network.endpoint.ifname"
-_INTERFACE = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,14}")
+_DOCKER_PREFIX = "com.docker.network."
+_BRIDGE_PREFIX = "com.docker.network.bridge."
+_MTU_OPTION = "com.docker.network.driver.mtu"
+_IFACE_PREFIX_OPTION = "com.docker.network.container_iface_prefix"
+_IFNAME_OPTION = "com.docker.network.endpoint.ifname"
+_INTERFACE_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,14}")
 # `lo` always exists, and `all` and `default` are reserved for the per-interface sysctls.
 _RESERVED_INTERFACES = ("lo", "all", "default")
-_COMMON_OPTIONS = (_MTU, _PREFIX)
+_COMMON_OPTIONS = (_MTU_OPTION, _IFACE_PREFIX_OPTION)
 _BRIDGE_OPTIONS = tuple(
-    _BRIDGE + name
+    _BRIDGE_PREFIX + name
     for name in (
         "name",
         "enable_icc",
@@ -34,7 +34,8 @@ _BRIDGE_OPTIONS = tuple(
         "gateway_mode_ipv6",
     )
 )
-# Ignoring them would send traffic from the wrong address, or accept it on the wrong interfaces.
+# These options are rejected rather than ignored. Ignoring them would send traffic from the wrong
+# address, or accept it on the wrong interfaces.
 _UNSUPPORTED_OPTIONS = (
     "com.docker.network.host_ipv4",
     "com.docker.network.host_ipv6",
@@ -91,7 +92,7 @@ def parse_options(
     *,
     internal: bool = False,
 ) -> NetworkOptions:
-    """Parse the options of a network, `internal` or not, and fill in defaults.
+    """Parse the driver options of a network, and fill in defaults.
 
     Errors:  InvalidArgument, NoSuchNetworkDriver, OptionUnsupported.
     """
@@ -100,9 +101,10 @@ def parse_options(
     for option in _UNSUPPORTED_OPTIONS:
         if options.get(option):
             raise OptionUnsupported(option)
-    prefix = options.get(_PREFIX, "") or "eth"
-    if not _INTERFACE.fullmatch(f"{prefix}999"):
-        raise InvalidArgument(f"invalid value {prefix!r} of the option {_PREFIX}")
+    prefix = options.get(_IFACE_PREFIX_OPTION, "") or "eth"
+    # The prefix must leave room for an interface number of three digits.
+    if not _INTERFACE_NAME.fullmatch(f"{prefix}999"):
+        raise InvalidArgument(f"invalid value {prefix!r} of the option {_IFACE_PREFIX_OPTION}")
     if driver == "bridge":
         parsed = _parse_bridge_options(options, network_id, default_mtu, prefix)
         if parsed.isolated and not internal:
@@ -116,16 +118,16 @@ def parse_options(
 def _parse_bridge_options(
     options: Mapping[str, str], network_id: str, default_mtu: int, prefix: str
 ) -> NetworkOptions:
-    name = options.get(_BRIDGE + "name", "") or f"br-{network_id[:12]}"
-    if not _INTERFACE.fullmatch(name):
+    name = options.get(_BRIDGE_PREFIX + "name", "") or f"br-{network_id[:12]}"
+    if not _INTERFACE_NAME.fullmatch(name):
         raise InvalidArgument(f"invalid bridge name: {name}")
     modes = {family: _parse_gateway_mode(options, family) for family in (4, 6)}
     return NetworkOptions(
         bridge=name,
-        mtu=_parse_mtu(options.get(_MTU, ""), default_mtu),
+        mtu=_parse_mtu(options.get(_MTU_OPTION, ""), default_mtu),
         icc=_parse_bool(options, "enable_icc"),
         masquerade=_parse_bool(options, "enable_ip_masquerade"),
-        host_ip=_parse_host_ip(options.get(_BRIDGE + "host_binding_ipv4", "")),
+        host_ip=_parse_host_ip(options.get(_BRIDGE_PREFIX + "host_binding_ipv4", "")),
         prefix=prefix,
         routed=_families_with_mode(modes, "routed"),
         unprotected=_families_with_mode(modes, "nat-unprotected"),
@@ -134,26 +136,28 @@ def _parse_bridge_options(
     )
 
 
-def unknown_options(driver: str, options: Mapping[str, str]) -> list[str]:
+def find_unknown_options(driver: str, options: Mapping[str, str]) -> list[str]:
     """Return the options with Docker's prefix that have no effect on this driver."""
     supported = {*_COMMON_OPTIONS, *(_BRIDGE_OPTIONS if driver == "bridge" else ())}
     return sorted(
-        option for option in options if option.startswith(_DOCKER) and option not in supported
+        option
+        for option in options
+        if option.startswith(_DOCKER_PREFIX) and option not in supported
     )
 
 
-def requested_interface_name(options: Mapping[str, str]) -> str:
+def parse_interface_name(options: Mapping[str, str]) -> str:
     """Return the interface name in an endpoint's options, "" for none.
 
     Errors:  InvalidArgument.
     """
-    name = options.get(_IFNAME, "")
-    if name and (not _INTERFACE.fullmatch(name) or name in _RESERVED_INTERFACES):
-        raise InvalidArgument(f"invalid value {name!r} of the option {_IFNAME}")
+    name = options.get(_IFNAME_OPTION, "")
+    if name and (not _INTERFACE_NAME.fullmatch(name) or name in _RESERVED_INTERFACES):
+        raise InvalidArgument(f"invalid value {name!r} of the option {_IFNAME_OPTION}")
     return name
 
 
-def interface_names(
+def choose_interface_names(
     endpoints: Iterable[tuple[str, Mapping[str, str]]], taken: Collection[str] = ()
 ) -> list[str]:
     """Choose names for a container's new interfaces, given each endpoint's prefix and options.
@@ -164,7 +168,7 @@ def interface_names(
     used = {*taken}
     prefixes, names = [], []
     for prefix, options in endpoints:
-        name = requested_interface_name(options)
+        name = parse_interface_name(options)
         if name in used:
             raise InvalidArgument(f"another interface of the container has the name {name}")
         used |= {name} if name else set()
@@ -178,7 +182,7 @@ def interface_names(
 
 
 def _parse_gateway_mode(options: Mapping[str, str], family: int) -> str:
-    mode = options.get(f"{_BRIDGE}gateway_mode_ipv{family}", "") or _GATEWAY_MODES[0]
+    mode = options.get(f"{_BRIDGE_PREFIX}gateway_mode_ipv{family}", "") or _GATEWAY_MODES[0]
     if mode not in _GATEWAY_MODES:
         raise InvalidArgument(
             f"unknown gateway mode {mode}: expected one of {', '.join(_GATEWAY_MODES)}"
@@ -202,17 +206,17 @@ def _parse_subinterface_options(
     parent = options.get("parent", "") or f"{DUMMY_PREFIX}{network_id[:12]}"
     if parent == "lo":
         raise InvalidArgument(f"loopback interface is not a valid {driver} parent link")
-    if not _INTERFACE.fullmatch(parent):
+    if not _INTERFACE_NAME.fullmatch(parent):
         raise InvalidArgument(f"invalid parent interface: {parent}")
     return NetworkOptions(
-        parent=parent, mode=mode, mtu=_parse_mtu(options.get(_MTU, ""), 0), prefix=prefix
+        parent=parent, mode=mode, mtu=_parse_mtu(options.get(_MTU_OPTION, ""), 0), prefix=prefix
     )
 
 
 def _parse_bool(options: Mapping[str, str], name: str, *, default: str = "true") -> bool:
-    text = (options.get(_BRIDGE + name, "") or default).lower()
+    text = (options.get(_BRIDGE_PREFIX + name, "") or default).lower()
     if text not in {"true", "false", "1", "0"}:
-        raise InvalidArgument(f"invalid value {text!r} of the option {_BRIDGE}{name}")
+        raise InvalidArgument(f"invalid value {text!r} of the option {_BRIDGE_PREFIX}{name}")
     return text in {"true", "1"}
 
 
@@ -220,7 +224,7 @@ def _parse_mtu(text: str, default: int) -> int:
     if not text:
         return default
     if not (text.isascii() and text.isdigit() and 68 <= int(text[:6]) <= 65535):
-        raise InvalidArgument(f"invalid value {text!r} of the option {_MTU}")
+        raise InvalidArgument(f"invalid value {text!r} of the option {_MTU_OPTION}")
     return int(text)
 
 

@@ -17,7 +17,7 @@ def replace_table_script(table: str, content: str, *commands: str, family: str =
 
 
 class NftBatch:
-    """Collects changes to one table. The script adds chains, then deletes, then adds elements.
+    """Collects changes to one table, in this order: new chains, deleted and added elements.
 
     Elements of one set or map share a command.
     """
@@ -40,7 +40,7 @@ class NftBatch:
         self._deleted.setdefault(set_name, []).append(element)
 
     def add(self, set_name: str, element: str) -> None:
-        """Add an element; with a deletion in the same transaction this replaces it."""
+        """Add an element. To replace an element, delete it in the same batch."""
         self._added.setdefault(set_name, []).append(element)
 
     def script(self) -> str:
@@ -48,10 +48,10 @@ class NftBatch:
         return "\n".join(
             [
                 *self._chains,
-                *(self._elements("delete", *item) for item in self._deleted.items()),
-                *(self._elements("add", *item) for item in self._added.items()),
+                *(self._format_elements("delete", *item) for item in self._deleted.items()),
+                *(self._format_elements("add", *item) for item in self._added.items()),
             ]
         )
 
-    def _elements(self, command: str, set_name: str, elements: list[str]) -> str:
+    def _format_elements(self, command: str, set_name: str, elements: list[str]) -> str:
         return f"{command} element {self._table} {set_name} {{ {', '.join(elements)} }}"

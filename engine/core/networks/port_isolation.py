@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from engine.core.networks.nft_batch import BRIDGE, delete_table_script, replace_table_script
 
-ISOLATED_GROUP = 21323
+ISOLATED_GROUP = 21323  # an arbitrary interface group number (IFLA_GROUP)
 
 _TABLE = f"""
 chain forward {{
@@ -20,16 +20,16 @@ chain forward {{
 """
 
 
-def isolation_table(table: str) -> str:
+def isolation_table_name(table: str) -> str:
     """Return the name of the isolation table, derived from the firewall table's name."""
     return f"{table}-icc"
 
 
 def isolation_script(table: str) -> str:
     """Return the script that creates or replaces the table."""
-    return replace_table_script(isolation_table(table), _TABLE, family=BRIDGE)
+    return replace_table_script(isolation_table_name(table), _TABLE, family=BRIDGE)
 
 
 def isolation_removal_script(table: str) -> str:
     """Return the script that removes the table, whether it exists or not."""
-    return delete_table_script(isolation_table(table), BRIDGE)
+    return delete_table_script(isolation_table_name(table), BRIDGE)

@@ -28,7 +28,7 @@ chain forward {
 """
 
 
-def router_table(table: str) -> str:
+def routing_filter_table_name(table: str) -> str:
     """Return the name of these tables, derived from the firewall table's name."""
     return f"{table}-router"
 
@@ -39,13 +39,13 @@ def block_routing_script(table: str, version: int, interfaces: Collection[str]) 
     version:     the IP version, 4 or 6.
     interfaces:  the bridges and veths that are uplinks, and therefore not exempt.
     """
-    family, name = FAMILIES[version], router_table(table)
-    closed = ", ".join(f'"{interface}"' for interface in sorted(interfaces))
-    elements = f"add element {family} {name} closed_interfaces {{ {closed} }}" if closed else ""
+    family, name = FAMILIES[version], routing_filter_table_name(table)
+    uplinks = ", ".join(f'"{interface}"' for interface in sorted(interfaces))
+    elements = f"add element {family} {name} closed_interfaces {{ {uplinks} }}" if uplinks else ""
     return replace_table_script(name, _TABLE, elements, family=family)
 
 
-def parse_router_tables(ruleset: Mapping[str, Any], table: str) -> dict[int, list[str]]:
+def parse_routing_filter_tables(ruleset: Mapping[str, Any], table: str) -> dict[int, list[str]]:
     """Return the `closed_interfaces` set of each existing table, by IP version.
 
     `ruleset` is the output of `nft -j list ruleset`.
@@ -62,11 +62,15 @@ def parse_router_tables(ruleset: Mapping[str, Any], table: str) -> dict[int, lis
 
 
 def _is_closed_interfaces_set(nft_set: Mapping[str, Any], table: str) -> bool:
-    return (nft_set["table"], nft_set["name"]) == (router_table(table), "closed_interfaces")
+    return (nft_set["table"], nft_set["name"]) == (
+        routing_filter_table_name(table),
+        "closed_interfaces",
+    )
 
 
 def allow_routing_script(table: str) -> str:
     """Return the script that removes both tables, whether they exist or not."""
     return "\n".join(
-        delete_table_script(router_table(table), family) for family in FAMILIES.values()
+        delete_table_script(routing_filter_table_name(table), family)
+        for family in FAMILIES.values()
     )

@@ -65,8 +65,8 @@ class BalancerTable:
         """Return the script that replaces the whole table."""
         self._slots, self._sizes = {}, set()
         parts = "".join(
-            _PER_FAMILY_TEMPLATE.format(n=n, proto=proto, kind=kind)
-            for n, (proto, kind) in _FAMILY.items()
+            _PER_FAMILY_TEMPLATE.format(n=version, proto=proto, kind=kind)
+            for version, (proto, kind) in _FAMILY.items()
         )
         return replace_table_script(TABLE, parts + _CHAINS, self.change(services))
 

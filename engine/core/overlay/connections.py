@@ -27,11 +27,11 @@ from engine.core.networks.nft_batch import (
     replace_table_script,
 )
 
-# Successive reads that must all miss an answer before a connection counts as unanswered.
+# A connection counts as unanswered after it has been pending for this many consecutive reads.
 _UNANSWERED_READS: Final = 3
 
 _FAMILY: Final = {4: ("ip", "ipv4_addr"), 6: ("ip6", "ipv6_addr")}
-_BEGUN, _ANSWERED, _REFUSED = "begun", "answered", "refused"
+_STARTED, _ANSWERED, _REFUSED = "begun", "answered", "refused"
 # `pending` prevents a retransmitted SYN or SYN-ACK from being counted twice. Its timeout exceeds
 # the longest SYN retransmission interval. The sets are small, so that `nft list ruleset` stays fast
 # even when no target responds.
@@ -97,7 +97,7 @@ chain leaving {
 """
 
 Key = tuple[str, int]
-"""An address or a member's id, and a port."""
+"""(IP address, port) in the kernel's counters, and (member id, port) in the results."""
 Counters = Mapping[str, Mapping[Key, int]]
 """The kernel's counters: by set name, then by (address, port)."""
 
@@ -115,7 +115,7 @@ class ConnectionTable:
         self._chains = _HOST_CHAINS if is_host else _NETWORK_CHAINS.format(ignored=ignored)
         self._targets: dict[str, str] = {}
         self._all_targets: dict[str, str] = {}
-        self._pending: list[dict[Key, int]] = []
+        self._pending_history: list[dict[Key, int]] = []
 
     @property
     def sets(self) -> tuple[str, ...]:
@@ -124,15 +124,15 @@ class ConnectionTable:
         return tuple(
             f"{outcome}{version}"
             for version in versions
-            for outcome in (_BEGUN, _ANSWERED, _REFUSED)
+            for outcome in (_STARTED, _ANSWERED, _REFUSED)
         )
 
     def rebuild(self, targets: Mapping[str, str]) -> str:
         """Return the script that replaces the table, with all counters at zero.
 
-        `targets` maps addresses to members' ids.
+        `targets` maps each address to the id of its member (the endpoint that owns it).
         """
-        self._targets, self._all_targets, self._pending = {}, {}, []
+        self._targets, self._all_targets, self._pending_history = {}, {}, []
         parts = "".join(
             _PER_FAMILY_TEMPLATE.format(n=n, ip=ip, kind=kind) for n, (ip, kind) in _FAMILY.items()
         )
@@ -171,20 +171,22 @@ class ConnectionTable:
         pending: dict[Key, int] = {}
         counts: dict[Key, ConnectionCount] = {}
         for version in _FAMILY:
-            for key, begun in counters.get(f"{_BEGUN}{version}", {}).items():
+            for key, started in counters.get(f"{_STARTED}{version}", {}).items():
                 answered = counters.get(f"{_ANSWERED}{version}", {}).get(key, 0)
                 refused = counters.get(f"{_REFUSED}{version}", {}).get(key, 0)
-                pending[key] = max(begun - answered - refused, 0)
-                counts[key] = ConnectionCount(begun, refused)
-        self._pending = [*self._pending[1 - _UNANSWERED_READS :], pending]
+                pending[key] = max(started - answered - refused, 0)
+                counts[key] = ConnectionCount(started, refused)
+        self._pending_history = [*self._pending_history[1 - _UNANSWERED_READS :], pending]
         total: dict[Key, ConnectionCount] = {}
         for (address, port), count in counts.items():
             if address in self._targets:
                 member_key = self._targets[address], port
-                missing = ConnectionCount(0, 0, self._count_unanswered((address, port)))
-                total[member_key] = total.get(member_key, ConnectionCount()) + count + missing
+                unanswered = ConnectionCount(0, 0, self._count_unanswered((address, port)))
+                total[member_key] = total.get(member_key, ConnectionCount()) + count + unanswered
         return total
 
     def _count_unanswered(self, key: Key) -> int:
-        is_known = len(self._pending) == _UNANSWERED_READS
-        return min(counts.get(key, 0) for counts in self._pending) if is_known else 0
+        has_enough_reads = len(self._pending_history) == _UNANSWERED_READS
+        return (
+            min(counts.get(key, 0) for counts in self._pending_history) if has_enough_reads else 0
+        )

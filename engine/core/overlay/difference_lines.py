@@ -8,7 +8,7 @@ from typing import TypeVar
 T = TypeVar("T", int, str)
 
 
-def difference_lines(
+def format_differences(
     desired: AbstractSet[T], present: AbstractSet[T], prefix: str = ""
 ) -> list[str]:
     """Return sorted lines for entries in only one of the sets, missing ones first."""

@@ -1,4 +1,8 @@
-"""Service discovery: derive DNS entries, VXLAN peers and load-balancer targets on an overlay."""
+"""Service discovery: derive DNS entries, VXLAN peers and load-balancer targets on an overlay.
+
+A member is an endpoint on the network, on any node. A target is a member that receives the
+traffic of a service.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ def to_peer(member: Member | None, node_id: str) -> OverlayPeer | None:
 
 
 def service_dns_key(service_id: str, member_id: str = "") -> str:
-    """Return the `DnsDirectory` key of a service's entry, or of one of its targets' entries."""
+    """Return the `DnsDirectory` key for a service or, with `member_id`, for one of its targets."""
     return f"service/{service_id}/{member_id}" if member_id else f"service/{service_id}"
 
 
@@ -31,17 +35,17 @@ def build_service_entries(
     """Return the DNS entries of a service and its targets, by directory key."""
     if service is None:
         return {}
-    owner = service_dns_key(service_id)
+    key = service_dns_key(service_id)
     entries = {}
     if service.addresses:
-        entries[owner] = build_dns_entry(service.names, service.addresses)
+        entries[key] = build_dns_entry(service.names, service.addresses)
     tasks_names = tuple(f"{TASKS_PREFIX}{name}" for name in service.names)
     names = tasks_names if service.addresses else (*tasks_names, *service.names)
     for member_id, weight in service.targets.items():
         member = members.get(member_id)
         if member is not None and weight > 0:
             entries[service_dns_key(service_id, member_id)] = build_dns_entry(
-                names, member.addresses, is_main=False
+                names, member.addresses, has_ptr_record=False
             )
     return entries
 
@@ -61,11 +65,13 @@ def targets_by_address(
 
 
 def build_dns_entry(
-    names: tuple[str, ...], addresses: tuple[str, ...], *, is_main: bool = True
+    names: tuple[str, ...], addresses: tuple[str, ...], *, has_ptr_record: bool = True
 ) -> DnsEntry:
     """Return a DNS entry with these names and the first address of each family."""
     by_family = {version_of(address): address for address in reversed(addresses)}
-    return DnsEntry(names, by_family.get(4, ""), by_family.get(6, ""), is_main=is_main)
+    return DnsEntry(
+        names, by_family.get(4, ""), by_family.get(6, ""), has_ptr_record=has_ptr_record
+    )
 
 
 def _address_of_family(member: Member | None, version: int) -> str:

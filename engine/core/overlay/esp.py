@@ -38,19 +38,19 @@ _AES_BYTES, _SALT_BYTES, _SPI_BYTES = 32, 4, 4
 # RFC 4303: 0 to 255 are reserved.
 _FIRST_SPI = 256
 
-StateKey: TypeAlias = tuple[str, str, int]
-Path: TypeAlias = tuple[str, str, int]
+StateKey: TypeAlias = tuple[str, str, int]  # source address, destination address, SPI
+TunnelPath: TypeAlias = tuple[str, str, int]  # local address, peer address, UDP port
 
 
 @dataclass(frozen=True, slots=True)
 class Associations:
     """A set of XFRM states and policies, either desired or read from the kernel.
 
-    Keys of states have the form of RFC 4106, with the salt last.
+    The key material of each state is the AES key followed by the salt (RFC 4106).
     """
 
     states: Mapping[StateKey, bytes] = field(default_factory=dict, repr=False)
-    policies: Mapping[Path, int] = field(default_factory=dict)
+    policies: Mapping[TunnelPath, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,15 +61,15 @@ class AssociationsChange:
     """
 
     states: Mapping[StateKey, bytes] = field(default_factory=dict, repr=False)
-    policies: Mapping[Path, int] = field(default_factory=dict)
-    removed_policies: tuple[Path, ...] = ()
+    policies: Mapping[TunnelPath, int] = field(default_factory=dict)
+    removed_policies: tuple[TunnelPath, ...] = ()
     removed_states: tuple[StateKey, ...] = ()
 
     def __bool__(self) -> bool:
         return bool(self.states or self.policies or self.removed_policies or self.removed_states)
 
 
-def derive_associations(paths: Iterable[Path], keys: Iterable[OverlayKey]) -> Associations:
+def derive_associations(paths: Iterable[TunnelPath], keys: Iterable[OverlayKey]) -> Associations:
     """Return the associations for these paths (own address, peer's address, UDP port).
 
     If two peers derive the same SPI for this node (a 32-bit collision), packets of the second are
@@ -77,17 +77,17 @@ def derive_associations(paths: Iterable[Path], keys: Iterable[OverlayKey]) -> As
     """
     newest_first = sorted(keys, key=lambda key: key.clock, reverse=True)
     states: dict[StateKey, bytes] = {}
-    policies: dict[Path, int] = {}
+    policies: dict[TunnelPath, int] = {}
     inbound: set[tuple[str, int]] = set()
     for local, peer, port in sorted(set(paths)):
         if local == peer or not newest_first or version_of(local) != version_of(peer):
             continue
         for key in newest_first:
-            spi, secret = _derive(key, peer, local)
+            spi, secret = _derive_spi_and_key(key, peer, local)
             if (local, spi) not in inbound:
                 inbound.add((local, spi))
                 states[peer, local, spi] = secret
-        spi, secret = _derive(select_sending_key(newest_first), local, peer)
+        spi, secret = _derive_spi_and_key(select_sending_key(newest_first), local, peer)
         states[local, peer, spi] = secret
         policies[local, peer, port] = spi
     return Associations(states, policies)
@@ -98,7 +98,7 @@ def select_sending_key(newest_first: list[OverlayKey]) -> OverlayKey:
     return newest_first[1] if len(newest_first) > 1 else newest_first[0]
 
 
-def difference(present: Associations, desired: Associations) -> AssociationsChange:
+def diff_associations(present: Associations, desired: Associations) -> AssociationsChange:
     """Return the changes that turn `present` into `desired`."""
     return AssociationsChange(
         states={key: value for key, value in desired.states.items() if key not in present.states},
@@ -147,7 +147,7 @@ chain arriving {{
     return replace_table_script(table, content)
 
 
-def _derive(key: OverlayKey, source: str, target: str) -> tuple[int, bytes]:
+def _derive_spi_and_key(key: OverlayKey, source: str, target: str) -> tuple[int, bytes]:
     """Return the SPI and the key for packets from `source` to `target`.
 
     Source:  HKDF-Expand of RFC 5869 with SHA-256; the managers' key is already uniform.

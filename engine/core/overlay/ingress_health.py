@@ -7,21 +7,21 @@ import json
 HEAD_LIMIT_BYTES = 8192
 
 
-def health_response(head: bytes, service: str, count: int) -> bytes:
-    """Return the response for a request head: 200 if at least one task can serve, 503 otherwise.
+def build_health_response(head: bytes, service: str, count: int) -> bytes:
+    """Build the response to a request: 200 if the node has a healthy task, and 503 otherwise.
 
     Shape:   {"service": {"name": "web"}, "localEndpoints": 2}, for any path.
     Source:  Kubernetes' healthCheckNodePort, which load balancers support.
     """
     method = head.partition(b" ")[0]
     if method not in {b"GET", b"HEAD"}:
-        return _response("405 Method Not Allowed", b"", has_body=True)
+        return _format_response("405 Method Not Allowed", b"", has_body=True)
     body = json.dumps({"service": {"name": service}, "localEndpoints": count}).encode()
     status = "200 OK" if count else "503 Service Unavailable"
-    return _response(status, body, has_body=method == b"GET")
+    return _format_response(status, body, has_body=method == b"GET")
 
 
-def _response(status: str, body: bytes, *, has_body: bool) -> bytes:
+def _format_response(status: str, body: bytes, *, has_body: bool) -> bytes:
     head = (
         f"HTTP/1.1 {status}\r\nContent-Type: application/json\r\n"
         f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n"

@@ -29,8 +29,8 @@ from engine.core.overlay.slots import SlotChange, Slots, chain_name, write_slots
 
 Port = tuple[str, int]
 """Protocol and port number."""
-Published = Mapping[Port, Mapping[str, int]]
-"""Targets ("address . port", of both families) and their weights, by published port."""
+TargetsByPort = Mapping[Port, Mapping[str, int]]
+"""Maps each published port to its targets ("address . port", IPv4 or IPv6) and their weights."""
 
 _FAMILIES = {4: "ip", 6: "ip6"}
 # `th dport` covers all protocols; `tcp dport` would make nft compare the protocol.
@@ -98,33 +98,39 @@ class MeshTable:
         self._slots: dict[Port, dict[int, Slots]] = {}
         self._max_slots = _MIN_CHAINS
 
-    def rebuild(self, published: Published) -> str:
+    def rebuild(self, published: TargetsByPort) -> str:
         """Return the script that replaces the whole table."""
         self._slots, self._max_slots = {}, _MIN_CHAINS
         self.change(published)
         return self._replace_table()
 
-    def change(self, published: Published, removed: Iterable[Port] = ()) -> str:
+    def change(self, published: TargetsByPort, removed: Iterable[Port] = ()) -> str:
         """Return the script that updates the `published` ports and deletes the `removed` ports."""
         batch = NftBatch(self._table)
         for port in removed:
             if port in self._slots:
-                batch.delete("known", _key(port))
+                batch.delete("known", _format_key(port))
             for version, slots in self._slots.pop(port, {}).items():
                 write_slots(
-                    batch, _key(port), version, slots.change({}), verdict_map=f"ports{version}"
+                    batch,
+                    _format_key(port),
+                    version,
+                    slots.change({}),
+                    verdict_map=f"ports{version}",
                 )
         max_slots_before = self._max_slots
         for port, targets in published.items():
             if port not in self._slots:
                 self._slots[port] = {version: Slots() for version in _FAMILIES}
-                batch.add("known", _key(port))
+                batch.add("known", _format_key(port))
             by_version: dict[int, dict[str, int]] = {version: {} for version in _FAMILIES}
             for target, weight in targets.items():
                 by_version[version_of(target)][target] = weight
             for version, slots in self._slots[port].items():
                 change = slots.change(by_version[version])
-                write_slots(batch, _key(port), version, change, verdict_map=f"ports{version}")
+                write_slots(
+                    batch, _format_key(port), version, change, verdict_map=f"ports{version}"
+                )
                 while self._max_slots < change.size:
                     self._max_slots *= 2
         return batch.script() if max_slots_before == self._max_slots else self._replace_table()
@@ -154,15 +160,17 @@ class MeshTable:
         )
         batch = NftBatch(self._table)
         for port, by_family in self._slots.items():
-            batch.add("known", _key(port))
+            batch.add("known", _format_key(port))
             for version, slots in by_family.items():
                 written = dict(enumerate(slots.targets))
                 change = SlotChange(size_before=0, size=len(written), written=written)
-                write_slots(batch, _key(port), version, change, verdict_map=f"ports{version}")
+                write_slots(
+                    batch, _format_key(port), version, change, verdict_map=f"ports{version}"
+                )
         content = f"{maps}{chains}{_PUBLISHED}{self._chains}"
         return replace_table_script(self._table, content, batch.script())
 
 
-def _key(port: Port) -> str:
+def _format_key(port: Port) -> str:
     protocol, number = port
     return f"{protocol} . {number}"

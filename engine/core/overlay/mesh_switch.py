@@ -10,16 +10,16 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from api.addresses import version_of
-from engine.core.overlay.mesh import MeshTable, Published
+from engine.core.overlay.mesh import MeshTable, TargetsByPort
 
 
-def interim_targets(
+def compute_interim_targets(
     host: MeshTable,
     sandbox: MeshTable,
-    host_targets: Published,
-    sandbox_targets: Published,
+    host_targets: TargetsByPort,
+    sandbox_targets: TargetsByPort,
     sandbox_addresses: Collection[str],
-) -> Published:
+) -> TargetsByPort:
     """Return the host's temporary targets for ports whose tasks are being replaced.
 
     `host_targets` and `sandbox_targets` are the final targets of the two tables.
@@ -30,10 +30,10 @@ def interim_targets(
         if not remote_before:
             continue  # The host sends no client to the sandbox yet.
         _, number = port
-        through_sandbox = {f"{address} . {number}" for address in sandbox_addresses}
+        sandbox_hops = {f"{address} . {number}" for address in sandbox_addresses}
         local, remote = (
-            _with_traffic(desired) - through_sandbox,
-            _with_traffic(sandbox_targets[port]),
+            _select_active_targets(desired) - sandbox_hops,
+            _select_active_targets(sandbox_targets[port]),
         )
         if remote and (remote & remote_before or local & host.targets(port)):
             continue  # Some tasks stay, so this is not a switch.
@@ -46,5 +46,5 @@ def interim_targets(
     return interim
 
 
-def _with_traffic(targets: Mapping[str, int]) -> set[str]:
+def _select_active_targets(targets: Mapping[str, int]) -> set[str]:
     return {target for target, weight in targets.items() if weight}

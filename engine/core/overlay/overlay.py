@@ -21,13 +21,13 @@ from api.addresses import version_of
 from api.errors import Conflict, Unsupported
 from engine.core.overlay.esp import OVERHEAD_BYTES as ESP_BYTES
 
-ENCRYPTED = "encrypted"
+ENCRYPTED = "encrypted"  # the driver option that enables IPsec
 OVERHEAD_BYTES = 50
 """Bytes that a tunnel adds to a packet: inner Ethernet, IPv4, UDP and VXLAN headers."""
 _IPV6_EXTRA_BYTES = 20
 _ETHERNET_MTU = 1500
 
-Key: TypeAlias = tuple[int, str]
+Key: TypeAlias = tuple[int, str]  # (VNI, IP address) or (VNI, MAC address)
 Table: TypeAlias = Mapping[Key, str]
 
 
@@ -113,7 +113,7 @@ class TablesChange:
         )
 
 
-def difference(present: KernelTables, desired: KernelTables) -> TablesChange:
+def diff_tables(present: KernelTables, desired: KernelTables) -> TablesChange:
     """Return the changes that turn `present` into `desired`."""
     return TablesChange(
         neighbours=_changed_entries(present.neighbours, desired.neighbours),
@@ -148,43 +148,44 @@ class PeerTable:
 
     def tables(self) -> KernelTables:
         """Return the complete kernel tables."""
-        return self._select(self._neighbours, self._forwarding)
+        return self._build_tables(self._neighbours, self._forwarding)
 
     def change(self, peers: Mapping[str, OverlayPeer | None]) -> TablesChange:
         """Add or update peers (None removes a peer), and return the changes to the kernel tables.
 
         The cost depends on the change only. Peers outside the network's subnets are ignored.
         """
-        affected = [entry for id_ in peers for entry in self._entries(self._peers.get(id_))]
-        affected += [entry for peer in peers.values() for entry in self._entries(peer)]
+        affected = [entry for id_ in peers for entry in self._list_entries(self._peers.get(id_))]
+        affected += [entry for peer in peers.values() for entry in self._list_entries(peer)]
         neighbours = [key for table, key, _ in affected if table is self._neighbours]
         forwarding = [key for table, key, _ in affected if table is self._forwarding]
-        before = self._select(neighbours, forwarding)
+        before = self._build_tables(neighbours, forwarding)
         for endpoint_id, peer in peers.items():
-            self._replace(endpoint_id, peer)
-        return difference(before, self._select(neighbours, forwarding))
+            self._replace_peer(endpoint_id, peer)
+        return diff_tables(before, self._build_tables(neighbours, forwarding))
 
-    def _replace(self, endpoint_id: str, peer: OverlayPeer | None) -> None:
-        before = self._peers.pop(endpoint_id, None)
-        for table, key, _ in self._entries(before):
-            owners = table[key]
-            del owners[endpoint_id]
-            if not owners:
+    def _replace_peer(self, endpoint_id: str, peer: OverlayPeer | None) -> None:
+        old_peer = self._peers.pop(endpoint_id, None)
+        for table, key, _ in self._list_entries(old_peer):
+            values_by_endpoint = table[key]
+            del values_by_endpoint[endpoint_id]
+            if not values_by_endpoint:
                 del table[key]
-        for table, key, value in self._entries(peer):
+        for table, key, value in self._list_entries(peer):
             table.setdefault(key, {})[endpoint_id] = value
-        if before is not None:
-            self._nodes[before.node] -= 1
-            if not self._nodes[before.node]:
-                del self._nodes[before.node]
+        if old_peer is not None:
+            self._nodes[old_peer.node] -= 1
+            if not self._nodes[old_peer.node]:
+                del self._nodes[old_peer.node]
         if peer is not None:
             self._peers[endpoint_id] = peer
             self._nodes[peer.node] += 1
 
-    def _entries(
+    def _list_entries(
         self, peer: OverlayPeer | None
     ) -> list[tuple[dict[Key, dict[str, str]], Key, str]]:
-        vni = self._vni_of(peer.addresses[0]) if peer is not None and peer.addresses else None
+        """Return (table, key, value) for each forwarding and neighbour entry of a peer."""
+        vni = self._find_vni(peer.addresses[0]) if peer is not None and peer.addresses else None
         if peer is None or vni is None:
             return []
         return [
@@ -192,11 +193,11 @@ class PeerTable:
             *((self._neighbours, (vni, address), peer.mac) for address in peer.addresses),
         ]
 
-    def _vni_of(self, address: str) -> int | None:
+    def _find_vni(self, address: str) -> int | None:
         parsed = ip_address(address)
         return next((vni for subnet, vni in self._tunnels if parsed in subnet), None)
 
-    def _select(self, neighbours: Iterable[Key], forwarding: Iterable[Key]) -> KernelTables:
+    def _build_tables(self, neighbours: Iterable[Key], forwarding: Iterable[Key]) -> KernelTables:
         return KernelTables(
             {
                 key: _last_value(self._neighbours[key])
@@ -215,5 +216,5 @@ def _changed_entries(present: Table, desired: Table) -> Table:
     return {key: value for key, value in desired.items() if present.get(key) != value}
 
 
-def _last_value(owners: Mapping[str, str]) -> str:
-    return next(reversed(list(owners.values())))
+def _last_value(values_by_endpoint: Mapping[str, str]) -> str:
+    return next(reversed(list(values_by_endpoint.values())))

@@ -77,11 +77,12 @@ class Slots:
         """
         size_before = len(self._targets)
         previous: dict[int, str] = {}
-        free = self._free_surplus(weights, previous)
+        free_slots = self._free_excess_slots(weights, previous)
         for target, weight in weights.items():
             for _ in range(weight - len(self._numbers.get(target, ()))):
-                self._put(free.pop(0) if free else len(self._targets), target)
-        for number in reversed(free):
+                self._put(free_slots.pop(0) if free_slots else len(self._targets), target)
+        # Fill each remaining gap with the last slot, to keep the numbers contiguous.
+        for number in reversed(free_slots):
             last = self._targets.pop()
             if number < len(self._targets):
                 self._numbers[last].remove(len(self._targets))
@@ -100,22 +101,22 @@ class Slots:
             cleared=tuple(range(size, size_before)),
         )
 
-    def _free_surplus(self, weights: Mapping[str, int], previous: dict[int, str]) -> list[int]:
+    def _free_excess_slots(self, weights: Mapping[str, int], previous: dict[int, str]) -> list[int]:
         """Free and return the slots that exceed each target's new weight.
 
         The former target of each freed slot is recorded in `previous`.
         """
-        free = []
+        free_slots = []
         for target, weight in weights.items():
             numbers = self._numbers.get(target, set())
-            surplus = len(numbers) - max(weight, 0)
-            for number in sorted(numbers)[: max(surplus, 0)]:
+            excess = len(numbers) - max(weight, 0)
+            for number in sorted(numbers)[: max(excess, 0)]:
                 numbers.remove(number)
                 previous[number] = target
-                free.append(number)
+                free_slots.append(number)
             if not numbers:
                 self._numbers.pop(target, None)
-        return sorted(free)
+        return sorted(free_slots)
 
     def _put(self, number: int, target: str) -> None:
         if number == len(self._targets):

@@ -9,7 +9,7 @@ Source addresses outside the network's subnets are allowed, so that a container 
 The table's sets:
 
     own4, own6   link . MAC . address    permitted sources; own6 includes the link-local address
-    claims6      link . address          permitted neighbour advertisements, as a number
+    claims6      link . address          addresses that a link may advertise in NDP, as integers
 
 The bridge carries IPv4, IPv6 and ARP only. VLAN-tagged frames are filtered by their payload.
 """
@@ -23,12 +23,13 @@ from msgspec import Struct
 
 from api.addresses import version_of
 from engine.core.networks.nft_batch import BRIDGE, NftBatch, replace_table_script
-from engine.core.overlay.difference_lines import difference_lines
+from engine.core.overlay.difference_lines import format_differences
 
 TABLE = "skep-sources"
 
 _LINK_LOCAL = "fe80::/10"
-# `meta` also matches inside tagged frames; nft's own ICMPv6 match covers untagged ones only.
+# ICMPv6 (protocol 58) is matched with `meta`, because nft's `icmpv6` match misses VLAN-tagged
+# frames. Its types 134, 136 and 137 are router advertisement, neighbour advertisement and redirect.
 _CONTENT = """
 set own4 {{ type ifname . ether_addr . ipv4_addr; }}
 set own6 {{ type ifname . ether_addr . ipv6_addr; }}
@@ -79,7 +80,7 @@ class SourceFilter:
     def rebuild(self, sources: Mapping[str, PermittedSource]) -> str:
         """Return the script that replaces the whole table."""
         self._elements, self._sources = {}, {}
-        content = _CONTENT.format(others="\n    ".join(self._foreign_source_rules()))
+        content = _CONTENT.format(others="\n    ".join(self._build_external_source_rules()))
         return replace_table_script(TABLE, content, self.change(sources), family=BRIDGE)
 
     def change(self, sources: Mapping[str, PermittedSource]) -> str:
@@ -109,9 +110,9 @@ class SourceFilter:
             for elements in self._elements.values()
             for set_name, element in elements
         }
-        return difference_lines(desired, actual)
+        return format_differences(desired, actual)
 
-    def _foreign_source_rules(self) -> Iterable[str]:
+    def _build_external_source_rules(self) -> Iterable[str]:
         """Return the rules for packets from outside the network's subnets."""
         for version, rules in _ACCEPT_EXCEPT.items():
             subnets = [

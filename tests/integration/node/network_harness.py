@@ -21,7 +21,7 @@ from engine.adapters.overlay.overlays import KernelOverlayNamespaces
 from engine.adapters.overlay.sandbox_nft import SandboxNft
 from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.events.bus import EventBus
-from engine.networks.bridge import bridge_spec
+from engine.networks.bridge import build_bridge_spec
 from engine.networks.built_in import add_builtin_drivers
 from engine.networks.env import NetworksEnv
 from engine.networks.restore import restore
@@ -107,7 +107,7 @@ class NetworkHarness:
         await self.env.firewall.allow_routing()
         for network in self.env.store.all():
             if network.bridge:
-                await self.env.links.remove_bridge(bridge_spec(network))
+                await self.env.links.remove_bridge(build_bridge_spec(network))
         self._close_firewall()
         shutil.rmtree(self.root)
 

@@ -84,20 +84,20 @@ class OverlayNode:
         self.run(close_sandbox(self.env, name))
 
     def set_members(
-        self, changes: Mapping[str, Member | None], *, net: str = NET, is_complete: bool = False
+        self, changes: Mapping[str, Member | None], *, net: str = NET, replace_all: bool = False
     ) -> None:
         """Send changes of the network's members to the node."""
-        self.run(set_members(self.overlay, net, changes, is_complete=is_complete))
+        self.run(set_members(self.overlay, net, changes, replace_all=replace_all))
 
     def set_services(
         self,
         changes: Mapping[str, OverlayService | None],
         *,
         net: str = NET,
-        is_complete: bool = False,
+        replace_all: bool = False,
     ) -> None:
         """Send changes of the network's services to the node."""
-        self.run(set_services(self.overlay, net, changes, is_complete=is_complete))
+        self.run(set_services(self.overlay, net, changes, replace_all=replace_all))
 
     def restart(self, running: list[str]) -> None:
         """Simulate a daemon crash and restart."""

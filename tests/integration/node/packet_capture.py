@@ -15,7 +15,7 @@ from engine.adapters.overlay.esp import KernelEsp
 from tests.integration.node.frame_kinds import describe_frame
 from tests.integration.node.overlay_harness import in_namespace
 
-ESP_UNSUPPORTED_REASON = asyncio.run(KernelEsp("skep-esp").missing_support(4))
+ESP_UNSUPPORTED_REASON = asyncio.run(KernelEsp("skep-esp").find_missing_support(4))
 needs_esp = pytest.mark.skipif(
     bool(ESP_UNSUPPORTED_REASON), reason=f"{ESP_UNSUPPORTED_REASON}; make test-vm runs it"
 )

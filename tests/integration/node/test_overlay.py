@@ -161,7 +161,7 @@ def test_daemon_restart_does_not_interrupt_traffic(pair: list[OverlayNode]) -> N
     node1.restart(["a"])
     with serve_name(node2, "b"):
         before_update = fetch_name(node1, "a", "10.0.7.3")
-        node1.set_members({"a": member(None, "a", "10.0.7.2")}, is_complete=True)
+        node1.set_members({"a": member(None, "a", "10.0.7.2")}, replace_all=True)
         with pytest.raises(OSError, match=r"unreachable|No route|timed out"):
             fetch_name(node1, "a", "10.0.7.3", timeout_s=5)
 

@@ -11,7 +11,7 @@ from api.types.cluster_networks import PortConfig
 from api.types.connections import ConnectionCount
 from api.types.overlay import OverlayService
 from engine.overlay.connections import CountingState, count_connections, stop_counting_host
-from engine.overlay.ingress import close_ingress, open_ingress, set_published
+from engine.overlay.ingress import close_ingress, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay
 from tests.integration.node.overlay_harness import (
     NET,
@@ -36,7 +36,7 @@ def pair() -> Iterator[list[OverlayNode]]:
         exchange_members(*nodes)
         service = OverlayService(id="s", names=("web",), addresses=(VIP,), targets={"b": 1})
         for node in nodes:
-            node.set_services({"s": service}, is_complete=True)
+            node.set_services({"s": service}, replace_all=True)
         yield nodes
 
 
@@ -156,7 +156,7 @@ def mesh() -> Iterator[list[OverlayNode]]:
                 "t2": member(second, "t2", *_task_addresses(2)),
                 "n1": member(first, "n1", *ingress_addresses),
             }
-            node.set_members(members, is_complete=True)
+            node.set_members(members, replace_all=True)
         local.run(open_ingress(local.overlay, NET, ingress_addresses))
         yield nodes
         local.run(close_ingress(local.overlay))
@@ -176,7 +176,7 @@ def test_published_port_connections_are_counted_for_their_task(
     ports = tuple(PortConfig(PublishedPort=8000 + port, TargetPort=port) for port in (80, 81))
     service = OverlayService(id="s", names=("web",), targets={task: 1}, ports=ports)
     local.set_services({"s": service})
-    local.run(set_published(local.overlay, NET, {"s": service}))
+    local.run(set_published_services(local.overlay, NET, {"s": service}))
     counting = CountingState()
     read_counters(local, counting, "s")
     address = local.address if family == 4 else local.address6

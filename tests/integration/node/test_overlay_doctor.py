@@ -36,7 +36,7 @@ def test_doctor_reports_external_changes(pair: list[OverlayNode]) -> None:
     node1, node2 = pair
     exchange_members(node1, node2)
     service = OverlayService(id="web", names=("web",), addresses=("10.0.7.100",), targets={"b": 1})
-    node1.set_services({"web": service}, is_complete=True)
+    node1.set_services({"web": service}, replace_all=True)
     healthy = node1.run(diagnose(node1.overlay))
 
     node1.run_in_overlay("bridge", "fdb", "del", mac_from_ipv4("10.0.7.3"), "dev", "vx4097", "self")
@@ -79,7 +79,7 @@ def test_doctor_reports_only_the_missing_update_after_a_restart(pair: list[Overl
     node1, node2 = pair
     exchange_members(node1, node2)
     service = OverlayService(id="web", names=("web",), addresses=("10.0.7.100",), targets={"b": 1})
-    node1.set_services({"web": service}, is_complete=True)
+    node1.set_services({"web": service}, replace_all=True)
 
     node1.restart(["a"])
 

@@ -294,7 +294,7 @@ def test_restart_keeps_traffic_flowing_and_removes_crash_leftovers(
     with capture_packets(node1.netns_path) as frames, traffic[0], traffic[1] as echoes:
         steps: list[Callable[[], None]] = [
             lambda: node1.restart(["a"]),
-            lambda: node1.set_members({"b": member(node2, "b", "10.0.7.3")}, is_complete=True),
+            lambda: node1.set_members({"b": member(node2, "b", "10.0.7.3")}, replace_all=True),
             lambda: node1.run(set_keys(node1.overlay, make_keys(2))),
         ]
         for step in steps:
@@ -348,7 +348,7 @@ def test_kernel_without_esp_is_reported_and_leaks_nothing() -> None:
 def test_esp_support_probe_leaves_no_state() -> None:
     """The probe adds a state and deletes it immediately."""
     with overlay_nodes(1) as (node1,):
-        node1.run(node1.overlay.encryption.missing_support(4))
-        node1.run(node1.overlay.encryption.missing_support(6))
+        node1.run(node1.overlay.encryption.find_missing_support(4))
+        node1.run(node1.overlay.encryption.find_missing_support(6))
 
         assert node1.run_on_host("ip", "xfrm", "state") == ""

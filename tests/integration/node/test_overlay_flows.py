@@ -15,10 +15,10 @@ import pytest
 
 from api.types.cluster_networks import PortConfig
 from api.types.overlay import OverlayService
-from engine.adapters.overlay.conntrack import conntrack
+from engine.adapters.overlay.conntrack import open_conntrack
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.flows import delete_unanswered_flows
-from engine.overlay.ingress import close_ingress, open_ingress, set_published
+from engine.overlay.ingress import close_ingress, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay
 from tests.integration.cluster.lan import run
 from tests.integration.node.node import wait_until
@@ -55,7 +55,7 @@ def pair() -> Iterator[list[OverlayNode]]:
                     name: member(at if at is not node else None, name, ADDRESSES[name])
                     for name, at in (("c", node1), ("t1", node1), ("t2", node2), ("n1", node1))
                 },
-                is_complete=True,
+                replace_all=True,
             )
         node1.run(open_ingress(node1.overlay, NET, [ADDRESSES["n1"]]))
         set_targets(node1, "t2")
@@ -75,7 +75,7 @@ def set_targets(node: OverlayNode, *names: str) -> None:
         ports=(PortConfig(Protocol="tcp", PublishedPort=PORT, TargetPort=PORT),),
         targets=targets,
     )
-    node.run(set_published(node.overlay, NET, {"s": published}))
+    node.run(set_published_services(node.overlay, NET, {"s": published}))
 
 
 def silence(node: OverlayNode, name: str) -> None:
@@ -191,7 +191,7 @@ def has_flow_to(netns_path: Path, address: str) -> bool:
     """Return whether a conntrack flow in a namespace is translated to `address`."""
 
     def check() -> bool:
-        with conntrack() as table:
+        with open_conntrack() as table:
             return any(table.flows([address]))
 
     return in_namespace(netns_path, check)

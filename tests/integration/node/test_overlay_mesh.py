@@ -13,16 +13,16 @@ import pytest
 
 from api.types.cluster_networks import PortConfig
 from api.types.overlay import OverlayService
-from engine.networks.sandbox import HOST, INGRESS_SANDBOX
+from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX
 from engine.overlay.doctor import diagnose
 from engine.overlay.flows import age_flows
 from engine.overlay.ingress import (
     SANDBOX_TABLE,
     close_ingress,
-    gwbridge_addresses,
+    map_gwbridge_addresses,
     new_host_mesh,
     open_ingress,
-    set_published,
+    set_published_services,
 )
 from engine.overlay.networks import put_overlay
 from tests.integration.cluster.lan import run
@@ -61,7 +61,7 @@ def pair() -> Iterator[list[OverlayNode]]:
                     name: member(owner, name, *addresses_of(number))
                     for number, (name, owner) in zip((1, 2, 11, 12), owners.items(), strict=True)
                 },
-                is_complete=True,
+                replace_all=True,
             )
         for number, node in enumerate(nodes, start=11):
             node.run(open_ingress(node.overlay, NET, addresses_of(number)))
@@ -83,7 +83,7 @@ def publish(node: OverlayNode, protocol: str, targets: Mapping[str, int]) -> Non
         ports=(PortConfig(Protocol=protocol, PublishedPort=PORT, TargetPort=PORT),),
         targets=targets,
     )
-    node.run(set_published(node.overlay, NET, {"s": service}))
+    node.run(set_published_services(node.overlay, NET, {"s": service}))
 
 
 @contextmanager
@@ -155,7 +155,7 @@ def test_blue_green_switch_is_atomic(pair, monkeypatch) -> None:
         {"t3": member(None, "t3", *addresses_of(3)), "t4": member(node2, "t4", *addresses_of(4))}
     )
     env, apply, history = node1.overlay, node1.overlay.nft.run, []
-    outside = gwbridge_addresses(env, NET)
+    outside = map_gwbridge_addresses(env, NET)
     tasks = {
         f"{outside.get(target, target)} . {PORT}": f"t{n}"
         for n in range(1, 5)
@@ -167,7 +167,7 @@ def test_blue_green_switch_is_atomic(pair, monkeypatch) -> None:
 
     async def apply_and_read(*transaction):
         await apply(*transaction)
-        host_targets = await targets(HOST, new_host_mesh(env).table)
+        host_targets = await targets(HOST_NETNS, new_host_mesh(env).table)
         ingress_targets = await targets(
             env.networks.links.namespace_path(INGRESS_SANDBOX), SANDBOX_TABLE
         )
@@ -208,7 +208,7 @@ def test_published_ports_work_after_a_reboot_and_doctor_reports_drift(
     node1.set_members(
         {"t2": member(node2, "t2", *addresses_of(2)), "n1": member(None, "n1", *addresses_of(11))}
     )
-    node1.set_services({}, is_complete=True)
+    node1.set_services({}, replace_all=True)
     problems = node1.run(diagnose(node1.overlay))
     node1.run(open_ingress(node1.overlay, NET, addresses_of(11)))
     publish(node1, "udp", {"t2": 1})
@@ -248,7 +248,7 @@ def test_sctp_reaches_local_and_remote_tasks(pair: list[OverlayNode]) -> None:
         publish(node1, "sctp", {name: 1})
         node1.set_services(
             {"s": OverlayService(id="s", names=("s",), addresses=(VIP,), targets={name: 1})},
-            is_complete=True,
+            replace_all=True,
         )
         for netns_path, address in (
             (node2.netns_path, node1.address),
@@ -271,7 +271,7 @@ def test_task_reaches_published_port_at_own_node_but_not_its_neighbour(
         node1.run_on_host("sysctl", "-qew", f"net.bridge.bridge-nf-call-{family}={br_netfilter}")
     node1.start("t3", *addresses_of(3))
     publish(node1, "tcp", {"t1": 1})
-    neighbour = gwbridge_addresses(node1.overlay, NET)[addresses_of(1)[0]]
+    neighbour = map_gwbridge_addresses(node1.overlay, NET)[addresses_of(1)[0]]
 
     with serve_name(node1, "t1", PORT):
         answers = [

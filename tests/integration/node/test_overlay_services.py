@@ -41,7 +41,7 @@ def pair() -> Iterator[list[OverlayNode]]:
                     "t1": member(first, "web.1.t1", "10.0.7.3"),
                     "t2": member(second, "web.2.t2", "10.0.7.4"),
                 },
-                is_complete=True,
+                replace_all=True,
             )
         yield nodes
 
@@ -60,7 +60,7 @@ def resolve(node: OverlayNode, name: str) -> list[str]:
 
 def test_vip_balances_connections_over_tasks_on_both_nodes(pair: list[OverlayNode]) -> None:
     node1, node2 = pair
-    node1.set_services(web_service(t1=1, t2=1), is_complete=True)
+    node1.set_services(web_service(t1=1, t2=1), replace_all=True)
 
     with serve_name(node1, "t1"), serve_name(node2, "t2"):
         responses = Counter(fetch_name(node1, "c", VIP) for _ in range(60))
@@ -71,7 +71,7 @@ def test_vip_balances_connections_over_tasks_on_both_nodes(pair: list[OverlayNod
 
 def test_incremental_target_changes_update_dns_and_balancing(pair: list[OverlayNode]) -> None:
     node1, node2 = pair
-    node1.set_services(web_service(t1=1), is_complete=True)
+    node1.set_services(web_service(t1=1), replace_all=True)
 
     def change(*removed: str, **targets: int) -> None:
         changes = [TargetsChange(service_id="web", targets=targets, removed=removed)]
@@ -95,7 +95,7 @@ def test_incremental_target_changes_update_dns_and_balancing(pair: list[OverlayN
 def test_weights_are_obeyed(pair: list[OverlayNode]) -> None:
     """A canary rollout gives a new version a small weight at first."""
     node1, node2 = pair
-    node1.set_services(web_service(t1=9, t2=1), is_complete=True)
+    node1.set_services(web_service(t1=9, t2=1), replace_all=True)
 
     with serve_name(node1, "t1"), serve_name(node2, "t2"):
         responses = Counter(fetch_name(node1, "c", VIP) for _ in range(60))
@@ -106,7 +106,7 @@ def test_weights_are_obeyed(pair: list[OverlayNode]) -> None:
 def test_drained_task_keeps_its_connections_and_gets_no_new_ones(pair: list[OverlayNode]) -> None:
     """Conntrack pins existing connections, and the maps apply only to new ones."""
     node1, node2 = pair
-    node1.set_services(web_service(t2=1), is_complete=True)
+    node1.set_services(web_service(t2=1), replace_all=True)
 
     with serve_name(node1, "t1"), serve_name(node2, "t2"):
         old = node1.inside("c", lambda: socket.create_connection((VIP, 80), 3))
@@ -123,7 +123,7 @@ def test_drained_task_keeps_its_connections_and_gets_no_new_ones(pair: list[Over
 def test_task_reaches_its_own_service(pair: list[OverlayNode]) -> None:
     """The same holds even if the connection is balanced to the task itself."""
     node1, _ = pair
-    node1.set_services(web_service(t1=1), is_complete=True)
+    node1.set_services(web_service(t1=1), replace_all=True)
 
     with serve_name(node1, "t1"):
         assert fetch_name(node1, "t1", VIP) == "t1"
@@ -132,7 +132,7 @@ def test_task_reaches_its_own_service(pair: list[OverlayNode]) -> None:
 def test_service_without_tasks_refuses_immediately(pair: list[OverlayNode]) -> None:
     """The client does not have to wait for a timeout."""
     node1, _ = pair
-    node1.set_services(web_service(), is_complete=True)
+    node1.set_services(web_service(), replace_all=True)
 
     with pytest.raises(ConnectionRefusedError):
         fetch_name(node1, "c", VIP)
@@ -140,7 +140,7 @@ def test_service_without_tasks_refuses_immediately(pair: list[OverlayNode]) -> N
 
 def test_container_started_later_reaches_existing_services(pair: list[OverlayNode]) -> None:
     _, node2 = pair
-    node2.set_services(web_service(t2=1), is_complete=True)
+    node2.set_services(web_service(t2=1), replace_all=True)
     node2.start("late", "10.0.7.9")
 
     with serve_name(node2, "t2"):
@@ -150,7 +150,7 @@ def test_container_started_later_reaches_existing_services(pair: list[OverlayNod
 def test_load_balancing_survives_a_daemon_restart(pair: list[OverlayNode]) -> None:
     """The old table keeps serving until the next complete update."""
     node1, node2 = pair
-    node1.set_services(web_service(t2=1), is_complete=True)
+    node1.set_services(web_service(t2=1), replace_all=True)
 
     node1.restart(["c", "t1"])
     with serve_name(node1, "t1"), serve_name(node2, "t2"):
@@ -161,9 +161,9 @@ def test_load_balancing_survives_a_daemon_restart(pair: list[OverlayNode]) -> No
                 "t1": member(None, "web.1.t1", "10.0.7.3"),
                 "t2": member(node2, "web.2.t2", "10.0.7.4"),
             },
-            is_complete=True,
+            replace_all=True,
         )
-        node1.set_services(web_service(t1=1), is_complete=True)
+        node1.set_services(web_service(t1=1), replace_all=True)
         after = {fetch_name(node1, "c", VIP) for _ in range(6)}
 
     assert (before, after) == ("t2", {"t1"})
@@ -172,7 +172,7 @@ def test_load_balancing_survives_a_daemon_restart(pair: list[OverlayNode]) -> No
 def test_service_and_task_names_resolve(pair: list[OverlayNode]) -> None:
     """These are the name forms that Docker supports."""
     node1, _ = pair
-    node1.set_services(web_service(t1=1, t2=1), is_complete=True)
+    node1.set_services(web_service(t1=1, t2=1), replace_all=True)
 
     def lookup(name: str) -> set[str]:
         return set(resolve(node1, name))
@@ -193,7 +193,7 @@ def test_longest_names_resolve(pair: list[OverlayNode]) -> None:
     task = f"{long}.{'n' * 25}.{'t' * 25}"
     node1.set_members({"t1": member(None, task, "10.0.7.3")})
     service = OverlayService(id=long, names=(long,), addresses=(VIP,), targets={"t1": 1})
-    node1.set_services({"long": service}, is_complete=True)
+    node1.set_services({"long": service}, replace_all=True)
 
     assert resolve(node1, long) == resolve(node1, f"{long}.web_net") == [VIP]
     assert resolve(node1, f"tasks.{long}.web_net") == resolve(node1, task) == ["10.0.7.3"]
@@ -202,7 +202,7 @@ def test_longest_names_resolve(pair: list[OverlayNode]) -> None:
 def test_dnsrr_mode_rotates_task_addresses(pair: list[OverlayNode]) -> None:
     node1, _ = pair
     service = OverlayService(id="web", names=("web",), targets={"t1": 1, "t2": 1})
-    node1.set_services({"web": service}, is_complete=True)
+    node1.set_services({"web": service}, replace_all=True)
 
     answers = [resolve(node1, "web") for _ in range(4)]
 
@@ -213,7 +213,7 @@ def test_dnsrr_mode_rotates_task_addresses(pair: list[OverlayNode]) -> None:
 def test_udp_flow_leaves_a_removed_task(pair: list[OverlayNode]) -> None:
     """UDP flows have no end that conntrack could see, so one socket could stay pinned forever."""
     node1, node2 = pair
-    node1.set_services(web_service(t2=1), is_complete=True)
+    node1.set_services(web_service(t2=1), replace_all=True)
     with (
         receive_datagrams(node2, "t2") as receive_at_t2,
         receive_datagrams(node1, "t1") as receive_at_t1,

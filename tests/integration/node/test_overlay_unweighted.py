@@ -11,7 +11,7 @@ import pytest
 
 from api.types.cluster_networks import PortConfig
 from api.types.overlay import OverlayService
-from engine.overlay.ingress import set_published
+from engine.overlay.ingress import set_published_services
 from engine.overlay.zero_weight import GRACE_CALLS, reset_zero_weight_connections
 from tests.integration.node.overlay_harness import (
     NET,
@@ -34,7 +34,7 @@ def set_weights(node: OverlayNode, targets: Mapping[str, int]) -> None:
         id="s", names=("s",), addresses=VIRTUAL, ports=(port,), targets=targets
     )
     node.set_services({"s": service})
-    node.run(set_published(node.overlay, NET, {"s": service}))
+    node.run(set_published_services(node.overlay, NET, {"s": service}))
 
 
 def echo(connection: socket.socket) -> bytes:

@@ -27,7 +27,7 @@ from engine.core.networks.bindings import PortInUse
 from engine.gateway.gateway import Gateway
 from engine.gateway.sandbox import get_gwbridge_addresses, get_overlay_endpoints, has_sandbox
 from engine.networks.open_sandbox import open_sandbox
-from engine.networks.sandbox import GATEWAY_SANDBOX, HOST, SandboxRequest
+from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, SandboxRequest
 from engine.networks.shut_down import shut_down
 from engine.overlay.driver import OverlayDriver
 from engine.overlay.gateway import adopt_gateway
@@ -110,7 +110,7 @@ class Node:
         return await self.tables.elements(self.env.networks.links.namespace_path("client"), table)
 
     async def on_host(self):
-        elements = await self.tables.elements(HOST, "skep-gateway")
+        elements = await self.tables.elements(HOST_NETNS, "skep-gateway")
         gwbridge_ips = "".join(get_gwbridge_addresses(self.env)[:1]) or "none"
         return {
             element.replace(gwbridge_ips, "gateway")

@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 from api.types.networks import EndpointSettings
-from engine.networks.default_gateway import choose_gateways, publish_target, sort_by_priority
-from engine.networks.dns_names import build_dns_entries, build_dns_view, dns_names
+from engine.networks.default_gateway import (
+    choose_gateways,
+    select_port_mapping_endpoint,
+    sort_by_priority,
+)
+from engine.networks.dns_names import build_dns_entries, build_dns_names, build_dns_view
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 
 
@@ -55,18 +59,23 @@ def test_internal_network_has_no_default_route_and_no_published_ports() -> None:
     default_gateways = choose_gateways([pair("inner", internal=True)])
 
     assert default_gateways == {}
-    assert publish_target(default_gateways).settings.EndpointID == ""
+    assert select_port_mapping_endpoint(default_gateways).settings.EndpointID == ""
 
 
 def test_only_bridge_networks_publish_ports() -> None:
     """A container on macvlan is reached at its own address."""
-    assert publish_target(choose_gateways([pair("mv", bridge=False)])).settings.EndpointID == ""
-    assert publish_target(choose_gateways([pair("a")])).settings.IPAddress == "a-v4"
+    assert (
+        select_port_mapping_endpoint(
+            choose_gateways([pair("mv", bridge=False)])
+        ).settings.EndpointID
+        == ""
+    )
+    assert select_port_mapping_endpoint(choose_gateways([pair("a")])).settings.IPAddress == "a-v4"
 
 
 def test_dns_names_are_unique_and_start_with_the_container_name() -> None:
     """The default hostname equals the short id."""
-    assert dns_names("c" * 64, "web", "c" * 12, ["db", "web"]) == ["web", "db", "c" * 12]
+    assert build_dns_names("c" * 64, "web", "c" * 12, ["db", "web"]) == ["web", "db", "c" * 12]
 
 
 def test_default_bridge_has_no_dns_names_but_forwards_queries() -> None:

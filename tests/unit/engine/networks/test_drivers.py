@@ -18,7 +18,7 @@ from engine.networks.disconnect import disconnect
 from engine.networks.driver import NetworkDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.host_and_none import HostNetwork, NoneNetwork
-from engine.networks.link import bridge_link
+from engine.networks.link import build_link_spec
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.remove import remove
@@ -53,7 +53,7 @@ class Acme(NetworkDriver):
     def link_spec(
         self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
     ) -> LinkSpec:
-        return bridge_link(network, endpoint, default_gateways)
+        return build_link_spec(network, endpoint, default_gateways)
 
     async def join(self, network: NetworkRecord) -> None:
         self._record("join")

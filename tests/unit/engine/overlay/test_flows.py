@@ -12,7 +12,7 @@ from api.types.overlay import Member, OverlayService
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import SandboxRequest
 from engine.overlay.env import OverlayEnv
-from engine.overlay.flows import age_flows, delete_unanswered_flows, retire_published
+from engine.overlay.flows import age_flows, delete_unanswered_flows, retire_published_targets
 from engine.overlay.networks import put_overlay, set_members, set_services
 from engine.ports.flows import FlowKind
 from tests.fakes.cluster import SHOP
@@ -47,7 +47,7 @@ async def env() -> AsyncIterator[OverlayEnv]:
         )
         for name, address in (("t1", "10.0.7.3"), ("t2", "10.0.7.4"))
     }
-    await set_members(overlay, "shop", tasks, is_complete=True)
+    await set_members(overlay, "shop", tasks, replace_all=True)
     yield overlay
     await daemon.kill()
 
@@ -95,7 +95,7 @@ async def test_host_flows_to_removed_container_are_deleted_immediately(env: Over
     before = {"172.18.0.9 . 53", "10.0.7.2 . 53"}
 
     for protocol in ("tcp", "udp"):
-        await retire_published(env, (protocol, 53), before, set())
+        await retire_published_targets(env, (protocol, 53), before, set())
     for _ in range(2):
         await age_flows(env)
 

@@ -11,7 +11,7 @@ from api.types.overlay import Member, OverlayService
 from engine.networks.dns_names import GWBRIDGE
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
-from engine.overlay.ingress import compute_published_targets, open_ingress, set_published
+from engine.overlay.ingress import compute_published_targets, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay, set_members
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.overlay import overlay_network
@@ -37,7 +37,7 @@ async def env() -> AsyncIterator[OverlayEnv]:
         ),
     )
     task = Member(id="t", addresses=("10.0.0.3", "fd00::3"), node_id="n2", node_address="192.0.2.2")
-    await set_members(overlay, "mesh", {"t": task}, is_complete=True)
+    await set_members(overlay, "mesh", {"t": task}, replace_all=True)
     yield overlay
     await daemon.kill()
 
@@ -90,7 +90,7 @@ async def test_local_only_service_has_no_remote_targets(env: OverlayEnv) -> None
         health_port=90,
     )
 
-    await set_published(env, "mesh", {"s": service}, is_complete=True)
+    await set_published_services(env, "mesh", {"s": service}, replace_all=True)
 
     assert [{}, {}] == [
         dict(targets["tcp", 8080])

@@ -17,9 +17,9 @@ from api.types.objects import Driver
 from api.types.overlay import Member, NetworkUpdate, OverlayService, TargetsChange
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
-from engine.overlay.namespace import network_state
+from engine.overlay.namespace import get_network_state
 from engine.overlay.networks import put_overlay
-from engine.overlay.record import BadNetwork, overlay_record
+from engine.overlay.record import InvalidOverlayNetwork, build_overlay_record
 from engine.overlay.state import NetworkState
 from engine.overlay.update import apply_update
 from tests.fakes.node import Daemon, Machine
@@ -63,7 +63,7 @@ async def env() -> AsyncIterator[OverlayEnv]:
     daemon = Daemon(Machine())
     await daemon.boot()
     await put_overlay(
-        daemon.overlay, overlay_record(ingress_network(**{VNIS: "4097"}), "192.0.2.1")
+        daemon.overlay, build_overlay_record(ingress_network(**{VNIS: "4097"}), "192.0.2.1")
     )
     await apply_update(daemon.overlay, COMPLETE_UPDATE, "n1")
     yield daemon.overlay
@@ -72,7 +72,7 @@ async def env() -> AsyncIterator[OverlayEnv]:
 
 def ingress_state(env: OverlayEnv) -> NetworkState:
     """Return the members and services that the engine knows."""
-    return network_state(env, env.networks.store.get("mesh"))
+    return get_network_state(env, env.networks.store.get("mesh"))
 
 
 async def test_complete_ingress_update_opens_the_ingress_sandbox(env: OverlayEnv) -> None:
@@ -116,8 +116,8 @@ async def test_removed_members_and_services_are_forgotten(env: OverlayEnv) -> No
 def test_record_has_vni_port_and_mtu_from_the_managers() -> None:
     """An encrypted network has a smaller MTU."""
     options = {VNIS: "4097", "skep.overlay.port": "7789"}
-    plain = overlay_record(ingress_network(**options), "192.0.2.1")
-    encrypted = overlay_record(ingress_network(**options, encrypted=""), "192.0.2.1")
+    plain = build_overlay_record(ingress_network(**options), "192.0.2.1")
+    encrypted = build_overlay_record(ingress_network(**options, encrypted=""), "192.0.2.1")
 
     assert plain.overlay is not None
     assert (7789, 4097) == (plain.overlay.port, plain.overlay.tunnels[0].vni)
@@ -126,5 +126,5 @@ def test_record_has_vni_port_and_mtu_from_the_managers() -> None:
 
 
 def test_network_without_a_vni_for_each_subnet_is_rejected() -> None:
-    with pytest.raises(BadNetwork, match="ingress has no subnets"):
-        overlay_record(ingress_network(), "192.0.2.1")
+    with pytest.raises(InvalidOverlayNetwork, match="ingress has no subnets"):
+        build_overlay_record(ingress_network(), "192.0.2.1")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import cast
 
 from engine.adapters.network import netlink_xfrm
-from engine.adapters.network.netlink_attributes import attribute
+from engine.adapters.network.netlink_attributes import pack_attribute
 from engine.adapters.network.netlink_socket import NetlinkSocket
-from engine.core.overlay.esp import MARK, REQUEST_ID, Path, StateKey
+from engine.core.overlay.esp import MARK, REQUEST_ID, StateKey, TunnelPath
 
 SECRET = bytes(range(36))
 IPV4: StateKey = ("198.51.100.1", "198.51.100.2", 0x01020304)
@@ -34,7 +34,7 @@ def kernel(*bodies: bytes) -> NetlinkSocket:
 def test_state_round_trips_in_both_families() -> None:
     bodies = [netlink_xfrm.add_state(key, SECRET).body for key in (IPV4, IPV6)]
 
-    assert dict(netlink_xfrm.states(kernel(*bodies))) == {IPV4: SECRET, IPV6: SECRET}
+    assert dict(netlink_xfrm.list_states(kernel(*bodies))) == {IPV4: SECRET, IPV6: SECRET}
 
 
 def test_state_has_the_kernel_layout() -> None:
@@ -53,7 +53,7 @@ def test_state_has_the_kernel_layout() -> None:
 def test_max_packets_sent_is_the_highest_counter_of_our_states() -> None:
     bodies = [
         netlink_xfrm.add_state(key, SECRET).body
-        + attribute(10, sent.to_bytes(4, "little") + bytes(8))
+        + pack_attribute(10, sent.to_bytes(4, "little") + bytes(8))
         for key, sent in ((IPV4, 7), (IPV6, 1 << 31))
     ]
 
@@ -62,10 +62,10 @@ def test_max_packets_sent_is_the_highest_counter_of_our_states() -> None:
 
 
 def test_policy_round_trips_with_path_and_spi() -> None:
-    path: Path = ("198.51.100.1", "198.51.100.2", 4789)
+    path: TunnelPath = ("198.51.100.1", "198.51.100.2", 4789)
     body = netlink_xfrm.set_policy(path, 0x01020304).body
 
-    assert dict(netlink_xfrm.policies(kernel(body))) == {path: 0x01020304}
+    assert dict(netlink_xfrm.list_policies(kernel(body))) == {path: 0x01020304}
     assert body[168:172] == (4 + 64).to_bytes(2, "little") + b"\x05\x00"
     assert body.endswith(b"\x0c\x00\x15\x00" + MARK.to_bytes(4, "little") * 2)
     assert netlink_xfrm.delete_policy(path).body[:56] == body[:56]
@@ -78,5 +78,5 @@ def test_foreign_states_and_policies_are_ignored() -> None:
     state[208] ^= 1
     policy[168 + 4 + 44] ^= 1
 
-    assert list(netlink_xfrm.states(kernel(bytes(state)))) == []
-    assert list(netlink_xfrm.policies(kernel(bytes(policy)))) == []
+    assert list(netlink_xfrm.list_states(kernel(bytes(state)))) == []
+    assert list(netlink_xfrm.list_policies(kernel(bytes(policy)))) == []

@@ -11,11 +11,11 @@ from api.types.networks import PortBinding
 from engine.core.networks.bindings import (
     FamilyMissing,
     PortRequest,
-    candidate_ports,
-    host_addresses,
+    iter_candidate_ports,
     parse_host_port,
     parse_port,
     parse_port_requests,
+    select_host_addresses,
 )
 
 
@@ -54,12 +54,12 @@ def test_host_port_range_is_tried_in_order() -> None:
         {"80/tcp": [PortBinding("", "8000-8002")]}, [], publish_all=False
     )
 
-    assert [8000, 8001, 8002] == list(candidate_ports(request, (1, 2), 1))
+    assert [8000, 8001, 8002] == list(iter_candidate_ports(request, (1, 2), 1))
 
 
 def test_ephemeral_ports_wrap_around_once() -> None:
     """The search starts where the previous one ended."""
-    assert [12, 13, 10, 11] == list(candidate_ports(PortRequest(80, "tcp"), (10, 13), 12))
+    assert [12, 13, 10, 11] == list(iter_candidate_ports(PortRequest(80, "tcp"), (10, 13), 12))
 
 
 def test_publish_all_adds_ephemeral_ports_for_unbound_exposed_ports() -> None:
@@ -105,18 +105,18 @@ def test_port_is_published_on_both_host_families(
     """Exceptions are routed families, and protocols without a userland proxy."""
     request = PortRequest(80, protocol, host_ip)
 
-    assert expected == host_addresses(request, "", families, routed)
+    assert expected == select_host_addresses(request, "", families, routed)
 
 
 def test_default_host_ip_applies_without_an_explicit_one() -> None:
     """The default is the daemon's `ip` setting, or the network's option."""
-    assert ["10.0.0.1"] == host_addresses(PortRequest(80, "tcp"), "10.0.0.1", [4])
-    assert ["::1"] == host_addresses(PortRequest(80, "tcp", "::1"), "10.0.0.1", [4])
+    assert ["10.0.0.1"] == select_host_addresses(PortRequest(80, "tcp"), "10.0.0.1", [4])
+    assert ["::1"] == select_host_addresses(PortRequest(80, "tcp", "::1"), "10.0.0.1", [4])
 
 
 def test_sctp_across_ip_families_is_rejected() -> None:
     with pytest.raises(FamilyMissing):
-        host_addresses(PortRequest(80, "sctp", "::1"), "", [4])
+        select_host_addresses(PortRequest(80, "sctp", "::1"), "", [4])
 
 
 def test_hostname_as_host_ip_is_rejected() -> None:

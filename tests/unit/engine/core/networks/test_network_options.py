@@ -5,7 +5,11 @@ from __future__ import annotations
 import pytest
 
 from api.errors import InvalidArgument, SkepError
-from engine.core.networks.network_options import interface_names, parse_options, unknown_options
+from engine.core.networks.network_options import (
+    choose_interface_names,
+    find_unknown_options,
+    parse_options,
+)
 
 ID = "a1b2c3d4e5f60718" * 4
 BRIDGE = "com.docker.network.bridge."
@@ -93,19 +97,19 @@ def test_unknown_options_with_docker_prefix_are_reported() -> None:
     """Options with other prefixes belong to the user."""
     options = {BRIDGE + "nmae": "x", "com.docker.network.driver.mtu": "1400", "mine": "1"}
 
-    assert [BRIDGE + "nmae"] == unknown_options("bridge", options)
-    assert [BRIDGE + "name"] == unknown_options("macvlan", {BRIDGE + "name": "x"})
+    assert [BRIDGE + "nmae"] == find_unknown_options("bridge", options)
+    assert [BRIDGE + "name"] == find_unknown_options("macvlan", {BRIDGE + "name": "x"})
 
 
 def test_interfaces_get_requested_names_first() -> None:
     """The others are numbered by prefix, skipping used names."""
     endpoints = [("eth", {}), ("eth", {IFNAME: "eth0"}), ("lan", {}), ("eth", {IFNAME: "wan"})]
 
-    assert ["eth1", "eth0", "lan0", "wan"] == interface_names(endpoints)
-    assert ["eth2"] == interface_names([("eth", {})], ["eth0", "eth1"])
+    assert ["eth1", "eth0", "lan0", "wan"] == choose_interface_names(endpoints)
+    assert ["eth2"] == choose_interface_names([("eth", {})], ["eth0", "eth1"])
 
 
 @pytest.mark.parametrize("name", ["lo", "all", "a/b", "..", "x" * 16, "eth0"])
 def test_invalid_reserved_or_used_interface_name_is_rejected(name: str) -> None:
     with pytest.raises(InvalidArgument, match=r"interface|ifname"):
-        interface_names([("eth", {IFNAME: name})], ["eth0"])
+        choose_interface_names([("eth", {IFNAME: name})], ["eth0"])

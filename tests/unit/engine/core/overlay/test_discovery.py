@@ -36,8 +36,8 @@ def test_dns_entries_in_vip_and_dnsrr_mode() -> None:
 
     assert build_service_entries("s", virtual, MEMBERS) == {
         "service/s": DnsEntry(("web", "w"), "10.0.7.9"),
-        "service/s/t2": DnsEntry(("tasks.web", "tasks.w"), "10.0.7.3", is_main=False),
+        "service/s/t2": DnsEntry(("tasks.web", "tasks.w"), "10.0.7.3", has_ptr_record=False),
     }
     assert build_service_entries("s", dnsrr, MEMBERS) == {
-        "service/s/t2": DnsEntry(("tasks.web", "web"), "10.0.7.3", is_main=False)
+        "service/s/t2": DnsEntry(("tasks.web", "web"), "10.0.7.3", has_ptr_record=False)
     }

@@ -10,7 +10,7 @@ from engine.core.overlay.esp import (
     Associations,
     AssociationsChange,
     derive_associations,
-    difference,
+    diff_associations,
     encryption_filter_script,
     select_sending_key,
 )
@@ -96,17 +96,17 @@ def test_difference_converges_from_any_state(steps: list[tuple[set[str], int]]) 
 
     for peers, first in steps:
         desired = node(A, *peers, keys=KEYS[first : first + 3])
-        kernel = apply_change(kernel, difference(kernel, desired))
+        kernel = apply_change(kernel, diff_associations(kernel, desired))
         assert kernel == desired
 
-    assert not difference(kernel, kernel)
+    assert not diff_associations(kernel, kernel)
 
 
 def test_rotation_keeps_states_that_are_still_in_use() -> None:
     """Packets in transit can still be decrypted."""
     before, after = node(A, B, keys=KEYS[0:3]), node(A, B, keys=KEYS[1:4])
 
-    change = difference(before, after)
+    change = diff_associations(before, after)
 
     assert len(change.states) == 2
     assert list(change.policies) == [(A, B, 4789)]
@@ -126,6 +126,10 @@ def test_keys_do_not_appear_in_repr() -> None:
     secret = OverlayKey(1, b"s3cret" * 6)
     associations = node(A, B, keys=[secret])
 
-    for text in (repr(secret), repr(associations), repr(difference(Associations(), associations))):
+    for text in (
+        repr(secret),
+        repr(associations),
+        repr(diff_associations(Associations(), associations)),
+    ):
         assert "s3cret" not in text
         assert repr(next(iter(associations.states.values())))[2:-1] not in text

@@ -12,7 +12,7 @@ from engine.core.overlay.overlay import (
     TablesChange,
     VxlanTunnel,
     default_mtu,
-    difference,
+    diff_tables,
 )
 
 TUNNELS = (VxlanTunnel("10.0.7.0/24", 4097), VxlanTunnel("fd07::/64", 4098))
@@ -81,7 +81,7 @@ def test_difference_updates_changed_and_deletes_extra_entries() -> None:
     )
     desired = KernelTables({(1, "10.0.7.2"): "a"}, {(1, "a"): "198.51.100.9"})
 
-    assert difference(present, desired) == TablesChange(
+    assert diff_tables(present, desired) == TablesChange(
         forwarding={(1, "a"): "198.51.100.9"}, removed_forwarding=((1, "b"),)
     )
 

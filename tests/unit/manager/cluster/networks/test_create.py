@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from api.cluster_errors import Unimplemented
 from api.errors import InvalidArgument, SkepError
 from api.types.networks import IPAM, ConfigReference, IPAMConfig, NetworkCreateRequest
-from engine.networks.subnets import BadPool, check_pools
+from engine.networks.subnets import InvalidPool, check_pools
 from manager.cluster.networks.create import create_network
 from tests.fakes.small_cluster import small_cluster
 
@@ -38,7 +38,7 @@ async def test_overlay_without_ipv4_is_refused() -> None:
 )
 async def test_pool_with_ipv6_zone_is_refused(pool: IPAMConfig) -> None:
     request = replace(NET, EnableIPv6=True, IPAM=IPAM(Config=[pool]))
-    with pytest.raises(BadPool):
+    with pytest.raises(InvalidPool):
         check_pools(request)
     async with small_cluster() as cluster:
         with pytest.raises(SkepError, match="invalid"):
