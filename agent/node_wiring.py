@@ -131,7 +131,7 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
             )
         await _log_failure(overlay.drop(network_id), network=network_id)
     files = create_task_files(engine.containers)
-    for task_id in await files.tasks():
+    for task_id in await files.list_task_ids():
         await _log_failure(files.remove(task_id), task=task_id)
 
 

@@ -21,9 +21,9 @@ def build_command(program: str, arguments: Sequence[str] = ()) -> list[str]:
 
 
 def _main() -> None:
-    packages = str(Path(__file__).resolve().parents[1])
-    if packages not in sys.path:
-        sys.path.insert(0, packages)
+    package_root = str(Path(__file__).resolve().parents[1])
+    if package_root not in sys.path:
+        sys.path.insert(0, package_root)
     del sys.argv[0]
     runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
 

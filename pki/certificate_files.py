@@ -22,8 +22,8 @@ from process.atomic_files import TEMPORARY_SUFFIX, fsync_paths, replace_file, wr
 
 DIRECTORY = "certificates"
 _ROOTS, _CHAIN, _KEY = "root.crt", "node.crt", "node.key"
-_MODES = {_ROOTS: 0o644, _CHAIN: 0o644, _KEY: 0o600}
-_NEXT, _PREPARED, _LOCK = "next", "next.new", ".lock"
+_FILE_MODES = {_ROOTS: 0o644, _CHAIN: 0o644, _KEY: 0o600}
+_NEXT, _STAGING, _LOCK = "next", "next.new", ".lock"
 
 
 class CertificateFiles:
@@ -47,7 +47,7 @@ class CertificateFiles:
                  match the certificate; BadCertificate.
         """
         with self._locked():
-            roots, chain, key = (self._read(name) for name in _MODES)
+            roots, chain, key = (self._read(name) for name in _FILE_MODES)
         private_key = key_from_pem(key, passphrase if is_encrypted(key) else None)
         certificate = load_chain(chain)[0]
         load_chain(roots)
@@ -81,13 +81,13 @@ class CertificateFiles:
         contents = {_ROOTS: credentials.roots, _CHAIN: credentials.chain, _KEY: key}
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         with self._locked():
-            prepared = self._directory / _PREPARED
-            shutil.rmtree(prepared, ignore_errors=True)
-            prepared.mkdir(mode=0o700)
-            for name, mode in _MODES.items():
-                write_file(prepared / name, contents[name], mode)
-            fsync_paths(prepared)
-            prepared.rename(self._directory / _NEXT)
+            staging_dir = self._directory / _STAGING
+            shutil.rmtree(staging_dir, ignore_errors=True)
+            staging_dir.mkdir(mode=0o700)
+            for name, mode in _FILE_MODES.items():
+                write_file(staging_dir / name, contents[name], mode)
+            fsync_paths(staging_dir)
+            staging_dir.rename(self._directory / _NEXT)
             fsync_paths(self._directory)
             self._finish_replacement()
 
@@ -95,22 +95,22 @@ class CertificateFiles:
         """Replace the trusted roots (PEM)."""
         load_chain(roots)
         with self._locked():
-            replace_file(self._directory / _ROOTS, roots, _MODES[_ROOTS])
+            replace_file(self._directory / _ROOTS, roots, _FILE_MODES[_ROOTS])
 
     def change_passphrase(self, old: bytes | None, new: bytes | None) -> None:
         """Re-encrypt the key with the `new` passphrase; None means unencrypted."""
         with self._locked():
             key = self._read(_KEY)
             private_key = key_from_pem(key, old if is_encrypted(key) else None)
-            replace_file(self._directory / _KEY, key_to_pem(private_key, new), _MODES[_KEY])
+            replace_file(self._directory / _KEY, key_to_pem(private_key, new), _FILE_MODES[_KEY])
 
     def remove(self) -> None:
         """Delete the certificate, because the node has left its cluster.
 
         Unknown files in the directory are kept.
         """
-        for directory in (self._directory / _PREPARED, self._directory / _NEXT, self._directory):
-            for name in _MODES:
+        for directory in (self._directory / _STAGING, self._directory / _NEXT, self._directory):
+            for name in _FILE_MODES:
                 (directory / name).unlink(missing_ok=True)
                 (directory / f"{name}{TEMPORARY_SUFFIX}").unlink(missing_ok=True)
             if directory == self._directory:
@@ -145,7 +145,7 @@ class CertificateFiles:
         staged = self._directory / _NEXT
         if not staged.is_dir():
             return
-        for name in _MODES:
+        for name in _FILE_MODES:
             if (staged / name).exists():
                 (staged / name).replace(self._directory / name)
         fsync_paths(self._directory)

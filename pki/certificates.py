@@ -20,7 +20,7 @@ from cryptography.x509.oid import NameOID
 from pki.errors import BadCertificate, BadSigningRequest
 
 MANAGER_NAME = "swarm-manager"  # a DNS name in every manager's certificate, and in no other
-_REQUEST_LIMIT_BYTES = 16 << 10
+_CSR_LIMIT_BYTES = 16 << 10
 _CHAIN_LIMIT_BYTES = 256 << 10
 
 
@@ -51,26 +51,26 @@ class Identity:
         )
 
 
-def identity_of(certificate: x509.Certificate) -> Identity:
+def parse_identity(certificate: x509.Certificate) -> Identity:
     """Return the identity in a certificate's subject, without verifying the signature.
 
     Errors:  BadCertificate for a missing or repeated attribute, or an unknown role.
     """
     subject = certificate.subject
     try:
-        role = CertificateRole(_single_attribute(subject, NameOID.ORGANIZATIONAL_UNIT_NAME))
+        role = CertificateRole(_get_single_attribute(subject, NameOID.ORGANIZATIONAL_UNIT_NAME))
     except ValueError:
         raise BadCertificate("the certificate has an unknown role") from None
     if role is CertificateRole.JOIN:
         raise BadCertificate("a join certificate does not identify a node")
     return Identity(
-        _single_attribute(subject, NameOID.COMMON_NAME),
+        _get_single_attribute(subject, NameOID.COMMON_NAME),
         role,
-        _single_attribute(subject, NameOID.ORGANIZATION_NAME),
+        _get_single_attribute(subject, NameOID.ORGANIZATION_NAME),
     )
 
 
-def _single_attribute(name: x509.Name, oid: x509.ObjectIdentifier) -> str:
+def _get_single_attribute(name: x509.Name, oid: x509.ObjectIdentifier) -> str:
     values = name.get_attributes_for_oid(oid)
     if len(values) != 1 or not isinstance(values[0].value, str) or not values[0].value:
         raise BadCertificate("the certificate's subject does not identify a node")
@@ -130,19 +130,19 @@ def is_ca(certificate: x509.Certificate) -> bool:
 
 
 def new_csr(key: ec.EllipticCurvePrivateKey) -> bytes:
-    """Return a certificate signing request in PEM that proves only possession of the key."""
+    """Return a CSR in PEM. Its subject is empty, so it only proves possession of the key."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
-def public_key_of_csr(pem: bytes) -> ec.EllipticCurvePublicKey:
-    """Verify a signing request and return its public key; ignore the rest of it.
+def verify_csr(pem: bytes) -> ec.EllipticCurvePublicKey:
+    """Verify a CSR's signature and return its public key; all other fields are ignored.
 
     Errors:  BadSigningRequest if it is invalid, too large, not signed by its own key, or the key is
              not on P-256.
     """
-    if len(pem) > _REQUEST_LIMIT_BYTES:
-        raise BadSigningRequest(f"it is larger than {_REQUEST_LIMIT_BYTES} bytes")
+    if len(pem) > _CSR_LIMIT_BYTES:
+        raise BadSigningRequest(f"it is larger than {_CSR_LIMIT_BYTES} bytes")
     try:
         csr = x509.load_pem_x509_csr(pem)
         is_signature_valid = csr.is_signature_valid

@@ -61,8 +61,9 @@ def _try_handshake(address: str, context: ssl.SSLContext, timeout_s: float) -> S
         except ssl.SSLCertVerificationError as cause:
             return UntrustedManager(address, cause.verify_message)
         with tls_socket:
+            # In TLS 1.3, the client learns that its certificate was rejected at the first read.
             try:
-                greeting = tls_socket.recv(1)
+                first_byte = tls_socket.recv(1)
             except ssl.SSLError:
                 return CertificateRejected(address)
-    return None if greeting else CertificateRejected(address)
+    return None if first_byte else CertificateRejected(address)

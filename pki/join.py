@@ -30,16 +30,16 @@ _NOT_AFTER = datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
 
 def derive_join_ca(token: JoinToken) -> x509.Certificate:
     """Return the CA that managers trust while the token is valid."""
-    return _ca_certificate(_derive_key(token))
+    return _build_ca_certificate(_derive_key(token))
 
 
-def join_credentials(token: JoinToken, root_pem: bytes) -> Credentials:
+def derive_join_credentials(token: JoinToken, root_pem: bytes) -> Credentials:
     """Return a joining node's credentials: a certificate from the token, and the root to trust."""
     signer = _derive_key(token)
-    ca = _ca_certificate(signer)
+    ca = _build_ca_certificate(signer)
     key = new_key()
     certificate = (
-        _certificate_builder(_subject_name("joining node"), ca.subject, key.public_key())
+        _new_certificate_builder(_build_subject("joining node"), ca.subject, key.public_key())
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
         .add_extension(
@@ -52,27 +52,27 @@ def join_credentials(token: JoinToken, root_pem: bytes) -> Credentials:
 
 
 def _derive_key(token: JoinToken) -> ec.EllipticCurvePrivateKey:
-    seed = HKDF(hashes.SHA256(), _SEED_BYTES, salt=None, info=b"skep join authority 1")
-    number = int.from_bytes(seed.derive(token.secret.encode()))
+    kdf = HKDF(hashes.SHA256(), _SEED_BYTES, salt=None, info=b"skep join authority 1")
+    number = int.from_bytes(kdf.derive(token.secret.encode()))
     return ec.derive_private_key(number % (_P256_ORDER - 1) + 1, ec.SECP256R1())
 
 
-def _ca_certificate(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
+def _build_ca_certificate(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
     """Return the self-signed CA certificate of the derived key.
 
     Its subject contains the key's fingerprint, so that successive tokens never share a subject.
     """
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
-    name = _subject_name(identifier.digest.hex())
+    name = _build_subject(identifier.digest.hex())
     return (
-        _certificate_builder(name, name, key.public_key())
+        _new_certificate_builder(name, name, key.public_key())
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(identifier, critical=False)
         .sign(key, hashes.SHA256())
     )
 
 
-def _certificate_builder(
+def _new_certificate_builder(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey
 ) -> x509.CertificateBuilder:
     return (
@@ -86,7 +86,7 @@ def _certificate_builder(
     )
 
 
-def _subject_name(common_name: str) -> x509.Name:
+def _build_subject(common_name: str) -> x509.Name:
     return x509.Name(
         [
             x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, CertificateRole.JOIN),

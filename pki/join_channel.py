@@ -9,7 +9,7 @@ import grpc.aio
 
 from api.errors import Unauthenticated, Unavailable
 from pki.channels import open_channel
-from pki.join import join_credentials
+from pki.join import derive_join_credentials
 from pki.root import fetch_root
 from pki.tokens import JoinToken
 from protos.errors import translate_rpc_errors
@@ -19,12 +19,12 @@ from protos.errors import translate_rpc_errors
 async def open_join_channel(address: str, token: JoinToken) -> AsyncIterator[grpc.aio.Channel]:
     """Open a channel to the manager at host:port, trusting only the root that the token pins.
 
-    Errors:  as `fetch_root`, which also applies if the token is rotated during the block; a
-             SkepError if an RPC in the block fails.
+    Errors:  the errors of `fetch_root`; InvalidJoinToken if the token is rotated during the block;
+             a SkepError if an RPC in the block fails.
     """
     root = await fetch_root(address, token)
     try:
-        async with open_channel(address, join_credentials(token, root)) as channel:
+        async with open_channel(address, derive_join_credentials(token, root)) as channel:
             with translate_rpc_errors():
                 yield channel
     except (Unavailable, Unauthenticated):

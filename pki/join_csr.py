@@ -16,14 +16,14 @@ def load_or_create_join_csr(directory: Path) -> tuple[bytes, bytes]:
     """Return the key and the CSR in PEM; the first call creates them."""
     path = directory / _FILE
     try:
-        key, begin, rest = path.read_bytes().partition(_REQUEST_BEGIN)
+        key, csr_header, csr_body = path.read_bytes().partition(_REQUEST_BEGIN)
     except FileNotFoundError:
         private_key = new_key()
         key, csr = key_to_pem(private_key), new_csr(private_key)
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         replace_file(path, key + csr)
         return key, csr
-    return key, begin + rest
+    return key, csr_header + csr_body
 
 
 def delete_join_csr(directory: Path) -> None:

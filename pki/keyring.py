@@ -27,7 +27,7 @@ from api.swarm_errors import InvalidUnlockKey
 KEY_FILE = "keys.json"
 KEY_BYTES = 32
 _NONCE_BYTES = 12
-_NODE_KEY = 0
+_NODE_KEY_NUMBER = 0
 _VERSION = 1
 
 
@@ -42,14 +42,14 @@ class DamagedKeys(Internal):
 
 
 class WrappedKey(Struct, frozen=True):
-    """A key encrypted with the KEK: nonce and ciphertext."""
+    """A key encrypted with the KEK. `sealed` is the nonce followed by the ciphertext."""
 
     number: int
     sealed: bytes
 
 
 class KeyFile(Struct, frozen=True, kw_only=True):
-    """The file's content. `kek` is set only without autolock; `kek_digest` identifies it."""
+    """The content of keys.json. `kek` is None with autolock; `kek_digest` identifies the KEK."""
 
     version: int = _VERSION
     kek_digest: str
@@ -67,7 +67,11 @@ class KeyFile(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True)
 class Keyring:
-    """A manager's decrypted keys. `data` maps numbers to one or more data keys, oldest first."""
+    """A manager's decrypted keys.
+
+    `node_key` is the passphrase of node.key. `data` maps key numbers to the data encryption keys
+    (DEKs), oldest first, and is never empty.
+    """
 
     node_key: bytes = field(repr=False)
     data: dict[int, bytes] = field(repr=False)
@@ -100,7 +104,7 @@ def new_keyring() -> Keyring:
 def wrap(ring: Keyring, kek: bytes, *, is_locked: bool) -> bytes:
     """Encrypt all keys with the KEK, and serialize them; a locked file omits the KEK."""
     cipher = AESGCM(kek)
-    keys = {_NODE_KEY: ring.node_key, **ring.data}
+    keys = {_NODE_KEY_NUMBER: ring.node_key, **ring.data}
     wrapped = tuple(
         WrappedKey(number, _encrypt_key(cipher, number, key)) for number, key in keys.items()
     )
@@ -115,7 +119,9 @@ def read_key_file(content: bytes, path: str) -> KeyFile:
     except (msgspec.MsgspecError, ValueError) as cause:
         raise DamagedKeys(path) from cause
     numbers = [key.number for key in file.keys]
-    is_complete = _NODE_KEY in numbers and len(numbers) > 1 and len(set(numbers)) == len(numbers)
+    is_complete = (
+        _NODE_KEY_NUMBER in numbers and len(numbers) > 1 and len(set(numbers)) == len(numbers)
+    )
     if file.version != _VERSION or not is_complete:
         raise DamagedKeys(path)
     return file
@@ -135,7 +141,7 @@ def unwrap(file: KeyFile, kek: bytes | None, path: str) -> Keyring:
         keys = {key.number: _decrypt_key(cipher, key) for key in file.keys}
     except (InvalidTag, ValueError) as cause:
         raise DamagedKeys(path) from cause
-    return Keyring(keys.pop(_NODE_KEY), dict(sorted(keys.items())))
+    return Keyring(keys.pop(_NODE_KEY_NUMBER), dict(sorted(keys.items())))
 
 
 def kek_digest(kek: bytes) -> str:
@@ -157,4 +163,4 @@ def _decrypt_key(cipher: AESGCM, key: WrappedKey) -> bytes:
 
 
 def _associated_data(number: int) -> bytes:
-    return b"node key" if number == _NODE_KEY else b"data key %d" % number
+    return b"node key" if number == _NODE_KEY_NUMBER else b"data key %d" % number

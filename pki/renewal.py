@@ -10,10 +10,11 @@ _MIN_LIFETIME_FRACTION = 0.5
 _JITTER_FRACTION = 0.3
 
 
-def renewal_time(not_before: datetime, not_after: datetime, jitter: float) -> datetime:
+def compute_renewal_time(not_before: datetime, not_after: datetime, jitter: float) -> datetime:
     """Return when to renew a certificate with these dates: after 50 to 80 % of its lifetime.
 
-    `jitter` is random in [0, 1). Backdating counts as at most a third of a short lifetime.
+    `jitter` is a random number in [0, 1). The certificate is assumed to be backdated by one hour,
+    or by a third of its validity period if that is shorter.
     """
     lifetime = not_after - not_before
     issued_at = not_before + min(_BACKDATE, lifetime / 3)

@@ -18,11 +18,11 @@ from api.swarm_errors import FingerprintMismatch, InvalidJoinToken
 from pki.certificates import to_der, to_pem
 from pki.channels import Credentials
 from pki.errors import BadCertificate, ManagerUnreachable
-from pki.join import join_credentials
+from pki.join import derive_join_credentials
 from pki.ssl_context import load_credentials
 from pki.tokens import JoinToken, root_digest
 
-_DER = 2  # the value of `_ssl.ENCODING_DER`
+_ENCODING_DER = 2  # the value of `_ssl.ENCODING_DER`
 
 
 async def fetch_root(address: str, token: JoinToken, timeout_s: float = 10) -> bytes:
@@ -46,15 +46,15 @@ async def _fetch(address: str, token: JoinToken) -> bytes:
     host, _, port = address.rpartition(":")
     if not port.isdecimal():
         raise ManagerUnreachable(address, "the address has no port")
-    context = _unverified_context(join_credentials(token, b""))
+    context = _create_unverified_context(derive_join_credentials(token, b""))
     reader, writer = await asyncio.open_connection(host.strip("[]"), int(port), ssl=context)
     try:
-        root = _find_pinned_root(_peer_chain(writer), token)
+        root = _find_pinned_root(_get_peer_chain(writer), token)
         try:
-            greeting = await reader.read(1)
+            first_byte = await reader.read(1)
         except (ssl.SSLError, ConnectionError):
             raise InvalidJoinToken from None
-        if not greeting:
+        if not first_byte:
             raise InvalidJoinToken
     finally:
         writer.transport.abort()
@@ -70,7 +70,7 @@ def _describe_failure(cause: OSError | EOFError) -> str:
     return str(cause) or "the connection was lost"
 
 
-def _unverified_context(credentials: Credentials) -> ssl.SSLContext:
+def _create_unverified_context(credentials: Credentials) -> ssl.SSLContext:
     """Return a client context without verification, since the digest is a stricter check.
 
     It requires TLS 1.3, where the client's handshake completes before the manager verifies the
@@ -85,14 +85,14 @@ def _unverified_context(credentials: Credentials) -> ssl.SSLContext:
     return context
 
 
-def _peer_chain(writer: asyncio.StreamWriter) -> list[x509.Certificate]:
+def _get_peer_chain(writer: asyncio.StreamWriter) -> list[x509.Certificate]:
     """Return the unverified certificate chain that the peer sent."""
-    session: Any = writer.get_extra_info("ssl_object")
-    if hasattr(session, "get_unverified_chain"):  # public from Python 3.13 on
-        encoded = session.get_unverified_chain()
+    ssl_object: Any = writer.get_extra_info("ssl_object")
+    if hasattr(ssl_object, "get_unverified_chain"):  # public from Python 3.13 on
+        encoded = ssl_object.get_unverified_chain()
     else:
-        chain = session._sslobj.get_unverified_chain()  # noqa: SLF001 - Python 3.11 and 3.12
-        encoded = [certificate.public_bytes(_DER) for certificate in chain or ()]
+        chain = ssl_object._sslobj.get_unverified_chain()  # noqa: SLF001 - Python 3.11 and 3.12
+        encoded = [certificate.public_bytes(_ENCODING_DER) for certificate in chain or ()]
     return [x509.load_der_x509_certificate(der) for der in encoded]
 
 

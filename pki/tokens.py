@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 
 from api.swarm_errors import InvalidUnlockKey, MalformedJoinToken
 
-_DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
+_BASE36_DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
 _DIGEST_LENGTH = 50  # 256 bits
 _SECRET_LENGTH = 25  # 128 bits
 _SECRET_BYTES = 16
@@ -67,7 +67,7 @@ def new_unlock_key() -> bytes:
     return secrets.token_bytes(_KEY_BYTES)
 
 
-def unlock_key_text(key: bytes) -> str:
+def format_unlock_key(key: bytes) -> str:
     """Return an unlock key in text form."""
     return _KEY_PREFIX + base64.b64encode(key).decode().rstrip("=")
 
@@ -82,7 +82,7 @@ def parse_unlock_key(text: str) -> bytes:
         key = base64.b64decode(body + "=" * (-len(body) % 4), validate=True)
     except (binascii.Error, ValueError):
         raise InvalidUnlockKey from None
-    if len(key) != _KEY_BYTES or unlock_key_text(key) != text:
+    if len(key) != _KEY_BYTES or format_unlock_key(key) != text:
         raise InvalidUnlockKey
     return key
 
@@ -91,5 +91,5 @@ def _to_base36(number: int, length: int) -> str:
     digits = []
     while number:
         number, digit = divmod(number, 36)
-        digits.append(_DIGITS[digit])
+        digits.append(_BASE36_DIGITS[digit])
     return "".join(reversed(digits)).rjust(length, "0")

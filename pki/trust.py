@@ -12,30 +12,30 @@ from pki.certificates import (
     CertificateRole,
     Identity,
     find_issuer,
-    identity_of,
     is_ca,
     load_certificate,
     load_chain,
+    parse_identity,
     to_pem,
 )
 from pki.errors import BadCertificate
 
-_CHAIN_LIMIT = 4
+_MAX_CHAIN_LENGTH = 4
 
-JOINING = Identity("", CertificateRole.JOIN, "")
+JOINING_IDENTITY = Identity("", CertificateRole.JOIN, "")
 """The identity of a joining node, which has only a token."""
 
 
 @dataclass(frozen=True, slots=True)
-class Trust:
+class TrustStore:
     """The trusted root CAs, and the CAs derived from the join tokens (see `pki.join`)."""
 
     roots: tuple[x509.Certificate, ...]
-    joins: tuple[x509.Certificate, ...] = ()
+    join_cas: tuple[x509.Certificate, ...] = ()
 
     def bundle(self) -> bytes:
         """Return the issuers that TLS accepts for client certificates, in PEM."""
-        return to_pem(*self.roots, *self.joins)
+        return to_pem(*self.roots, *self.join_cas)
 
     def roots_pem(self) -> bytes:
         """Return only the root CAs, in PEM; clients verify a manager's certificate against them."""
@@ -44,23 +44,23 @@ class Trust:
     def identify(
         self, certificate: x509.Certificate, chain: Sequence[x509.Certificate] = ()
     ) -> Identity:
-        """Return the certificate's identity, or JOINING if it was derived from a join token.
+        """Return the certificate's identity; JOINING_IDENTITY if it comes from a join token.
 
         The subject is trusted only if the issuer is a root, or an intermediate CA in the chain that
         a root signed (cross-signed during a rotation). A token holder could claim any subject.
         Errors:  BadCertificate if neither a root nor a token's CA signed it.
         """
-        if find_issuer(certificate, [*self.roots, *self._intermediates(chain)]) is not None:
-            return identity_of(certificate)
-        if find_issuer(certificate, self.joins) is not None:
-            return JOINING
+        if find_issuer(certificate, [*self.roots, *self._find_intermediates(chain)]) is not None:
+            return parse_identity(certificate)
+        if find_issuer(certificate, self.join_cas) is not None:
+            return JOINING_IDENTITY
         raise BadCertificate("the certificate was not issued by this cluster")
 
-    def _intermediates(self, chain: Sequence[x509.Certificate]) -> list[x509.Certificate]:
+    def _find_intermediates(self, chain: Sequence[x509.Certificate]) -> list[x509.Certificate]:
         """Return the CA certificates in a chain that a root has signed."""
         return [
             certificate
-            for certificate in chain[:_CHAIN_LIMIT]
+            for certificate in chain[:_MAX_CHAIN_LENGTH]
             if is_ca(certificate) and find_issuer(certificate, self.roots) is not None
         ]
 
@@ -77,11 +77,11 @@ class AuthenticatedPeer:
         return now > self.expires
 
 
-def authenticate_peer(pem: bytes, chain_pem: bytes, trust: Trust) -> AuthenticatedPeer:
+def authenticate_peer(pem: bytes, chain_pem: bytes, trust_store: TrustStore) -> AuthenticatedPeer:
     """Return the peer with this certificate (PEM) and chain, which may be b"".
 
     Errors:  BadCertificate for a peer outside this cluster.
     """
     certificate = load_certificate(pem)
-    identity = trust.identify(certificate, load_chain(chain_pem) if chain_pem else ())
+    identity = trust_store.identify(certificate, load_chain(chain_pem) if chain_pem else ())
     return AuthenticatedPeer(identity, certificate.not_valid_after_utc.astimezone(UTC))

@@ -17,6 +17,9 @@ class Backoff:
     jitter: float = 0.5
 
     def wait_s(self, failures: int, random: float) -> float:
-        """Return the delay after this many consecutive failures; `random` is from 0 to 1."""
+        """Return the delay after this many consecutive failures.
+
+        `random` is a random number in [0, 1). The exponent is capped at 32 to avoid an overflow.
+        """
         delay_s = min(self.first_s * 2.0 ** min(max(failures - 1, 0), 32), self.longest_s)
         return delay_s * (1.0 - self.jitter * random)

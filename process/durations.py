@@ -12,7 +12,7 @@ _UNIT_NS = {
 }  # fmt: skip
 
 
-def duration_ns(text: str) -> int | None:
+def parse_duration_ns(text: str) -> int | None:
     """Parse a duration into nanoseconds; return None if it is invalid."""
     if not _DURATION.fullmatch(text):
         return None

@@ -14,11 +14,11 @@ def unwrap_group(error: BaseException) -> BaseException:
     return error
 
 
-def first_error(errors: BaseExceptionGroup, kind: type[ErrorT]) -> ErrorT | None:
+def first_error(errors: BaseExceptionGroup, error_type: type[ErrorT]) -> ErrorT | None:
     """Return the first error, which caused the others; None unless all are of the given type.
 
-    For `except BaseExceptionGroup`: before Python 3.11.4, errors raised under `except*` are wrapped
-    in a group again, and Debian 12 has 3.11.2.
+    Use this with `except BaseExceptionGroup` instead of `except*`. Before Python 3.11.4, an error
+    raised under `except*` is wrapped in a group again, and Debian 12 has Python 3.11.2.
     """
     first = unwrap_group(errors)
-    return first if isinstance(first, kind) and errors.split(kind)[1] is None else None
+    return first if isinstance(first, error_type) and errors.split(error_type)[1] is None else None

@@ -19,7 +19,7 @@ _LEVELS = {
     "error": logging.ERROR,
     "fatal": logging.CRITICAL,
 }
-_PRIORITIES = {"debug": 7, "info": 6, "warning": 4, "error": 3, "critical": 2}
+_SYSLOG_PRIORITIES = {"debug": 7, "info": 6, "warning": 4, "error": 3, "critical": 2}
 
 
 def set_up_logs(level: str, log_format: str) -> None:
@@ -74,7 +74,7 @@ def _render_for_journal(
 ) -> str:
     """Prefix each line of an event with its priority: the journal stores lines separately."""
     event.pop("timestamp", None)
-    priority = _PRIORITIES.get(event.pop("level", ""), 6)
+    priority = _SYSLOG_PRIORITIES.get(event.pop("level", ""), 6)
     lines = str(_render_plain(logger, method, event)).splitlines()
     return "\n".join(f"<{priority}>{line}" for line in lines)
 

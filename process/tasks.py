@@ -15,10 +15,9 @@ P = ParamSpec("P")
 async def cancel(*tasks: asyncio.Future[Any]) -> None:
     """Cancel tasks and wait until all are done; ignore their results.
 
-    If the caller is cancelled meanwhile, it still waits, and then raises CancelledError. Each task
-    is cancelled only once, since a second cancellation would interrupt its clean-up. Awaiting a
-    task under `suppress(CancelledError)` is no substitute: it would swallow the caller's own
-    cancellation.
+    If the caller is itself cancelled, it keeps waiting, and then raises CancelledError. Each task
+    is cancelled only once, since a second cancellation would interrupt its clean-up. Do not await
+    a task under `suppress(CancelledError)` instead: that would swallow the caller's cancellation.
     """
     for task in tasks:
         task.cancel()
@@ -71,26 +70,27 @@ async def wait_first(*awaitables: Awaitable[T]) -> T:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         return next(task for task in tasks if task.done()).result()
     finally:
-        await _discard(tasks)
+        await _cancel_and_ignore_errors(tasks)
 
 
 @asynccontextmanager
 async def race(
     work: Awaitable[T], other: Awaitable[OtherT]
 ) -> AsyncIterator[tuple[asyncio.Future[T], asyncio.Future[OtherT]]]:
-    """Yield both futures once either is done; after the block, cancel the other.
+    """Wait until either awaitable is done, and yield both futures; cancel them after the block.
 
-    For callers that need to know the winner, or let the loser continue. Errors stay in the futures.
+    Unlike `wait_first`, this shows which awaitable finished, and lets the other continue during the
+    block. Exceptions are not raised, but stay in the futures.
     """
     tasks = asyncio.ensure_future(work), asyncio.ensure_future(other)
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         yield tasks
     finally:
-        await _discard(tasks)
+        await _cancel_and_ignore_errors(tasks)
 
 
-async def _discard(tasks: Iterable[asyncio.Future[Any]]) -> None:
+async def _cancel_and_ignore_errors(tasks: Iterable[asyncio.Future[Any]]) -> None:
     for task in tasks:
         task.add_done_callback(_retrieve_exception)
     await cancel(*tasks)

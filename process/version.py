@@ -6,7 +6,7 @@ import json
 from importlib.metadata import PackageNotFoundError, distribution, version
 from pathlib import Path
 
-_CHECKOUT = Path(__file__).parents[1] / ".git"
+_GIT_DIR = Path(__file__).parents[1] / ".git"
 _REVISION_FILE = Path(__file__).with_name("revision")  # written by distribution packages
 
 # The name `skep` on PyPI belongs to an unrelated project.
@@ -21,25 +21,25 @@ def own_version() -> str:
         return "unknown"
 
 
-def revision(git: Path = _CHECKOUT) -> str:
+def revision(git: Path = _GIT_DIR) -> str:
     """Return the short hash of the running commit, "" if it is not recorded.
 
     `git` is a repository's directory, or the `.git` file of a linked worktree.
     """
     if gitdir_line := _read(git):
         git = git.parent / gitdir_line.removeprefix("gitdir: ")
-    head = _read(git / "HEAD") or _read(_REVISION_FILE) or _installed_commit()
+    head = _read(git / "HEAD") or _read(_REVISION_FILE) or _read_installed_commit()
     if head.startswith("ref: "):
         common_dir = git / (_read(git / "commondir") or ".")
         head = _resolve_ref(common_dir, head.removeprefix("ref: "))
     return head[:7]
 
 
-def _installed_commit() -> str:
+def _read_installed_commit() -> str:
     """Return the commit that pip or uv installed from a repository (PEP 610), "" for none."""
     try:
-        source = json.loads(distribution(DISTRIBUTION).read_text("direct_url.json") or "{}")
-        return str(source["vcs_info"]["commit_id"])
+        direct_url = json.loads(distribution(DISTRIBUTION).read_text("direct_url.json") or "{}")
+        return str(direct_url["vcs_info"]["commit_id"])
     except (PackageNotFoundError, ValueError, KeyError):
         return ""
 

@@ -1,4 +1,8 @@
-"""Convert connection counts to and from heartbeat messages."""
+"""Convert connection counts to and from heartbeat messages.
+
+During a rollout, each node counts the connections that it opened to a task's port (`begun`), and
+how many of them were refused or got no response.
+"""
 
 from __future__ import annotations
 

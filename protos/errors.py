@@ -28,7 +28,7 @@ from api.errors import (
 
 _METADATA_KEY = "skep-error"
 _MESSAGE_LIMIT = 2_000  # characters; a status travels in a header of at most 8 KiB
-_BY_CODE: dict[grpc.StatusCode, type[SkepError]] = {
+_ERROR_CLASS_BY_CODE: dict[grpc.StatusCode, type[SkepError]] = {
     grpc.StatusCode.INVALID_ARGUMENT: InvalidArgument,
     grpc.StatusCode.OUT_OF_RANGE: InvalidArgument,
     grpc.StatusCode.FAILED_PRECONDITION: Conflict,
@@ -63,45 +63,47 @@ def from_status(error: grpc.aio.AioRpcError) -> SkepError:
     metadata = cast("grpc.aio.Metadata | None", error.trailing_metadata())
     names = str(metadata.get(_METADATA_KEY, "")) if metadata else ""
     message = error.details() or error.code().name.lower().replace("_", " ")
-    return _rebuild(_find_error_class(names, error.code()), message)
+    return _recreate_error(_find_error_class(names, error.code()), message)
 
 
-def code_of(error: SkepError) -> grpc.StatusCode:
+def to_status_code(error: SkepError) -> grpc.StatusCode:
     """Return the gRPC status code for the error."""
     code = grpc.StatusCode.__members__[error.grpc]
     return grpc.StatusCode.INTERNAL if code is grpc.StatusCode.OK else code
 
 
-def details_of(error: SkepError) -> str:
+def to_status_details(error: SkepError) -> str:
     """Return the error's message, truncated to fit in a header."""
     if len(error.message) <= _MESSAGE_LIMIT:
         return error.message
     return error.message[: _MESSAGE_LIMIT - 1] + "…"
 
 
-def metadata_of(error: SkepError) -> tuple[tuple[str, str], ...]:
+def to_trailing_metadata(error: SkepError) -> tuple[tuple[str, str], ...]:
     """Return the trailing metadata that names the error's classes."""
-    classes = [kind for kind in type(error).__mro__ if issubclass(kind, SkepError)]
-    return ((_METADATA_KEY, ",".join(kind.__name__ for kind in classes)),)
+    classes = [
+        error_class for error_class in type(error).__mro__ if issubclass(error_class, SkepError)
+    ]
+    return ((_METADATA_KEY, ",".join(error_class.__name__ for error_class in classes)),)
 
 
 def _find_error_class(names: str, code: grpc.StatusCode) -> type[SkepError]:
     if names:
-        by_name = {kind.__name__: kind for kind in _subclasses(SkepError)}
+        by_name = {error_class.__name__: error_class for error_class in _iter_subclasses(SkepError)}
         for name in names.split(","):
             if name in by_name:
                 return by_name[name]
-    return _BY_CODE.get(code, Internal)
+    return _ERROR_CLASS_BY_CODE.get(code, Internal)
 
 
-def _subclasses(kind: type[SkepError]) -> Iterator[type[SkepError]]:
-    yield kind
-    for subclass in kind.__subclasses__():
-        yield from _subclasses(subclass)
+def _iter_subclasses(error_class: type[SkepError]) -> Iterator[type[SkepError]]:
+    yield error_class
+    for subclass in error_class.__subclasses__():
+        yield from _iter_subclasses(subclass)
 
 
-def _rebuild(kind: type[SkepError], message: str) -> SkepError:
+def _recreate_error(error_class: type[SkepError], message: str) -> SkepError:
     """Create an error with the received message, bypassing the `__init__` that would format one."""
-    error = kind.__new__(kind)
+    error = error_class.__new__(error_class)
     SkepError.__init__(error, message)
     return error

@@ -1,4 +1,8 @@
-"""Convert overlay updates, attachments and gateway reports to and from protobuf messages."""
+"""Convert overlay updates, attachments and gateway reports to and from protobuf messages.
+
+A member is a container's endpoint on a network. A target is a member that a service's load balancer
+forwards to, with a weight.
+"""
 
 from __future__ import annotations
 
@@ -170,7 +174,10 @@ def _service_from_wire(service: overlay_pb2.ServiceEndpoint) -> OverlayService:
 
 
 def _route_from_wire(data: bytes) -> HttpRoute | None:
-    """Decode an HTTP route; None if absent or unreadable, so the node balances per connection."""
+    """Decode an HTTP route; return None if it is absent or unreadable.
+
+    Without a route, the node balances the service's traffic per connection instead of per request.
+    """
     try:
         return msgspec.msgpack.decode(data, type=HttpRoute) if data else None
     except msgspec.MsgspecError:

@@ -117,7 +117,7 @@ class EngineOverlay:
         """Return whether a service has an HTTP route on any network of this node."""
         return self._env.state.has_route(service_id)
 
-    async def draining(self) -> frozenset[str]:
+    async def list_draining_tasks(self) -> frozenset[str]:
         """Return the ids of removed targets that still serve requests from the HTTP gateway."""
         gateway = self._env.state.gateway
         return frozenset() if gateway is None else await gateway.draining()

@@ -40,7 +40,7 @@ class TmpfsTaskFiles:
         """Remove a task's files."""
         await _run_in_thread(lambda: self._remove(task_id))
 
-    async def tasks(self) -> set[str]:
+    async def list_task_ids(self) -> set[str]:
         """Return the ids of the tasks that have a tmpfs."""
         return await _run_in_thread(self._list_tasks)
 

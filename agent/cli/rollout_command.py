@@ -18,7 +18,7 @@ from agent.cli.service_command import show_history
 from agent.cli.table import format_table
 from api.errors import SkepError
 from api.types.rollouts import RolloutResult, RolloutStatus
-from process.durations import duration_ns
+from process.durations import parse_duration_ns
 
 _ACTIONS = {
     "promote": "advance to the next step",
@@ -130,7 +130,7 @@ def _print_lines(lines: Iterable[str]) -> None:
 
 
 def _parse_seconds(text: str) -> float:
-    timeout_ns = duration_ns(f"{text}s" if text.isdecimal() else text)
+    timeout_ns = parse_duration_ns(f"{text}s" if text.isdecimal() else text)
     if not timeout_ns:
         raise argparse.ArgumentTypeError(f"{text!r} is not a duration: write 90s, 5m or 1h30m")
     return timeout_ns / 1e9

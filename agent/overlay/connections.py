@@ -15,8 +15,8 @@ _POLL_S = 2.0
 class ConnectionCounter:
     """Counts this node's connections to the services listed in heartbeat replies."""
 
-    def __init__(self, plane: OverlayPlane, clock: Clock) -> None:
-        self._plane = plane
+    def __init__(self, data_plane: OverlayPlane, clock: Clock) -> None:
+        self._data_plane = data_plane
         self._clock = clock
         self._services: tuple[str, ...] = ()
         self._services_changed = asyncio.Event()
@@ -36,7 +36,7 @@ class ConnectionCounter:
         """Poll the connection counts until cancelled; stay idle while no service is listed."""
         while True:
             self._services_changed.clear()
-            self._counts = await self._plane.count_connections(self._services)
+            self._counts = await self._data_plane.count_connections(self._services)
             if self._services:
                 await self._clock.sleep(_POLL_S)
             else:

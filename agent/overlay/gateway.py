@@ -26,8 +26,8 @@ _REPAIR_INTERVAL_S = 2.0
 class UpdateAcknowledger:
     """Acknowledges overlay updates, and lists the draining tasks that have in-flight requests."""
 
-    def __init__(self, plane: OverlayPlane, clock: Clock) -> None:
-        self._plane = plane
+    def __init__(self, data_plane: OverlayPlane, clock: Clock) -> None:
+        self._data_plane = data_plane
         self._clock = clock
         self._sequence = 0
         self._draining: frozenset[str] = frozenset()
@@ -39,7 +39,7 @@ class UpdateAcknowledger:
         """Confirm the updates up to this sequence number. Errors: SkepError if the RPC fails."""
         async with self._lock:
             self._sequence = sequence
-            await self._send(dispatcher, session_id, await self._plane.draining())
+            await self._send(dispatcher, session_id, await self._data_plane.list_draining_tasks())
 
     async def reset(self) -> None:
         """Stop repeating the last confirmation, because a new stream restarts the sequence."""
@@ -54,7 +54,7 @@ class UpdateAcknowledger:
             async with self._lock:
                 if not self._is_draining.is_set():
                     continue
-                if (draining := await self._plane.draining()) != self._draining:
+                if (draining := await self._data_plane.list_draining_tasks()) != self._draining:
                     await self._send(dispatcher, session_id, draining)
 
     async def _send(
@@ -71,8 +71,8 @@ class UpdateAcknowledger:
 class GatewayMonitor:
     """Sends gateway reports, and retries failed gateway operations. Idle without a gateway."""
 
-    def __init__(self, plane: OverlayPlane, clock: Clock) -> None:
-        self._plane = plane
+    def __init__(self, data_plane: OverlayPlane, clock: Clock) -> None:
+        self._data_plane = data_plane
         self._clock = clock
         self._updated = asyncio.Event()
         self._has_gateway = asyncio.Event()
@@ -88,7 +88,7 @@ class GatewayMonitor:
         await self._updated.wait()
         while True:
             self._updated.clear()
-            current = await self._plane.gateway_report()
+            current = await self._data_plane.gateway_report()
             report = current or GatewayReport()
             if report != last_sent and await _send_report(dispatcher, session_id, report):
                 last_sent = report
@@ -104,7 +104,7 @@ class GatewayMonitor:
         while True:
             await self._has_gateway.wait()
             await self._clock.sleep(_REPAIR_INTERVAL_S)
-            await self._plane.repair_gateway()
+            await self._data_plane.repair_gateway()
 
 
 async def _send_report(

@@ -1,4 +1,9 @@
-"""Keep the node's overlay networks in sync with the managers' updates."""
+"""Keep the node's overlay networks in sync with the managers' updates.
+
+The managers announce the networks that this node needs. A network that is no longer announced is
+removed ("dropped") once no container uses it. Each applied update is acknowledged, so that a task
+stops only after all nodes have removed it from load balancing.
+"""
 
 from __future__ import annotations
 
@@ -55,27 +60,27 @@ class OverlaySync:
 
     def __init__(
         self,
-        plane: OverlayPlane,
+        data_plane: OverlayPlane,
         clock: Clock,
         node_id: Callable[[], str],
         address: Callable[[], str],
     ) -> None:
-        self._plane = plane
+        self._data_plane = data_plane
         self._clock = clock
         self._node_id = node_id
         self._address = address
-        self._to_drop: set[str] = set()
+        self._pending_removal: set[str] = set()
         self._announced: set[str] = set()
-        self._held: Counter[str] = Counter()
+        self._pin_counts: Counter[str] = Counter()
         self._release_needed = asyncio.Event()
         self._session: tuple[DispatcherClient, str] | None = None
-        self._attaching = 0
+        self._attaches_in_flight = 0
         self._no_attach_pending = asyncio.Event()
         self._no_attach_pending.set()
         self._attach_lock = asyncio.Lock()
-        self._confirmations = UpdateAcknowledger(plane, clock)
-        self._gateway = GatewayMonitor(plane, clock)
-        self.connections = ConnectionCounter(plane, clock)
+        self._acknowledger = UpdateAcknowledger(data_plane, clock)
+        self._gateway = GatewayMonitor(data_plane, clock)
+        self.connections = ConnectionCounter(data_plane, clock)
 
     @property
     def is_connected(self) -> bool:
@@ -84,7 +89,7 @@ class OverlaySync:
 
     def has_route(self, service_id: str) -> bool:
         """Return whether a service has an HTTP route on any network of this node."""
-        return self._plane.has_route(service_id)
+        return self._data_plane.has_route(service_id)
 
     async def wait_for_drain(self, task_id: str = "", *, serves_http: bool = False) -> None:
         """Wait until all nodes have removed a task from load balancing, and it has drained.
@@ -123,7 +128,7 @@ class OverlaySync:
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str] = ()
     ) -> AttachmentAddresses:
-        """Reserve a container's addresses on a network, and create the network here.
+        """Reserve a container's addresses on a network, and create the network on this node.
 
         Errors:  NotFound, Forbidden and others from the managers; NoManagers without a session.
         """
@@ -134,7 +139,7 @@ class OverlaySync:
             if addresses and self._release_needed.is_set():
                 # A container that was just removed may still hold the requested address.
                 await self._release_unused_addresses(dispatcher, session_id)
-            self._attaching += 1
+            self._attaches_in_flight += 1
             self._no_attach_pending.clear()
         try:
             attachment = await dispatcher.attach(
@@ -142,8 +147,8 @@ class OverlaySync:
             )
             await self.put(attachment.network)
         finally:
-            self._attaching -= 1
-            if not self._attaching:
+            self._attaches_in_flight -= 1
+            if not self._attaches_in_flight:
                 self._no_attach_pending.set()
         return attachment
 
@@ -153,11 +158,11 @@ class OverlaySync:
 
     async def put(self, network: ClusterNetwork) -> None:
         """Create a network that a task needs. Errors: SkepError."""
-        self._to_drop.discard(network.ID)
-        await self._plane.put(network, self._address())
+        self._pending_removal.discard(network.ID)
+        await self._data_plane.put(network, self._address())
 
     @asynccontextmanager
-    async def hold(self, networks: Sequence[ClusterNetwork]) -> AsyncIterator[None]:
+    async def pin_networks(self, networks: Sequence[ClusterNetwork]) -> AsyncIterator[None]:
         """Create a task's networks, and protect them from removal during the block.
 
         A node removes a network once its last container has left. The update that announces it
@@ -165,19 +170,19 @@ class OverlaySync:
 
         Errors:  SkepError.
         """
-        ids = Counter(network.ID for network in networks)
-        self._held += ids
+        network_ids = Counter(network.ID for network in networks)
+        self._pin_counts += network_ids
         try:
             for network in networks:
                 if (
                     network.ID not in self._announced
-                    and network.ID not in self._plane.network_ids()
+                    and network.ID not in self._data_plane.network_ids()
                 ):
-                    self._to_drop.add(network.ID)  # cancelled if the update arrives
-                await self._plane.put(network, self._address())
+                    self._pending_removal.add(network.ID)  # cancelled if the update arrives
+                await self._data_plane.put(network, self._address())
             yield
         finally:
-            self._held -= ids
+            self._pin_counts -= network_ids
 
     def session_loops(
         self, dispatcher: DispatcherClient, session_id: str
@@ -192,7 +197,7 @@ class OverlaySync:
             self.connections.count(),
             self._gateway.report(dispatcher, session_id),
             self._gateway.repair(),
-            self._confirmations.follow_draining(dispatcher, session_id),
+            self._acknowledger.follow_draining(dispatcher, session_id),
         ]
 
     async def apply_update(self, update: OverlayUpdate) -> bool:
@@ -201,10 +206,10 @@ class OverlaySync:
         The failure of one network does not affect the others.
         """
         succeeded = True
-        await self._plane.prepare_routes(update, self._node_id())
+        await self._data_plane.prepare_routes(update, self._node_id())
         if update.is_complete:
             self._announced = {change.network_id for change in update.networks}
-            self._to_drop |= self._plane.network_ids() - self._announced
+            self._pending_removal |= self._data_plane.network_ids() - self._announced
         for network in update.networks:
             try:
                 await self._apply_network(network)
@@ -215,13 +220,13 @@ class OverlaySync:
         # restart.
         if update.keys is not None:
             succeeded = await self._set_keys(update.keys) and succeeded
-        await self._plane.apply_routes(update)
+        await self._data_plane.apply_routes(update)
         self._gateway.record_update()
         return succeeded
 
     async def _set_keys(self, keys: Sequence[OverlayKey]) -> bool:
         try:
-            await self._plane.set_keys(keys)
+            await self._data_plane.set_keys(keys)
         except SkepError as error:
             log.warning("overlay.keys_not_applied", error=error.message)
             return False
@@ -230,12 +235,12 @@ class OverlaySync:
     async def _apply_network(self, update: NetworkUpdate) -> None:
         if update.is_gone:
             self._announced.discard(update.network_id)
-            self._to_drop.add(update.network_id)
+            self._pending_removal.add(update.network_id)
             return
         self._announced.add(update.network_id)
         if update.network is not None:
             await self.put(update.network)
-        await self._plane.apply(update, self._node_id())
+        await self._data_plane.apply(update, self._node_id())
 
     async def _watch_updates(self, dispatcher: DispatcherClient, session_id: str) -> None:
         failures = 0
@@ -259,7 +264,7 @@ class OverlaySync:
         After a failed update, the resync is delayed by `resync_after_s`, so that a transient error
         can clear.
         """
-        await self._confirmations.reset()
+        await self._acknowledger.reset()
         inbox = _UpdateInbox()
         receiver = asyncio.ensure_future(inbox.receive(dispatcher.overlays(session_id)))
         resync: asyncio.Future[None] | None = None
@@ -268,7 +273,7 @@ class OverlaySync:
                 self._session = dispatcher, session_id
                 if not await self.apply_update(update) and resync is None:
                     resync = asyncio.ensure_future(self._close_later(inbox, resync_after_s))
-                await self._confirmations.confirm(dispatcher, session_id, update.sequence)
+                await self._acknowledger.confirm(dispatcher, session_id, update.sequence)
             if not receiver.done():
                 return False
             await receiver
@@ -300,7 +305,7 @@ class OverlaySync:
         await self._no_attach_pending.wait()
         self._release_needed.clear()
         try:
-            await dispatcher.keep_attachments(session_id, self._plane.attachments())
+            await dispatcher.keep_attachments(session_id, self._data_plane.attachments())
         except BaseException:
             self._release_needed.set()
             raise
@@ -309,15 +314,15 @@ class OverlaySync:
         while True:
             for _ in range(_POLLS_PER_FLOW_AGING):
                 await self._clock.sleep(_FLOW_POLL_S)
-                await self._plane.delete_unanswered_flows()
+                await self._data_plane.delete_unanswered_flows()
             await self._clock.sleep(_FLOW_POLL_S)
-            await self._plane.age_flows()
+            await self._data_plane.age_flows()
 
     async def _watch_keys(self, dispatcher: DispatcherClient, session_id: str) -> None:
         while True:
             await self._clock.sleep(_KEY_POLL_S)
             try:
-                if await self._plane.is_rekeying_due():
+                if await self._data_plane.is_rekeying_due():
                     await dispatcher.renew_keys(session_id)
             except SkepError as error:
                 log.warning("overlay.keys_not_renewed", error=error.message)
@@ -325,13 +330,13 @@ class OverlaySync:
     async def _drop_unused(self) -> None:
         while True:
             await self._clock.sleep(_DROP_INTERVAL_S)
-            for network_id in sorted(self._to_drop):
+            for network_id in sorted(self._pending_removal):
                 # Check again: a task may have claimed this network while another was being removed.
-                if network_id not in self._to_drop or network_id in self._held:
+                if network_id not in self._pending_removal or network_id in self._pin_counts:
                     continue
                 try:
-                    if await self._plane.drop(network_id):
-                        self._to_drop.discard(network_id)
+                    if await self._data_plane.drop(network_id):
+                        self._pending_removal.discard(network_id)
                 except SkepError as error:
                     log.warning("overlay.not_dropped", network=network_id, error=error.message)
 

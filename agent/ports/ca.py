@@ -11,7 +11,7 @@ from pki.tokens import JoinToken
 
 @dataclass(frozen=True, slots=True)
 class CertificateResponse:
-    """The CA's response, not yet verified: the certificate chain and the trusted roots, in PEM."""
+    """The CA's unverified response: the certificate chain and the root CAs, in PEM."""
 
     chain: bytes
     roots: bytes

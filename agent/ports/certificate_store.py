@@ -1,4 +1,4 @@
-"""Storage of a node's certificate."""
+"""Interface to the storage of a node's TLS certificate and private key."""
 
 from __future__ import annotations
 

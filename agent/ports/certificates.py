@@ -1,4 +1,4 @@
-"""The node's certificate, its trusted roots, and their renewal."""
+"""Interface to the node's TLS certificate, its trusted root CAs, and certificate renewal."""
 
 from __future__ import annotations
 
@@ -79,5 +79,8 @@ class Certificates(Protocol):
         ...
 
     async def decrypt_key(self, delete_manager_keys: Callable[[], Awaitable[None]]) -> None:
-        """Store the node's key unencrypted, and then call `delete_manager_keys`."""
+        """On demotion, store the node's key unencrypted, and then call `delete_manager_keys`.
+
+        The order matters, because the manager's keys contain the passphrase of the node's key.
+        """
         ...

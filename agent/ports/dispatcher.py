@@ -44,10 +44,10 @@ class SessionMessage:
 
     session_id: str
     heartbeat_s: float
-    managers: tuple[tuple[str, str], ...]
+    managers: tuple[tuple[str, str], ...]  # node id and address of each manager
     role: NodeRole
     availability: NodeAvailability
-    roots: bytes = b""
+    roots: bytes = b""  # the trusted root CA certificates, in PEM
     renew_certificate: bool = False
 
 
@@ -67,7 +67,10 @@ class LogSubscriptionMessage:
 
 @dataclass(frozen=True, slots=True)
 class PublishLogsMessage:
-    """Complete frames of a task's log and the position after them, or an error message."""
+    """A chunk of a task's log, or an error message in `problem`.
+
+    `data` holds whole log frames, and `position` is the position in the log after them.
+    """
 
     data: bytes = b""
     problem: str = ""
@@ -77,7 +80,7 @@ class PublishLogsMessage:
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatReply:
-    """The period until the next heartbeat, and the services whose connections to count."""
+    """The interval until the next heartbeat, and the services whose connections to count."""
 
     period_s: float
     counted_services: tuple[str, ...] = ()
@@ -138,7 +141,10 @@ class DispatcherClient(Protocol):
     async def wait_overlays_settled(
         self, session_id: str, limit_s: float, task_id: str = ""
     ) -> Settled:
-        """Wait until all nodes have applied the current state, and the task has drained."""
+        """Wait until all nodes have applied the current overlay state ("settled").
+
+        With `task_id`, also wait until the requests in flight to that task have finished.
+        """
         ...
 
     async def attach(

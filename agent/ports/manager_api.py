@@ -81,7 +81,10 @@ class ManagerResponse:
 async def fetch(
     manager: LocalManagerClient, request: ManagerRequest, limit_bytes: int = 64 << 20
 ) -> ManagerResponse:
-    """Return the complete response to a request. Errors: as `send`; Unavailable above the limit."""
+    """Send a request, and return its complete response.
+
+    Errors:  the errors of `send`; Unavailable if the body exceeds `limit_bytes`.
+    """
     async with manager.send(request) as response:
         body = response.buffered_body()
         if body is None:

@@ -25,7 +25,7 @@ class NodeFile(Protocol):
         ...
 
     async def claim(self) -> None:
-        """Delete leftover state before an init or a join.
+        """Prepare the directory for `docker swarm init` or `join` by deleting leftover state.
 
         Errors:  Internal; Conflict if the directory contains unknown files.
         """

@@ -45,7 +45,7 @@ class OverlayPlane(Protocol):
         ...
 
     async def age_flows(self) -> None:
-        """Delete flows to targets that were already retired or removed at the previous call.
+        """Delete flows to targets that have been retired or removed since before the last call.
 
         A retired target loses its UDP flows and unanswered TCP flows; a removed target loses all.
         """
@@ -75,8 +75,8 @@ class OverlayPlane(Protocol):
         """Return whether a service has an HTTP route on any network of this node."""
         ...
 
-    async def draining(self) -> frozenset[str]:
-        """Return the former targets that still have in-flight requests from the HTTP gateway."""
+    async def list_draining_tasks(self) -> frozenset[str]:
+        """Return the ids of removed targets that still serve requests from the HTTP gateway."""
         ...
 
     async def gateway_report(self) -> GatewayReport | None:

@@ -19,6 +19,6 @@ class TaskFiles(Protocol):
         """Delete a task's files, if there are any."""
         ...
 
-    async def tasks(self) -> set[str]:
+    async def list_task_ids(self) -> set[str]:
         """Return the ids of the tasks that have files."""
         ...

@@ -26,8 +26,8 @@ _decode_spec = json_decoder(ServiceSpec)
 
 def needs_pinning(method: str, path: str, version: tuple[int, int]) -> bool:
     """Return whether a request stores a service's spec, and expects the daemon to pin its image."""
-    is_old = version < _CLIENTS_PIN_SINCE
-    return is_old and method == "POST" and _SERVICE_WRITE.fullmatch(path) is not None
+    is_legacy_client = version < _CLIENTS_PIN_SINCE
+    return is_legacy_client and method == "POST" and _SERVICE_WRITE.fullmatch(path) is not None
 
 
 async def pin_image(body: bytes, auth: str, find_digest: FindDigest) -> tuple[bytes, list[str]]:

@@ -32,14 +32,14 @@ _METHODS = ["GET", "POST", "PUT", "DELETE"]
 # Smaller bodies are read completely, and sent together with their request.
 _SMALL_BODY_BYTES = 256 << 10
 # Headers that the daemon itself adds to every response.
-_OWN_HEADERS = frozenset({b"api-version", b"docker-experimental", b"ostype", b"server", b"date"})
+_DAEMON_HEADERS = frozenset({b"api-version", b"docker-experimental", b"ostype", b"server", b"date"})
 _STATUSES_WITHOUT_BODY = frozenset({204, 304})
 _SAFE_PATH_CHARACTERS = "/:@!$&'*+(),;=~"
 
 
 @dataclass(frozen=True, slots=True)
 class ManagerProxyEnv:
-    """The proxy's dependencies; call `wait_for_status` before `status`."""
+    """The proxy's dependencies. `status` is reliable only after `wait_for_status` returns."""
 
     status: Callable[[], SwarmStatus]
     wait_for_status: Callable[[], Awaitable[None]]
@@ -89,15 +89,15 @@ async def relay_to_manager(env: ManagerProxyEnv, request: Request) -> Response:
         response = await while_connected(
             request, stack.enter_async_context(env.manager.send(manager_request))
         )
-        content = response.buffered_body()
+        body = response.buffered_body()
         if warnings and response.status < 300:
-            content = content or b"".join([chunk async for chunk in response.iter_chunks()])
-            content = with_warnings(content, warnings)
-        if content is not None:
-            return BufferedResponse(response.status, _render_headers(response, content), content)
+            body = body or b"".join([chunk async for chunk in response.iter_chunks()])
+            body = with_warnings(body, warnings)
+        if body is not None:
+            return BufferedResponse(response.status, _render_headers(response, body), body)
         headers = {
             name.decode("latin-1"): value.decode("latin-1")
-            for name, value in _response_headers(response)
+            for name, value in _filter_response_headers(response)
         }
         media_type = headers.pop("content-type", "application/octet-stream")
         chunks = _ResponseBody(response, stack.pop_all())
@@ -115,7 +115,7 @@ async def _build_request(
     )
     is_rollback = request.query_params.get("rollback") == "previous"
     if not needs_pinning(request.method, request.scope["path"], version_of(request)) or is_rollback:
-        return ManagerRequest(method, target, headers, await _request_body(request)), []
+        return ManagerRequest(method, target, headers, await _read_or_stream_body(request)), []
     auth = request.headers.get("x-registry-auth", "")
     body, warnings = await pin_image(await read_body(request), auth, env.find_digest)
     return ManagerRequest(method, target, headers, body), warnings
@@ -129,29 +129,32 @@ def _build_target(request: Request) -> bytes:
 
 
 def _headers_with_author(request: Request) -> Sequence[Header]:
+    """Return the request's headers, plus a header that identifies the client to the manager."""
     connection = connection_of(request.scope)
     author = [] if connection is None else [author_header(connection.author)]
     return [*author, *request.scope["headers"]]
 
 
-async def _request_body(request: Request) -> bytes | AsyncIterator[bytes]:
+async def _read_or_stream_body(request: Request) -> bytes | AsyncIterator[bytes]:
     length = request.headers.get("content-length")
     if length is None:
         return request.stream() if "transfer-encoding" in request.headers else b""
     return await request.body() if int(length) <= _SMALL_BODY_BYTES else request.stream()
 
 
-def _response_headers(response: ResponseStream) -> list[Header]:
-    return [(name, value) for name, value in response.headers if name not in _OWN_HEADERS]
+def _filter_response_headers(response: ResponseStream) -> list[Header]:
+    return [(name, value) for name, value in response.headers if name not in _DAEMON_HEADERS]
 
 
-def _render_headers(response: ResponseStream, content: bytes) -> bytes:
+def _render_headers(response: ResponseStream, body: bytes) -> bytes:
     """Return the headers of a complete response, which may have arrived in chunks."""
     headers = [
-        (name, value) for name, value in _response_headers(response) if name != b"content-length"
+        (name, value)
+        for name, value in _filter_response_headers(response)
+        if name != b"content-length"
     ]
     if response.status not in _STATUSES_WITHOUT_BODY:
-        headers.append((b"content-length", str(len(content)).encode()))
+        headers.append((b"content-length", str(len(body)).encode()))
     return b"".join(b"%b: %b\r\n" % (canonical_name(name), value) for name, value in headers)
 
 

@@ -21,8 +21,8 @@ log = structlog.get_logger(__name__)
 
 _MANAGER_TIMEOUT_S = 5.0
 _OK, _UNAVAILABLE = 200, 503
-_PLAIN = b"text/plain"
-_PROMETHEUS = b"text/plain; version=0.0.4; charset=utf-8"
+_TEXT_PLAIN = b"text/plain"
+_PROMETHEUS_MEDIA_TYPE = b"text/plain; version=0.0.4; charset=utf-8"
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,27 +39,34 @@ class NodeMetrics:
         del receive
         match scope["method"], scope["path"]:
             case "GET" | "HEAD", "/metrics":
-                status, media_type, body = _OK, _PROMETHEUS, await self._render_metrics()
+                status, media_type, body = _OK, _PROMETHEUS_MEDIA_TYPE, await self._render_metrics()
             case "GET" | "HEAD", "/traefik":
                 status, media_type, body = await self._fetch_traefik_config(scope["query_string"])
             case _:
-                status, media_type, body = 404, _PLAIN, b"the metrics are at /metrics\n"
+                status, media_type, body = 404, _TEXT_PLAIN, b"the metrics are at /metrics\n"
         headers = [(b"content-type", media_type), (b"content-length", str(len(body)).encode())]
         await send({"type": "http.response.start", "status": status, "headers": headers})
         await send({"type": "http.response.body", "body": body})
 
     async def _fetch_traefik_config(self, query: bytes) -> tuple[int, bytes, bytes]:
-        """Return the manager's response. After an error, Traefik keeps its last configuration."""
+        """Return the status, media type and body of the manager's Traefik configuration.
+
+        After an error response, Traefik keeps its last configuration.
+        """
         if not is_control_available(self.membership.status):
-            return _UNAVAILABLE, _PLAIN, b"this node is not a running manager: query a manager\n"
+            return (
+                _UNAVAILABLE,
+                _TEXT_PLAIN,
+                b"this node is not a running manager: query a manager\n",
+            )
         network = dict(parse_qsl(query.decode("latin-1"))).get("network", "")
         target = f"/cluster/traefik?{urlencode({'network': network})}".encode()
         try:
             async with asyncio.timeout(_MANAGER_TIMEOUT_S):
-                reply = await fetch(self.manager, ManagerRequest(b"GET", target))
+                response = await fetch(self.manager, ManagerRequest(b"GET", target))
         except (SkepError, TimeoutError):
-            return _UNAVAILABLE, _PLAIN, b"this node's manager does not answer\n"
-        return reply.status, b"application/json", reply.body
+            return _UNAVAILABLE, _TEXT_PLAIN, b"this node's manager does not answer\n"
+        return response.status, b"application/json", response.body
 
     async def _render_metrics(self) -> bytes:
         # Imported at the first scrape: a daemon without metrics never loads prometheus_client.
@@ -76,8 +83,8 @@ class NodeMetrics:
             return b""
         try:
             async with asyncio.timeout(_MANAGER_TIMEOUT_S):
-                reply = await fetch(self.manager, ManagerRequest(b"GET", b"/metrics"))
+                response = await fetch(self.manager, ManagerRequest(b"GET", b"/metrics"))
         except (SkepError, TimeoutError) as error:
             log.warning("metrics.no_manager", error=str(error))
             return b""
-        return reply.body if reply.status == _OK else b""
+        return response.body if response.status == _OK else b""

@@ -11,11 +11,11 @@ from msgspec.structs import replace
 
 from agent.swarm.networks import (
     NodeNetworks,
-    create_any,
-    inspect_any,
-    list_all,
-    prune_all,
-    remove_any,
+    create_node_network,
+    inspect_node_network,
+    list_node_networks,
+    prune_node_networks,
+    remove_node_network,
 )
 from api.errors import NotFound
 from api.http.bodies import EmptyResponse, JsonResponse, body
@@ -45,7 +45,7 @@ Networks = Annotated[NodeNetworks, Depends(_from_app)]
 @router.get("/networks")
 async def get_networks(env: Networks, query: Query, request: Request) -> JsonResponse:
     """List the node's networks and, on a manager, the cluster's."""
-    networks = await list_all(env, query.filters())
+    networks = await list_node_networks(env, query.filters())
     if version_of(request) < _LISTS_CONTAINERS_BEFORE:
         networks = [await _with_containers(env, network) for network in networks]
     return JsonResponse(networks)
@@ -60,14 +60,14 @@ async def create_network(
     """Create a network of the node or, on a manager, of the cluster."""
     if version_of(request) < _ENABLE_IPV4_SINCE:
         spec = replace(spec, EnableIPv4=None)
-    return JsonResponse(await create_any(env, spec), status=201)
+    return JsonResponse(await create_node_network(env, spec), status=201)
 
 
 @router.post("/networks/prune")
 async def prune_networks(env: Networks, engine: Containers, query: Form) -> JsonResponse:
     """Remove unused networks."""
     in_use = set(networks_in_use(engine.store))
-    return JsonResponse(await prune_all(env, query.filters(), in_use))
+    return JsonResponse(await prune_node_networks(env, query.filters(), in_use))
 
 
 @router.get("/skep/networks/differences")
@@ -80,7 +80,7 @@ async def get_differences(env: Networks) -> JsonResponse:
 async def get_network(ref: str, env: Networks, query: Query, request: Request) -> JsonResponse:
     """Inspect a network, with its containers on this node. `Status` requires API 1.52."""
     scope, is_verbose = query.text("scope"), query.boolean("verbose")
-    inspected = await inspect_any(env, ref, scope=scope, is_verbose=is_verbose)
+    inspected = await inspect_node_network(env, ref, scope=scope, is_verbose=is_verbose)
     has_status = version_of(request) >= _STATUS_SINCE
     return JsonResponse(inspected if has_status else replace(inspected, Status=UNSET))
 
@@ -88,12 +88,12 @@ async def get_network(ref: str, env: Networks, query: Query, request: Request) -
 @router.delete("/networks/{ref:path}")
 async def remove_network(ref: str, env: Networks) -> EmptyResponse:
     """Remove a network; respond with 403 if it is predefined or in use."""
-    await remove_any(env, ref)
+    await remove_node_network(env, ref)
     return EmptyResponse()
 
 
 async def _with_containers(env: NodeNetworks, network: Network) -> Network:
-    with suppress(NotFound):  # it may have been removed meanwhile
-        inspected = await inspect_any(env, network.Id, scope="", is_verbose=False)
+    with suppress(NotFound):  # it may have been removed since it was listed
+        inspected = await inspect_node_network(env, network.Id, scope="", is_verbose=False)
         return replace(network, Containers=inspected.Containers)
     return network

@@ -12,11 +12,11 @@ from api.errors import InvalidArgument
 from engine.builder.cache.core.usage import PruneRule, check_filters
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.settings import BuilderSettings
-from process.durations import duration_ns
+from process.durations import parse_duration_ns
 
 _SIZE = re.compile(r"([0-9]{1,15})\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
-_UNITS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
-_UNUSED_FOR = ("unused-for", "until")
+_UNIT_SHIFTS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
+_AGE_FILTERS = ("unused-for", "until")
 _MIN_MEMORY_BYTES = 6 << 20
 _MIN_CPUS = 0.01
 
@@ -68,14 +68,14 @@ class BuilderOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, ren
     build_pids: Annotated[int, msgspec.Meta(ge=0)] = 0
 
 
-def builder_settings(option: BuilderOption) -> BuilderSettings:
+def to_builder_settings(option: BuilderOption) -> BuilderSettings:
     """Return the engine's settings. Errors: InvalidArgument."""
     return BuilderSettings(
         step_memory_bytes=_parse_memory("step-memory", option.step_memory),
         step_cpus=_check_cpus("step-cpus", option.step_cpus),
         step_pids=option.step_pids,
-        step_timeout_s=_parse_duration_ns("step-timeout", option.step_timeout) // 10**9,
-        build_timeout_s=_parse_duration_ns("build-timeout", option.build_timeout) // 10**9,
+        step_timeout_s=_parse_duration_option("step-timeout", option.step_timeout) // 10**9,
+        build_timeout_s=_parse_duration_option("build-timeout", option.build_timeout) // 10**9,
         build_limits=CgroupLimits(
             memory_bytes=_parse_memory("build-memory", option.build_memory),
             cpus=_check_cpus("build-cpus", option.build_cpus),
@@ -83,7 +83,7 @@ def builder_settings(option: BuilderOption) -> BuilderSettings:
         ),
         allows_host_network=option.entitlements.network_host,
         allows_insecure=option.entitlements.security_insecure,
-        rules=_prune_rules(option.gc),
+        rules=_to_prune_rules(option.gc),
     )
 
 
@@ -100,11 +100,12 @@ def _check_cpus(key: str, cpus: float) -> float:
     return cpus
 
 
-def _prune_rules(gc: GcOption) -> tuple[PruneRule, ...] | None:
+def _to_prune_rules(gc: GcOption) -> tuple[PruneRule, ...] | None:
+    """Return the garbage collection rules: () if it is disabled, None for the default policy."""
     if not gc.enabled:
         return ()
     if gc.policy:
-        return tuple(map(_prune_rule, gc.policy))
+        return tuple(map(_to_prune_rule, gc.policy))
     rule = PruneRule(
         reserved_bytes=_parse_size(gc.default_reserved_space or gc.default_keep_storage),
         max_used_bytes=_parse_size(gc.default_max_used_space),
@@ -113,17 +114,17 @@ def _prune_rules(gc: GcOption) -> tuple[PruneRule, ...] | None:
     return None if rule == PruneRule() else (rule,)
 
 
-def _prune_rule(policy: PolicyOption) -> PruneRule:
+def _to_prune_rule(policy: PolicyOption) -> PruneRule:
     filters = _parse_filters(policy.filter)
-    durations = [text for name in _UNUSED_FOR for text in filters.pop(name, [])]
+    durations = [text for name in _AGE_FILTERS for text in filters.pop(name, [])]
     check_filters(filters)
     return PruneRule(
         filters=filters,
         all=policy.all,
         keep_ns=max(
             [
-                _parse_duration_ns("keepDuration", policy.keep_duration),
-                *(_parse_duration_ns("filter", duration) for duration in durations),
+                _parse_duration_option("keepDuration", policy.keep_duration),
+                *(_parse_duration_option("filter", duration) for duration in durations),
             ]
         ),
         reserved_bytes=_parse_size(policy.reserved_space or policy.keep_storage),
@@ -147,11 +148,11 @@ def _parse_size(text: str) -> int:
     match = _SIZE.fullmatch(text.strip()) if text else None
     if text and match is None:
         raise InvalidArgument(f"builder: invalid size: {text!r}")
-    return int(match[1]) << _UNITS[match[2].lower()] if match else 0
+    return int(match[1]) << _UNIT_SHIFTS[match[2].lower()] if match else 0
 
 
-def _parse_duration_ns(key: str, text: str) -> int:
-    parsed_ns = duration_ns(text) if text else 0
+def _parse_duration_option(key: str, text: str) -> int:
+    parsed_ns = parse_duration_ns(text) if text else 0
     if parsed_ns is None:
         raise InvalidArgument(f"builder: {key}: invalid duration: {text!r}")
     return parsed_ns

@@ -48,10 +48,10 @@ RELOADABLE = (
     "max_download_attempts",
 )
 
-_SELINUX_FILES = Path("/sys/fs/selinux")
+_SELINUXFS = Path("/sys/fs/selinux")
 _BUILT_IN_PROFILES = frozenset({"", "builtin", "unconfined"})
-_ANY_KERNEL = (6, 0)
-_FEATURES = {
+_ANY_KERNEL = (6, 0)  # an arbitrary kernel version, used only to validate a seccomp profile
+_NOOP_FEATURES = {
     "buildkit": "docker build works either way",
     "containerd-snapshotter": "there is one image store",
 }
@@ -104,7 +104,7 @@ def read_file(file: Path, *, must_exist: bool = False) -> dict[str, Any]:
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
     try:
-        filter_unsupported(keys, KEYS, _absent_features())
+        filter_unsupported(keys, KEYS, _detect_absent_features())
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
     return keys
@@ -121,12 +121,16 @@ def make_config(
     `get_origin` returns the legacy defaults that apply to a data root; see `agent.startup.origin`.
     Errors:  InvalidConfiguration.
     """
-    nonempty = {key: value for key, value in keys.items() if not _is_empty(key, value)}
+    nonempty_keys = {key: value for key, value in keys.items() if not _is_empty(key, value)}
     try:
-        nonempty, ignored = filter_unsupported(nonempty, KEYS, _absent_features())
-        options = msgspec.convert(nonempty, DaemonOptions)
+        nonempty_keys, ignored_key_warnings = filter_unsupported(
+            nonempty_keys, KEYS, _detect_absent_features()
+        )
+        options = msgspec.convert(nonempty_keys, DaemonOptions)
     except msgspec.ValidationError as error:
-        raise InvalidConfiguration(f"{file}: {describe_type_error(error, nonempty)}") from error
+        raise InvalidConfiguration(
+            f"{file}: {describe_type_error(error, nonempty_keys)}"
+        ) from error
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
     try:
@@ -135,7 +139,7 @@ def make_config(
         origin = get_origin(settings.data_root)
         tls, tls_warning = choose_tls(options, origin)
         has_tcp = not all(isinstance(address, UnixAddress) for address in addresses)
-        is_anonymous = options.tlsverify is UNSET and tls is not None and not tls.verify
+        allows_anonymous_tls = options.tlsverify is UNSET and tls is not None and not tls.verify
         is_any_port = not origin.has_exact_registry_ports
         return DaemonConfig(
             settings=replace(settings, is_insecure_on_any_port=is_any_port),
@@ -145,9 +149,9 @@ def make_config(
                 tls=tls,
                 allow_plain_tcp=or_default(options.allow_plain_tcp, default=False),
             ),
-            # Once the daemon has started with other TLS settings, drop the legacy behaviour: a CA
-            # file that goes missing later does not open the port to anonymous clients.
-            origin=msgspec.structs.replace(origin, allows_anonymous_tls=is_anonymous),
+            # Drop the legacy behaviour once the daemon has started without it, so that a CA file
+            # that goes missing later does not open the port to anonymous clients.
+            origin=msgspec.structs.replace(origin, allows_anonymous_tls=allows_anonymous_tls),
             pidfile=Path(options.pidfile) if options.pidfile else None,
             log_level=check_choice("log-level", or_default(options.log_level, "info"), LOG_LEVELS),
             log_format=check_choice(
@@ -161,12 +165,12 @@ def make_config(
                     or_default(options.registry_mirrors, []),
                     is_any_port=is_any_port,
                 ),
-                *_label_warnings(settings),
-                *_seccomp_warnings(settings),
-                *ignored,
-                *_feature_warnings(options),
+                *_check_labels(settings),
+                *_check_seccomp_profile(settings),
+                *ignored_key_warnings,
+                *_check_features(options),
             ),
-            proxies=_proxy_environment(or_default(options.proxies, ProxyOptions())),
+            proxies=_to_proxy_environment(or_default(options.proxies, ProxyOptions())),
             metrics_address=_parse_metrics_address(or_default(options.metrics_addr, "")),
         )
     except InvalidConfiguration:
@@ -180,24 +184,24 @@ def apply_reload(current: Settings, new: Settings) -> Settings:
     return replace(current, **{name: getattr(new, name) for name in RELOADABLE})
 
 
-def _absent_features() -> frozenset[str]:
-    return frozenset() if _SELINUX_FILES.is_dir() else frozenset({SELINUX})
+def _detect_absent_features() -> frozenset[str]:
+    return frozenset() if _SELINUXFS.is_dir() else frozenset({SELINUX})
 
 
 def _is_empty(key: str, value: object) -> bool:
     return value in ("", [], {}) or (key == "mtu" and value == 0)
 
 
-def _feature_warnings(options: DaemonOptions) -> list[str]:
+def _check_features(options: DaemonOptions) -> list[str]:
     """Return a warning for each of Docker's features that has no effect here."""
     return [
-        f"features: {name} changes nothing: {_FEATURES.get(name, 'there is no such feature')}"
+        f"features: {name} changes nothing: {_NOOP_FEATURES.get(name, 'there is no such feature')}"
         for name in sorted(or_default(options.features, {}))
         if name != "cdi"
     ]
 
 
-def _proxy_environment(options: ProxyOptions) -> dict[str, str]:
+def _to_proxy_environment(options: ProxyOptions) -> dict[str, str]:
     """Return the environment variables for these proxies."""
     variables = {
         "HTTP_PROXY": options.http_proxy,
@@ -207,7 +211,7 @@ def _proxy_environment(options: ProxyOptions) -> dict[str, str]:
     return {name: value for name, value in variables.items() if value}
 
 
-def _label_warnings(settings: Settings) -> Iterator[str]:
+def _check_labels(settings: Settings) -> Iterator[str]:
     values: dict[str, str] = {}
     for label in settings.labels:
         key, _, value = label.partition("=")
@@ -215,7 +219,7 @@ def _label_warnings(settings: Settings) -> Iterator[str]:
             yield f"labels: {key} has two values: {values[key]}, {value}"
 
 
-def _seccomp_warnings(settings: Settings) -> Iterator[str]:
+def _check_seccomp_profile(settings: Settings) -> Iterator[str]:
     profile = settings.seccomp_profile
     if profile in _BUILT_IN_PROFILES:
         return

@@ -12,7 +12,7 @@ from typing import Any
 from msgspec import UNSET
 
 from agent.core.generic_resources import parse_generic_resources
-from agent.startup.builder_options import builder_settings
+from agent.startup.builder_options import to_builder_settings
 from agent.startup.options import DaemonOptions
 from api.errors import InvalidArgument
 from api.types.containers import LogConfig
@@ -20,10 +20,10 @@ from engine.core.images.registry_settings import parse_insecure_registries, pars
 from engine.core.logs.log_options import check_log_config
 from engine.settings import AddressPool, RuntimeBinary, Settings
 
-_INTERFACE = re.compile(r"[A-Za-z0-9_.-]{1,15}")
-_TABLE = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,31}")
+_INTERFACE_NAME = re.compile(r"[A-Za-z0-9_.-]{1,15}")
+_NFTABLES_TABLE_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,31}")
 _SIZE = re.compile(r"([0-9]{1,15})\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
-_UNITS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
+_UNIT_SHIFTS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
 _MINIMUM_MTU = 68
 
 
@@ -36,15 +36,15 @@ def or_default(value: Any, default: Any) -> Any:
     return default if value is UNSET else value
 
 
-_SAME_NAMES = frozenset(field.name for field in fields(Settings)) & frozenset(
+_SHARED_FIELD_NAMES = frozenset(field.name for field in fields(Settings)) & frozenset(
     DaemonOptions.__struct_fields__
 )
 
 
 def build_settings(options: DaemonOptions) -> Settings:
-    """Return the engine's settings; options with the name of a setting are copied unchanged."""
+    """Return the engine's settings. An option that has a setting's name is copied unchanged."""
     values: dict[str, Any] = {}
-    for name in _SAME_NAMES:
+    for name in _SHARED_FIELD_NAMES:
         value = getattr(options, name)
         if value is not UNSET:
             values[name] = tuple(value) if isinstance(value, list) else value
@@ -62,7 +62,7 @@ def build_settings(options: DaemonOptions) -> Settings:
     return settings
 
 
-def _parse_absolute(text: str) -> Path:
+def _parse_absolute_path(text: str) -> Path:
     path = Path(text)
     if not path.is_absolute():
         raise InvalidConfiguration(f"data-root and exec-root must be absolute paths: {text}")
@@ -102,7 +102,7 @@ def _parse_shm_size(value: str | int) -> int:
     match = _SIZE.fullmatch(value.strip())
     if match is None:
         raise InvalidConfiguration(f"default-shm-size: invalid size: {value!r}")
-    return int(match[1]) << _UNITS[match[2].lower()]
+    return int(match[1]) << _UNIT_SHIFTS[match[2].lower()]
 
 
 def _identity(value: Any) -> Any:
@@ -111,9 +111,9 @@ def _identity(value: Any) -> Any:
 
 # Maps each option to its setting's name ("" if it is the same) and to the converter of its value.
 _CONVERTERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
-    "builder": ("", builder_settings),
-    "data_root": ("", _parse_absolute),
-    "exec_root": ("", _parse_absolute),
+    "builder": ("", to_builder_settings),
+    "data_root": ("", _parse_absolute_path),
+    "exec_root": ("", _parse_absolute_path),
     "runtimes": ("", _parse_runtimes),
     "default_shm_size": ("", _parse_shm_size),
     "shutdown_timeout": ("shutdown_timeout_s", _identity),
@@ -128,9 +128,9 @@ _CONVERTERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
 
 
 def _check_names(settings: Settings) -> None:
-    if not _INTERFACE.fullmatch(settings.bridge) or settings.bridge in (".", ".."):
+    if not _INTERFACE_NAME.fullmatch(settings.bridge) or settings.bridge in (".", ".."):
         raise InvalidConfiguration(f"bridge: invalid interface name: {settings.bridge!r}")
-    if not _TABLE.fullmatch(settings.firewall_table):
+    if not _NFTABLES_TABLE_NAME.fullmatch(settings.firewall_table):
         raise InvalidConfiguration(
             f"firewall-table: invalid table name: {settings.firewall_table!r}"
         )

@@ -32,21 +32,22 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     has_exact_registry_ports: bool = False
 
 
-_STRICT: Final = Origin(has_exact_registry_ports=True)
+_STRICT_ORIGIN: Final = Origin(has_exact_registry_ports=True)
 
 
 def read_origin(data_root: Path) -> Origin:
     """Return the origin of a data root; the strict defaults if it cannot be read."""
     try:
-        roots = [data_root, *_remapped_roots(data_root)]
+        roots = [data_root, *_list_remapped_roots(data_root)]
         for root in roots:
             with suppress(FileNotFoundError):
                 return msgspec.json.decode((root / _FILE).read_bytes(), type=Origin)
         if any((root / "build").exists() for root in roots):  # 0.2.0 always creates this directory
-            return _STRICT
+            return _STRICT_ORIGIN
+        # An engine-id file without that directory means that 0.1.0 created the data root.
         return Origin(allows_anonymous_tls=any((root / "engine-id").exists() for root in roots))
     except (OSError, msgspec.MsgspecError):
-        return _STRICT
+        return _STRICT_ORIGIN
 
 
 def write_origin(data_root: Path, origin: Origin) -> None:
@@ -59,5 +60,5 @@ def write_origin(data_root: Path, origin: Origin) -> None:
         log.warning("daemon.origin_not_recorded", path=str(path), error=error.strerror)
 
 
-def _remapped_roots(data_root: Path) -> list[Path]:
+def _list_remapped_roots(data_root: Path) -> list[Path]:
     return sorted(path for path in data_root.glob("*.*") if REMAPPED_ROOT_NAME.fullmatch(path.name))

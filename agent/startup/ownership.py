@@ -58,7 +58,7 @@ class DataRoot:
         self._data_root = data_root
         self._exec_root = exec_root
         self._remapped = remapped
-        self._lock: int | None = None
+        self._lock_fd: int | None = None
 
     def __enter__(self) -> None:
         """Create, lock and mark the directories.
@@ -66,8 +66,8 @@ class DataRoot:
         Errors:  ForeignDirectory, without any change; DataRootInUse, DataRootInaccessible.
         """
         try:
-            self._refuse_foreign()
-            self._lock = self._acquire_lock()
+            self._reject_foreign_directories()
+            self._lock_fd = self._acquire_lock()
             self._claim_exec_root()
             self._set_permissions()
             _create_marker(self._remapped.path if self._remapped else self._data_root)
@@ -80,19 +80,19 @@ class DataRoot:
 
     def __exit__(
         self,
-        kind: type[BaseException] | None,
+        exc_type: type[BaseException] | None,
         error: BaseException | None,
-        trace: TracebackType | None,
+        traceback: TracebackType | None,
     ) -> None:
         """Release the lock, but keep the lock file: another daemon may already have locked it."""
         self._unlock()
 
     def _unlock(self) -> None:
-        if self._lock is not None:
-            os.close(self._lock)
-            self._lock = None
+        if self._lock_fd is not None:
+            os.close(self._lock_fd)
+            self._lock_fd = None
 
-    def _refuse_foreign(self) -> None:
+    def _reject_foreign_directories(self) -> None:
         remapped = self._remapped
         if remapped is None or not (remapped.path / DATA_ROOT_MARKER).exists():
             _check_foreign("data-root", self._data_root, DATA_ROOT_MARKER)
@@ -107,10 +107,10 @@ class DataRoot:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            holder = os.read(lock, 32).decode("ascii", "replace").strip()
+            owner_pid = os.read(lock, 32).decode("ascii", "replace").strip()
             os.close(lock)
             raise DataRootInUse(
-                f"another daemon (process {holder or 'unknown'}) uses the data root "
+                f"another daemon (process {owner_pid or 'unknown'}) uses the data root "
                 f"{self._data_root}: stop it, or choose another --data-root"
             ) from error
         os.truncate(lock, 0)
@@ -158,7 +158,7 @@ def _check_foreign(key: str, directory: Path, marker: str) -> None:
 
 
 def _list_entries(directory: Path, marker: str) -> list[str]:
-    """Return the names in a directory, except sockets and our own remapped roots."""
+    """Return the names in a directory, except sockets and Skep's userns-remap subdirectories."""
     try:
         with os.scandir(directory) as entries:
             return [entry.name for entry in entries if not _is_ignored(entry, marker)]
@@ -204,10 +204,10 @@ class PidFile:
         """Write the file. Errors: DataRootInUse if it names a running engine; NotAPidFile."""
         if self._path is None:
             return
-        holder = _find_running_daemon(self._path)
-        if holder is not None:
+        owner_pid = _find_running_daemon(self._path)
+        if owner_pid is not None:
             raise DataRootInUse(
-                f"process {holder} named in {self._path} is a daemon that is still running"
+                f"process {owner_pid} named in {self._path} is a daemon that is still running"
             )
         try:
             self._path.parent.mkdir(parents=True, exist_ok=True)
@@ -217,9 +217,9 @@ class PidFile:
 
     def __exit__(
         self,
-        kind: type[BaseException] | None,
+        exc_type: type[BaseException] | None,
         error: BaseException | None,
-        trace: TracebackType | None,
+        traceback: TracebackType | None,
     ) -> None:
         """Remove the file."""
         if self._path is not None:

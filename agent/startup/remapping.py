@@ -1,4 +1,4 @@
-"""Prepare `userns-remap` on this machine: the containers' root user and the id maps."""
+"""Prepare `userns-remap`: find or create the remapped user, and read its subordinate id ranges."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ log = structlog.get_logger(__name__)
 
 DEFAULT, DEFAULT_USER = "default", "dockremap"
 _SUBUID, _SUBGID = Path("/etc/subuid"), Path("/etc/subgid")
-_NAMESPACES = Path("/proc/sys/user/max_user_namespaces")
+_MAX_USER_NAMESPACES_SYSCTL = Path("/proc/sys/user/max_user_namespaces")
 _FIRST_SUBORDINATE_ID, _RANGE_SIZE = 100_000, 65_536
 _MAX_ID = (1 << 32) - 2
 _TIMEOUT_S = 30.0
@@ -37,9 +37,9 @@ class _Account:
 
 
 def apply_userns_remap(settings: Settings) -> Settings:
-    """Return the settings with id maps and the data root for them, if configured.
+    """Return the settings with the id maps and the remapped data root, if userns-remap is set.
 
-    Creates the user dockremap and its ranges for "default", if they are missing.
+    The value "default" creates the user `dockremap` and its id ranges, if they are missing.
     Errors:  CannotRemap.
     """
     if not settings.userns_remap:
@@ -54,12 +54,12 @@ def apply_userns_remap(settings: Settings) -> Settings:
         )
     if account.name == DEFAULT_USER:
         _ensure_ranges(account)
-    maps = IdMaps(
+    id_maps = IdMaps(
         _read_id_map(account, _SUBUID, "subuid"), _read_id_map(account, _SUBGID, "subgid")
     )
-    root = "{}.{}".format(*maps.root)
-    log.info("daemon.ids_remapped", user=account.name, root=root)
-    return replace(settings, id_maps=maps, data_root=settings.data_root / root)
+    root_dir_name = "{}.{}".format(*id_maps.root)
+    log.info("daemon.ids_remapped", user=account.name, root=root_dir_name)
+    return replace(settings, id_maps=id_maps, data_root=settings.data_root / root_dir_name)
 
 
 def parse_subordinate_ids(text: str, account: str, uid: int) -> list[tuple[int, int]]:
@@ -88,7 +88,7 @@ def _look_up_account(spec: str) -> _Account:
     """Look up "user", "user:group", "uid" or "uid:gid". Errors: CannotRemap."""
     user, _, group = spec.partition(":")
     if user == DEFAULT:
-        return _default_account()
+        return _ensure_default_account()
     account = _look_up_user(user)
     _check_group(group or (user if user.isdigit() else account.name))
     return account
@@ -113,7 +113,7 @@ def _is_number(text: str) -> bool:
     return text.isascii() and text.isdigit()
 
 
-def _default_account() -> _Account:
+def _ensure_default_account() -> _Account:
     try:
         return _look_up_user(DEFAULT_USER)
     except CannotRemap:
@@ -129,16 +129,16 @@ def _ensure_ranges(account: _Account) -> None:
     for file, flag in ((_SUBUID, "--add-subuids"), (_SUBGID, "--add-subgids")):
         text = _read(file)
         try:
-            first = (
+            first_id = (
                 None
                 if parse_subordinate_ids(text, account.name, account.uid)
                 else find_free_range(text)
             )
         except ValueError as error:
             raise CannotRemap(f"{file}: {error}") from error
-        if first is not None:
-            _run("usermod", flag, f"{first}-{first + _RANGE_SIZE - 1}", account.name)
-            log.info("daemon.ids_given", user=account.name, file=str(file), first=first)
+        if first_id is not None:
+            _run("usermod", flag, f"{first_id}-{first_id + _RANGE_SIZE - 1}", account.name)
+            log.info("daemon.ids_given", user=account.name, file=str(file), first=first_id)
 
 
 def find_free_range(text: str) -> int:
@@ -146,12 +146,12 @@ def find_free_range(text: str) -> int:
 
     Errors:  ValueError.
     """
-    first = _FIRST_SUBORDINATE_ID
+    first_id = _FIRST_SUBORDINATE_ID
     for line in text.splitlines():
         name = line.partition(":")[0]
         for start, count in parse_subordinate_ids(line, name, -1):
-            first = max(first, start + count)
-    return first
+            first_id = max(first_id, start + count)
+    return first_id
 
 
 def _read_id_map(account: _Account, file: Path, kind: str) -> IdMap:
@@ -178,7 +178,7 @@ def _read(file: Path) -> str:
 
 def _has_user_namespaces() -> bool:
     try:
-        return int(_NAMESPACES.read_text()) > 0
+        return int(_MAX_USER_NAMESPACES_SYSCTL.read_text()) > 0
     except (OSError, ValueError):
         return False
 

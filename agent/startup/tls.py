@@ -16,7 +16,9 @@ DEFAULT_CERTIFICATES = Path("/etc/skep")
 
 
 def choose_tls(options: DaemonOptions, origin: Origin) -> tuple[TlsFiles | None, str]:
-    """Return the TLS files, None for plain TCP, and a warning or "".
+    """Return the TLS files (None for plain TCP) and a warning ("" if there is none).
+
+    `origin` holds the legacy behaviours that this node has kept from an earlier release.
 
     Setting `tlsverify` to either value enables TLS, and clients need a certificate unless it is
     false. For compatibility with release 0.1.0, two configurations start despite a missing file:

@@ -27,17 +27,17 @@ from pki.certificates import (
     CertificateRole,
     Identity,
     find_issuer,
-    identity_of,
     load_certificate,
     load_chain,
     new_csr,
+    parse_identity,
     to_pem,
 )
 from pki.channels import Credentials
 from pki.errors import BadCertificate, UnusableKey
 from pki.keyring import KEY_FILE, unwrap
 from pki.keys import key_from_pem, key_to_pem, new_key
-from pki.renewal import renewal_time
+from pki.renewal import compute_renewal_time
 from pki.tls_info import tls_info
 from pki.tokens import parse_join_token, parse_unlock_key
 from process.backoff import Backoff
@@ -61,7 +61,7 @@ _ENCRYPT_RETRY_S = 2.0
 class NodeCertificates:
     """Implements `Certificates`.
 
-    `fetch_unlock_key` requests the cluster's unlock key from the local manager, once it serves.
+    `fetch_unlock_key` requests the cluster's unlock key from the local manager.
     """
 
     def __init__(
@@ -77,7 +77,7 @@ class NodeCertificates:
         self._fetch_unlock_key = fetch_unlock_key
         self._clock = clock
         self._random = random
-        self._public: _PublicCertificate | None = None
+        self._public_certificate: _PublicCertificate | None = None
         self._credentials: Credentials | None = None
         self._passphrase: bytes | None = None
         self._changed = Notifier()
@@ -87,12 +87,16 @@ class NodeCertificates:
     @property
     def node_id(self) -> str:
         """The node's id; "" without a certificate."""
-        return "" if self._public is None else self._public.identity.node_id
+        return "" if self._public_certificate is None else self._public_certificate.identity.node_id
 
     @property
     def role(self) -> NodeRole | None:
         """The role in the certificate, which is known even while the key is locked."""
-        return None if self._public is None else _ROLES[self._public.identity.role]
+        return (
+            None
+            if self._public_certificate is None
+            else _ROLES[self._public_certificate.identity.role]
+        )
 
     @property
     def credentials(self) -> Credentials | None:
@@ -102,21 +106,28 @@ class NodeCertificates:
     @property
     def expiry_s(self) -> float:
         """The certificate's expiry in seconds since the epoch; 0 without one."""
-        return 0.0 if self._public is None else self._public.not_after.timestamp()
+        return (
+            0.0
+            if self._public_certificate is None
+            else self._public_certificate.not_after.timestamp()
+        )
 
     @property
     def is_expired(self) -> bool:
         """Whether the certificate has expired."""
-        return self._public is not None and self._now() > self._public.not_after
+        return (
+            self._public_certificate is not None
+            and self._now() > self._public_certificate.not_after
+        )
 
     def tls_info(self) -> TLSInfo:
         """Return the trusted roots, and the issuer of the node's certificate."""
-        if self._public is None:
+        if self._public_certificate is None:
             return TLSInfo()
-        roots = self._public.roots
+        roots = self._public_certificate.roots
         # After a cancelled rotation, the chain still contains the root that is no longer trusted.
-        candidates = [*load_chain(roots), *load_chain(self._public.chain)[1:]]
-        issuer = find_issuer(self._public.leaf, candidates)
+        candidates = [*load_chain(roots), *load_chain(self._public_certificate.chain)[1:]]
+        issuer = find_issuer(self._public_certificate.leaf, candidates)
         info = TLSInfo() if issuer is None else tls_info(to_pem(issuer))
         return replace(info, TrustRoot=roots.decode())
 
@@ -170,17 +181,17 @@ class NodeCertificates:
 
         If a different root signed the node's certificate, a renewal is triggered.
         """
-        if self._public is None or not roots:
+        if self._public_certificate is None or not roots:
             return
         new_roots = load_chain(roots)
-        if roots != self._public.roots:
+        if roots != self._public_certificate.roots:
             async with self._write_lock:
                 await self._store.replace_roots(roots)
-                self._set_public(roots, self._public.chain)
+                self._set_public(roots, self._public_certificate.chain)
                 if self._credentials is not None:
                     self._credentials = dataclasses.replace(self._credentials, roots=roots)
             self._changed.notify()
-        if find_issuer(self._public.leaf, new_roots[-1:]) is None:
+        if find_issuer(self._public_certificate.leaf, new_roots[-1:]) is None:
             self.request_renewal()
 
     async def changed(self) -> None:
@@ -188,9 +199,9 @@ class NodeCertificates:
         await self._changed.wait()
 
     async def decrypt_key(self, delete_manager_keys: Callable[[], Awaitable[None]]) -> None:
-        """Store the node's key unencrypted, and then call `delete_manager_keys`."""
+        """On demotion, store the node's key unencrypted, and then call `delete_manager_keys`."""
         async with self._write_lock:
-            if self._public is not None and await self._store.is_key_encrypted():
+            if self._public_certificate is not None and await self._store.is_key_encrypted():
                 if self._passphrase is None:
                     log.warning("certificate.locked", node_id=self.node_id)
                 else:
@@ -202,7 +213,7 @@ class NodeCertificates:
     async def _load(self) -> None:
         public = await self._store.read_public()
         if public is None:
-            self._public = self._credentials = None
+            self._public_certificate = self._credentials = None
             return
         self._set_public(*public)
         if self._passphrase is None:
@@ -241,9 +252,9 @@ class NodeCertificates:
         await wait_first(self._renewal_requested.wait(), self._clock.sleep(_POLL_S))
 
     def _is_due(self) -> bool:
-        if self._public is None or self._credentials is None:
+        if self._public_certificate is None or self._credentials is None:
             return False
-        return self._renewal_requested.is_set() or self._now() >= self._public.renew_at
+        return self._renewal_requested.is_set() or self._now() >= self._public_certificate.renew_at
 
     async def _renew(self, managers: ManagerAddresses) -> None:
         credentials = self._credentials
@@ -265,10 +276,10 @@ class NodeCertificates:
             raise BadCertificate(
                 "the received certificate is signed by none of the cluster's roots"
             )
-        if self.node_id and identity_of(leaf).node_id != self.node_id:
+        if self.node_id and parse_identity(leaf).node_id != self.node_id:
             raise BadCertificate("the received certificate is for another node")
         credentials = Credentials(issued.roots, issued.chain, key)
-        is_manager = identity_of(leaf).role is CertificateRole.MANAGER
+        is_manager = parse_identity(leaf).role is CertificateRole.MANAGER
         async with self._write_lock:
             # A worker has no manager that could provide the passphrase after a crash.
             await self._store.replace(credentials, self._passphrase if is_manager else None)
@@ -277,7 +288,7 @@ class NodeCertificates:
         self._changed.notify()
 
     async def _encryption_loop(self) -> None:
-        """Encrypt the key once the local manager has keys; load it once the manager is unlocked."""
+        """Keep the node's private key encrypted with the local manager's keys, until cancelled."""
         while True:
             credentials, passphrase = self._credentials, self._passphrase
             try:
@@ -292,7 +303,10 @@ class NodeCertificates:
                 await self.changed()
 
     async def _reconcile_encryption(self) -> bool:
-        """On a manager, encrypt the key or load the encrypted key; return False to be retried."""
+        """On a manager, encrypt the key, or load it if it is already encrypted.
+
+        Returns False if the manager's keys are not available yet, and the caller must retry.
+        """
         if self.role is not NodeRole.MANAGER:
             return True
         if self._credentials is not None and await self._store.is_key_encrypted():
@@ -312,7 +326,7 @@ class NodeCertificates:
         return self._credentials is not None
 
     def _set_public(self, roots: bytes, chain: bytes) -> None:
-        self._public = _parse_public(roots, chain, self._random())
+        self._public_certificate = _parse_public(roots, chain, self._random())
 
     def _now(self) -> datetime:
         return _EPOCH + timedelta(microseconds=self._clock.now_ns() // 1000)
@@ -337,9 +351,9 @@ def _parse_public(roots: bytes, chain: bytes, jitter: float) -> _PublicCertifica
         roots,
         chain,
         leaf,
-        identity_of(leaf),
+        parse_identity(leaf),
         not_after,
-        renewal_time(not_before, not_after, jitter),
+        compute_renewal_time(not_before, not_after, jitter),
     )
 
 

@@ -32,8 +32,8 @@ async def follow_events(manager: LocalManagerClient, publish: Publish) -> None:
 
 
 async def _iter_lines(response: ResponseStream) -> AsyncIterator[bytes]:
-    rest = b""
+    partial_line = b""
     async for chunk in response.iter_chunks():
-        *lines, rest = (rest + chunk).split(b"\n")
+        *lines, partial_line = (partial_line + chunk).split(b"\n")
         for line in lines:
             yield line

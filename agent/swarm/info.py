@@ -41,7 +41,7 @@ class SwarmView:
             (PeerNode(manager.node_id, manager.address) for manager in node.state.managers),
             key=lambda peer: peer.NodeID,
         )
-        local = SwarmInfo(
+        local_info = SwarmInfo(
             NodeID=node.node_id,
             NodeAddr=split_host_port(node.state.advertise, 0)[0],
             LocalNodeState=get_local_node_state(status),
@@ -49,38 +49,44 @@ class SwarmView:
             Error=status.error or node.problem,
             RemoteManagers=managers or None,
         )
-        return await self._add_cluster_info(local) if is_control_available(status) else local
-
-    async def _add_cluster_info(self, local: SwarmInfo) -> SwarmInfo:
-        try:
-            async with asyncio.timeout(_MANAGER_TIMEOUT_S):
-                reply = await fetch(self.manager, ManagerRequest(b"GET", b"/info"))
-                reason = await self._not_ready_reason()
-            if reply.status != 200:
-                return msgspec.structs.replace(local, Error=_error_message(reply.body))
-            remote = msgspec.json.decode(reply.body, type=SwarmInfo)
-        except (SkepError, TimeoutError, msgspec.MsgspecError) as error:
-            return msgspec.structs.replace(local, Error=str(error) or "the manager does not answer")
-        return msgspec.structs.replace(
-            local,
-            Nodes=remote.Nodes,
-            Managers=remote.Managers,
-            Cluster=remote.Cluster,
-            Error=local.Error or remote.Error or reason,
-            Warnings=remote.Warnings,
+        return (
+            await self._add_cluster_info(local_info) if is_control_available(status) else local_info
         )
 
-    async def _not_ready_reason(self) -> str:
+    async def _add_cluster_info(self, local_info: SwarmInfo) -> SwarmInfo:
+        try:
+            async with asyncio.timeout(_MANAGER_TIMEOUT_S):
+                response = await fetch(self.manager, ManagerRequest(b"GET", b"/info"))
+                reason = await self._fetch_not_ready_reason()
+            if response.status != 200:
+                return msgspec.structs.replace(
+                    local_info, Error=_parse_error_message(response.body)
+                )
+            manager_info = msgspec.json.decode(response.body, type=SwarmInfo)
+        except (SkepError, TimeoutError, msgspec.MsgspecError) as error:
+            return msgspec.structs.replace(
+                local_info, Error=str(error) or "the manager does not answer"
+            )
+        return msgspec.structs.replace(
+            local_info,
+            Nodes=manager_info.Nodes,
+            Managers=manager_info.Managers,
+            Cluster=manager_info.Cluster,
+            Error=local_info.Error or manager_info.Error or reason,
+            Warnings=manager_info.Warnings,
+        )
+
+    async def _fetch_not_ready_reason(self) -> str:
         """Return why the manager is not ready; a timeout means that it has found no leader."""
         try:
             async with asyncio.timeout(_LEADER_TIMEOUT_S):
                 ready = await fetch(self.manager, ManagerRequest(b"GET", b"/health/ready"))
         except TimeoutError:
             return NoLeader().message
-        return "" if ready.status == 200 else _error_message(ready.body)
+        return "" if ready.status == 200 else _parse_error_message(ready.body)
 
 
-def _error_message(body: bytes) -> str:
+def _parse_error_message(body: bytes) -> str:
     try:
         return str(msgspec.json.decode(body)["message"])
     except (msgspec.MsgspecError, KeyError, TypeError):

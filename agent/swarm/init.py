@@ -29,7 +29,7 @@ class InitTimedOut(Unavailable):
 
 
 class ManagerInitInput(msgspec.Struct, frozen=True, kw_only=True):
-    """The manager's input for an init, as JSON.
+    """The JSON document that the manager reads from stdin to create a cluster.
 
     `Backup` is the path of a backup to start from, and `BackupKey` its key.
     """
@@ -43,7 +43,7 @@ class ManagerInitInput(msgspec.Struct, frozen=True, kw_only=True):
 async def init(
     env: SwarmEnv, request: SwarmInitRequest, *, backup: str = "", backup_key: str = ""
 ) -> str:
-    """Create a swarm, wait until its only manager serves, and return the node's id.
+    """Create a swarm, wait until its only manager is ready, and return the node's id.
 
     Errors:  AlreadyInSwarm, BadAddress and others; ManagerFailed if the manager rejects the spec or
              exits; InitTimedOut. A failed init leaves no state behind.

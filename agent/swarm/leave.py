@@ -65,11 +65,11 @@ async def _check_may_leave(env: SwarmEnv, node: SwarmNode) -> None:
         raise CutOffManagerLeaves
     try:
         async with asyncio.timeout(env.manager_timeout_s):
-            reply = await fetch(env.manager, ManagerRequest(b"POST", b"/swarm/leave?force=0"))
+            response = await fetch(env.manager, ManagerRequest(b"POST", b"/swarm/leave?force=0"))
     except TimeoutError as error:
         raise CutOffManagerLeaves from error
-    if reply.status >= 400:
-        raise ManagerErrorResponse(reply.status, reply.body)
+    if response.status >= 400:
+        raise ManagerErrorResponse(response.status, response.body)
 
 
 async def _request_removal(env: SwarmEnv, node: SwarmNode) -> None:

@@ -40,7 +40,7 @@ from engine.overlay.env import OverlayEnv
 
 T = TypeVar("T")
 
-_NETWORKS = list[Network]
+_NETWORK_LIST = list[Network]
 _OVERLAY = "overlay"
 _FIRST_ERROR_STATUS = 300
 # Short, so that creating a local network does not block while the managers have no leader.
@@ -64,7 +64,10 @@ class ScopeDowngrade(Forbidden):
 
 @dataclass(frozen=True, slots=True)
 class NodeNetworks:
-    """The engine's networks and the local manager's; call `wait_for_status` before `status`."""
+    """The dependencies of network operations: the engine, and the local manager's API.
+
+    `status` is reliable only after `wait_for_status` returns.
+    """
 
     engine: NetworksEnv
     overlay: OverlayEnv
@@ -73,25 +76,27 @@ class NodeNetworks:
     manager: LocalManagerClient
 
 
-async def list_all(env: NodeNetworks, filters: Filters) -> list[Network]:
+async def list_node_networks(env: NodeNetworks, filters: Filters) -> list[Network]:
     """Return the local and swarm-scoped networks that match the filters. Errors: InvalidFilter."""
-    local = await list_networks(env.engine, filters)
+    local_networks = await list_networks(env.engine, filters)
     if not is_control_available(env.status()):
-        return local
-    cluster = await _call_manager(env, "GET", "/networks", kind=_NETWORKS)
-    kinds = set(filters.get("type", ()))
+        return local_networks
+    swarm_networks = await _call_manager(env, "GET", "/networks", response_type=_NETWORK_LIST)
+    type_filters = set(filters.get("type", ()))
     is_dangling = filters.flag("dangling")
     matching = [
         network
-        for network in cluster
+        for network in swarm_networks
         if matches(network, filters)
-        and (not kinds or "custom" in kinds)
+        and (not type_filters or "custom" in type_filters)
         and (is_dangling is None or is_dangling == (not env.engine.store.sandboxes_on(network.Id)))
     ]
-    return [*(network for network in local if network.Scope != SWARM), *matching]
+    return [*(network for network in local_networks if network.Scope != SWARM), *matching]
 
 
-async def inspect_any(env: NodeNetworks, ref: str, *, scope: str, is_verbose: bool) -> Network:
+async def inspect_node_network(
+    env: NodeNetworks, ref: str, *, scope: str, is_verbose: bool
+) -> Network:
     """Inspect a network; a cluster network lists its containers on this node.
 
     `scope` is "local", "swarm" or "" for any. Predefined networks match "swarm" too, since services
@@ -110,7 +115,7 @@ async def inspect_any(env: NodeNetworks, ref: str, *, scope: str, is_verbose: bo
         return network
     path = f"/networks/{quote(ref, safe='')}?verbose={str(is_verbose).lower()}"
     try:
-        cluster_network: Network = await _call_manager(env, "GET", path, kind=Network)
+        cluster_network: Network = await _call_manager(env, "GET", path, response_type=Network)
     except ManagerRefused as error:
         if error.http != NoSuchNetwork.http:
             raise
@@ -120,14 +125,16 @@ async def inspect_any(env: NodeNetworks, ref: str, *, scope: str, is_verbose: bo
     return replace(cluster_network, Containers={} if containers is UNSET else containers)
 
 
-async def create_any(env: NodeNetworks, request: NetworkCreateRequest) -> NetworkCreateResponse:
+async def create_node_network(
+    env: NodeNetworks, request: NetworkCreateRequest
+) -> NetworkCreateResponse:
     """Create a local network, or a swarm-scoped network through the local manager.
 
     Errors:  any error of the engine or manager; NotManager and others without a local manager;
              ScopeDowngrade; NetworkExists, also if a network of the other scope has the name.
     """
     if request.ConfigOnly or (request.Driver != _OVERLAY and request.Scope != SWARM):
-        if await _has_cluster_name(env, request.Name):
+        if await _has_swarm_network(env, request.Name):
             raise NetworkExists(request.Name)
         warning = check_network_labels(request)
         created = await create(env.engine, request)
@@ -140,13 +147,13 @@ async def create_any(env: NodeNetworks, request: NetworkCreateRequest) -> Networ
     ):
         raise NetworkExists(request.Name)
     response: NetworkCreateResponse = await _call_manager(
-        env, "POST", "/networks/create", request, kind=NetworkCreateResponse
+        env, "POST", "/networks/create", request, response_type=NetworkCreateResponse
     )
     return response
 
 
-async def remove_any(env: NodeNetworks, ref: str) -> None:
-    """Remove a local or swarm-scoped network. Errors: as `create_any`."""
+async def remove_node_network(env: NodeNetworks, ref: str) -> None:
+    """Remove a local or swarm-scoped network. Errors: as for creating a network."""
     local = _find_local(env, ref)
     if local is not None:
         await remove(env.engine, local.id)
@@ -158,14 +165,16 @@ async def remove_any(env: NodeNetworks, ref: str) -> None:
     await _call_manager(env, "DELETE", f"/networks/{quote(ref, safe='')}")
 
 
-async def prune_all(env: NodeNetworks, filters: Filters, in_use: set[str]) -> NetworkPruneResponse:
+async def prune_node_networks(
+    env: NodeNetworks, filters: Filters, in_use: set[str]
+) -> NetworkPruneResponse:
     """Remove unused local and swarm-scoped networks.
 
     Errors:  InvalidFilter, InvalidArgument (until), Internal.
     """
     removed = (await prune(env.engine, filters, in_use)).NetworksDeleted or []
     if is_control_available(env.status()) and not filters.get("until", ()):
-        for network in await _call_manager(env, "GET", "/networks", kind=_NETWORKS):
+        for network in await _call_manager(env, "GET", "/networks", response_type=_NETWORK_LIST):
             if network.Ingress or not passes_label_filters(network.Labels, filters):
                 continue
             try:
@@ -176,7 +185,7 @@ async def prune_all(env: NodeNetworks, filters: Filters, in_use: set[str]) -> Ne
     return NetworkPruneResponse(removed or None)
 
 
-async def _has_cluster_name(env: NodeNetworks, name: str) -> bool:
+async def _has_swarm_network(env: NodeNetworks, name: str) -> bool:
     """Return whether a network of the cluster is known to have this name."""
     if any(record.name == name for record in env.engine.store.all() if record.scope == SWARM):
         return True
@@ -185,7 +194,7 @@ async def _has_cluster_name(env: NodeNetworks, name: str) -> bool:
     try:
         async with asyncio.timeout(_NAME_CHECK_TIMEOUT_S):
             network: Network = await _call_manager(
-                env, "GET", f"/networks/{quote(name, safe='')}", kind=Network
+                env, "GET", f"/networks/{quote(name, safe='')}", response_type=Network
             )
     except (SkepError, TimeoutError):
         return False
@@ -211,22 +220,26 @@ async def _call_manager(
     env: NodeNetworks,
     method: str,
     path: str,
-    content: msgspec.Struct | None = None,
+    payload: msgspec.Struct | None = None,
     *,
-    kind: Any = None,
+    response_type: Any = None,
 ) -> Any:
-    body = msgspec.json.encode(content) if content is not None else b""
+    body = msgspec.json.encode(payload) if payload is not None else b""
     headers = [(b"content-type", b"application/json"), (b"content-length", b"%d" % len(body))]
     target = f"/v{format_version(CURRENT)}{path}".encode()
-    reply = await fetch(
+    response = await fetch(
         env.manager, ManagerRequest(method.encode(), target, headers if body else (), body)
     )
-    if reply.status >= _FIRST_ERROR_STATUS:
-        raise ManagerRefused(reply.status, _error_message(reply.body))
-    return msgspec.json.decode(reply.body, type=kind) if kind is not None else None
+    if response.status >= _FIRST_ERROR_STATUS:
+        raise ManagerRefused(response.status, _parse_error_message(response.body))
+    return (
+        msgspec.json.decode(response.body, type=response_type)
+        if response_type is not None
+        else None
+    )
 
 
-def _error_message(body: bytes) -> str:
+def _parse_error_message(body: bytes) -> str:
     try:
         return str(msgspec.json.decode(body)["message"])
     except (msgspec.MsgspecError, KeyError, TypeError):

@@ -51,7 +51,7 @@ _JOIN_BACKOFF = Backoff(first_s=0.5, longest_s=30.0)
 
 @dataclass(frozen=True, slots=True)
 class NodeEnv:
-    """The environment of a node; `follow_events` runs while the local manager serves."""
+    """The dependencies of a node. `follow_events` republishes the local manager's events."""
 
     file: NodeFile
     certificates: Certificates
@@ -152,7 +152,7 @@ class SwarmNode:
 
     @property
     def not_ready_reason(self) -> str:
-        """The condition for which `wait_ready` still waits."""
+        """The reason why `wait_ready` has not returned yet."""
         status = self.status
         if status.role is None:
             fallback = "the node has no certificate yet"
@@ -202,14 +202,14 @@ class SwarmNode:
     async def _run(self, mode: StartMode) -> None:
         try:
             if not isinstance(mode, CreateSwarm):
-                await self._get_certificate(should_retry=isinstance(mode, ResumeSwarm))
+                await self._load_or_request_certificate(should_retry=isinstance(mode, ResumeSwarm))
             async with asyncio.TaskGroup() as group:
                 await self._start_role(group, mode)
                 group.create_task(self._env.worker.run(), name="swarm.tasks")
                 group.create_task(self._run_session(), name="swarm.session")
                 group.create_task(self._follow_events(), name="swarm.events")
                 group.create_task(
-                    self._env.certificates.run_renewal(self._dial_addresses),
+                    self._env.certificates.run_renewal(self._list_dial_addresses),
                     name="swarm.certificate",
                 )
         except BaseExceptionGroup as errors:
@@ -217,8 +217,11 @@ class SwarmNode:
                 raise
             raise first from errors
 
-    async def _get_certificate(self, *, should_retry: bool) -> None:
-        """Load the certificate, or obtain the first one; `should_retry` retries on Unavailable."""
+    async def _load_or_request_certificate(self, *, should_retry: bool) -> None:
+        """Load the node's certificate, or request one from the CA if a join is pending.
+
+        With `should_retry`, the request is retried while no manager is reachable.
+        """
         pending = self.state.pending
         await self._env.certificates.load()
         failures = 0
@@ -242,14 +245,17 @@ class SwarmNode:
             await self._save(msgspec.structs.replace(self.state, pending=None))
 
     async def _start_role(self, group: asyncio.TaskGroup, mode: StartMode) -> None:
-        """Start the tasks for the node's role. For a new cluster, wait until it exists."""
+        """Start the role reconciler, which runs the manager.
+
+        For a new cluster, wait until the manager has created it and written the node's certificate.
+        """
         arguments = ManagerArguments(
             state_dir=self._env.file.directory,
             listen=self.state.listen,
             advertise=self.state.advertise,
         )
-        role = RoleReconciler(
-            self._supervisor, self._env.certificates, self._env.file, self._join_addresses
+        reconciler = RoleReconciler(
+            self._supervisor, self._env.certificates, self._env.file, self._list_join_addresses
         )
         match mode:
             case CreateSwarm(init_json=init_json):
@@ -257,12 +263,12 @@ class SwarmNode:
             case ResumeSwarm(force_new_cluster=True):
                 arguments = replace(arguments, force_new_cluster=True)
             case JoinSwarm() | ResumeSwarm():
-                group.create_task(role.run(arguments), name="swarm.role")
+                group.create_task(reconciler.run(arguments), name="swarm.role")
                 return
             case _:
                 assert_never(mode)
         first_ready: FirstReady = asyncio.get_running_loop().create_future()
-        group.create_task(role.run(arguments, first_ready), name="swarm.role")
+        group.create_task(reconciler.run(arguments, first_ready), name="swarm.role")
         await first_ready
         await self._env.certificates.load()
         await self._save(self.state)
@@ -278,14 +284,14 @@ class SwarmNode:
                 dispatchers=self._env.dispatchers,
                 clock=self._env.clock,
                 random=self._env.random,
-                credentials=self._credentials,
+                credentials=self._get_credentials,
                 credentials_changed=self._wait_for_new_credentials,
                 build_request=self._build_registration,
                 on_message=self._on_session_message,
                 on_loss=self._on_session_lost,
                 loops=self._session_loops,
                 send_heartbeat=self._env.overlays.connections.send_heartbeat,
-                dial_address=self._dial_address,
+                dial_address=self._resolve_dial_address,
             ),
             peers,
         )
@@ -337,22 +343,22 @@ class SwarmNode:
         self._membership_error = error.message if isinstance(error, RemovedFromSwarm) else ""
         self._changed.notify()
 
-    def _credentials(self) -> Credentials:
+    def _get_credentials(self) -> Credentials:
         credentials = self._env.certificates.credentials
         assert credentials is not None
         return credentials
 
-    async def _wait_for_new_credentials(self, before: Credentials) -> None:
-        while self._env.certificates.credentials in (before, None):
+    async def _wait_for_new_credentials(self, old_credentials: Credentials) -> None:
+        while self._env.certificates.credentials in (old_credentials, None):
             await self._env.certificates.changed()
 
-    def _manager_addresses(self) -> list[str]:
+    def _list_manager_addresses(self) -> list[str]:
         if self._session is None:
             return [manager.address for manager in self.state.managers]
         peers = sorted(self._session.peers.entries, key=lambda peer: -peer.weight)
         return [peer.address for peer in peers]
 
-    def _dial_address(self, address: str) -> str:
+    def _resolve_dial_address(self, address: str) -> str:
         """Return the address to dial for a manager; this node's own manager is dialled locally."""
         # A worker may advertise the same address as a manager behind the same NAT.
         if address != self.state.advertise or not self.status.is_manager:
@@ -367,12 +373,12 @@ class SwarmNode:
             return address
         return local_address(self.state.listen)
 
-    def _dial_addresses(self) -> list[str]:
-        return [self._dial_address(address) for address in self._manager_addresses()]
+    def _list_dial_addresses(self) -> list[str]:
+        return [self._resolve_dial_address(address) for address in self._list_manager_addresses()]
 
-    def _join_addresses(self) -> list[str]:
+    def _list_join_addresses(self) -> list[str]:
         others = [
-            address for address in self._manager_addresses() if address != self.state.advertise
+            address for address in self._list_manager_addresses() if address != self.state.advertise
         ]
         return others or [self.state.advertise]
 

@@ -21,7 +21,7 @@ class RestoreRequest(Struct, frozen=True, kw_only=True):
 
 
 async def restore(env: SwarmEnv, request: RestoreRequest) -> str:
-    """Restore a swarm, wait until its only manager serves, and return the node's id.
+    """Restore a swarm, wait until its only manager is ready, and return the node's id.
 
     Errors:  AlreadyInSwarm; ManagerFailed for an invalid backup. A failure leaves no state behind.
     """

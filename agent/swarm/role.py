@@ -21,7 +21,10 @@ FirstReady = asyncio.Future[ManagerReady]
 
 
 class RoleReconciler:
-    """Starts and stops the manager. `join_addresses` returns other managers, preferred first."""
+    """Starts and stops the local manager as the node's role changes.
+
+    `join_addresses` returns the addresses of the other managers, in order of preference.
+    """
 
     def __init__(
         self,

@@ -36,7 +36,7 @@ log = structlog.get_logger(__name__)
 _BACKOFF = Backoff(first_s=0.1, longest_s=8.0)
 # How many times in a row managers may redirect an agent before it backs off.
 _MAX_REDIRECTS = 3
-# The fraction of the period by which heartbeats may be early, so that nodes do not synchronize.
+# The fraction of the interval by which heartbeats may be early, so that nodes do not synchronize.
 _JITTER = 0.2
 # The heartbeat timeout, in heartbeat periods. By then the manager has expired the session.
 _HEARTBEAT_TIMEOUT_PERIODS = 3
@@ -80,7 +80,7 @@ class SessionEnv:
     send_heartbeat: Callable[[DispatcherClient, str, float], Awaitable[float]] = (
         _send_plain_heartbeat
     )
-    dial_address: Callable[[str], str] = str
+    dial_address: Callable[[str], str] = str  # by default, the address is unchanged
 
 
 class RemovedFromSwarm(Forbidden):
@@ -114,12 +114,12 @@ class ManagerSession:
 
     async def run(self) -> None:
         """Maintain the session, reconnecting with back-off, until cancelled."""
-        leader = ""
+        leader_address = ""
         redirects = 0
         tried: list[str] = []
         while True:
-            address = leader or self.peers.choose(self._env.random(), tried)
-            leader = ""
+            address = leader_address or self.peers.choose(self._env.random(), tried)
+            leader_address = ""
             if address is None:
                 await self._back_off()
                 continue
@@ -132,10 +132,10 @@ class ManagerSession:
                 continue
             if redirect is None:
                 # The session is restarted on purpose; the same manager is still the leader.
-                leader, redirects = address, 0
+                leader_address, redirects = address, 0
             elif redirect.address and redirects < _MAX_REDIRECTS:
                 self.peers = self.peers.with_address(redirect.node_id, redirect.address)
-                leader, redirects = redirect.address, redirects + 1
+                leader_address, redirects = redirect.address, redirects + 1
             else:
                 redirects = 0
                 self._failures += 1
@@ -162,24 +162,24 @@ class ManagerSession:
         messages = dispatcher.session(registration)
         try:
             async with asyncio.timeout(_FIRST_MESSAGE_TIMEOUT_S):
-                first = await anext(messages)
+                first_message = await anext(messages)
         except (TimeoutError, StopAsyncIteration) as error:
             raise SessionClosed from error
-        if isinstance(first, LeaderRedirect):
-            return first
+        if isinstance(first_message, LeaderRedirect):
+            return first_message
         self._failures = 0
-        self._session_id = first.session_id
+        self._session_id = first_message.session_id
         self.peers = self.peers.observe(address, succeeded=True)
-        log.info("session.registered", manager=address, session_id=first.session_id)
-        await self._handle_message(first)
+        log.info("session.registered", manager=address, session_id=first_message.session_id)
+        await self._handle_message(first_message)
         self._dispatcher = dispatcher
         try:
             return await wait_first(
                 self._receive_messages(messages),
-                self._heartbeat_loop(dispatcher, first),
+                self._heartbeat_loop(dispatcher, first_message),
                 self._wait_for_new_description(registration),
                 self._env.credentials_changed(credentials),
-                *self._env.loops(dispatcher, first.session_id),
+                *self._env.loops(dispatcher, first_message.session_id),
             )
         finally:
             self._dispatcher = None

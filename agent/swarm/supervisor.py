@@ -27,7 +27,7 @@ log = structlog.get_logger(__name__)
 _BACKOFF = Backoff(first_s=0.1, longest_s=30.0)
 # The back-off starts over after a manager has run for this long.
 _BACKOFF_RESET_NS = 10_000_000_000
-_REMOVED = (
+_REMOVED_MESSAGE = (
     "this node's manager was removed from the cluster; to start a new one, demote the node and "
     "promote it again (docker node demote, docker node promote), or leave the swarm (docker swarm "
     "leave --force) and join again"
@@ -42,7 +42,7 @@ class SupervisorStatus:
     error: str = ""
 
 
-class _Removed(Exception):
+class _ManagerRemoved(Exception):
     """The manager exited because the cluster removed it."""
 
 
@@ -74,8 +74,8 @@ class Supervisor:
         """
         try:
             await self._run(arguments, first_ready)
-        except _Removed:
-            self._set_status(ManagerPhase.ABSENT, _REMOVED)
+        except _ManagerRemoved:
+            self._set_status(ManagerPhase.ABSENT, _REMOVED_MESSAGE)
             log.error("manager.removed")  # noqa: TRY400 - a traceback would add nothing
             await asyncio.Event().wait()
         finally:
@@ -88,14 +88,14 @@ class Supervisor:
         while True:
             self._set_status(ManagerPhase.STARTING, self.status.error)
             started_ns = self._clock.now_ns()
-            has_served, error = await self._run_one(arguments, first_ready)
+            was_ready, error = await self._run_one(arguments, first_ready)
             if (
                 first_ready is not None
                 and first_ready.done()
                 and first_ready.exception() is not None
             ):
                 return
-            if has_served:
+            if was_ready:
                 arguments = replace(arguments, init=b"", join=(), force_new_cluster=False)
                 if self._clock.now_ns() - started_ns > _BACKOFF_RESET_NS:
                     failures = 0
@@ -113,7 +113,7 @@ class Supervisor:
     async def _run_one(
         self, arguments: ManagerArguments, first_ready: asyncio.Future[ManagerReady] | None
     ) -> tuple[bool, str]:
-        """Run one manager until it exits; return whether it ever served, and why it exited."""
+        """Run one manager until it exits; return whether it became ready, and its exit reason."""
         child: ManagerProcess | None = None
         try:
             child = await self._launcher.launch(arguments)
@@ -125,7 +125,7 @@ class Supervisor:
                 self._set_status(ManagerPhase.SERVING, "")
             if first_ready is not None and not first_ready.done():
                 first_ready.set_result(ready)
-            return True, _exit_reason(await child.wait_exit())
+            return True, _describe_exit(await child.wait_exit())
         except ManagerFailed as error:
             if first_ready is not None and not first_ready.done():
                 first_ready.set_exception(error)
@@ -141,10 +141,10 @@ class Supervisor:
             self._on_change()
 
 
-def _exit_reason(manager_exit: ManagerExit) -> str:
-    """Return the reason for a restart. Errors: _Removed if there must be none."""
+def _describe_exit(manager_exit: ManagerExit) -> str:
+    """Return why the manager exited. Errors: _ManagerRemoved if it must not be restarted."""
     if manager_exit.code == REMOVED_CODE:
-        raise _Removed
+        raise _ManagerRemoved
     return (
         f"the manager ended: {manager_exit.reason}"
         if manager_exit.reason

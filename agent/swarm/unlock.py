@@ -35,7 +35,7 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
         headers = [(b"content-type", b"application/json")]
         try:
             async with asyncio.timeout(env.recovery_timeout_s):
-                reply = await fetch(
+                response = await fetch(
                     env.manager, ManagerRequest(b"POST", b"/swarm/unlock", headers, body)
                 )
         except TimeoutError as error:
@@ -43,8 +43,8 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
                 f"the local manager did not respond within {env.recovery_timeout_s:g} s: restart "
                 "the daemon, and unlock the swarm again"
             ) from error
-        if reply.status >= 400:
-            raise ManagerErrorResponse(reply.status, reply.body)
+        if response.status >= 400:
+            raise ManagerErrorResponse(response.status, response.body)
         await node.on_unlocked(request.UnlockKey)
         # A timeout is not an error: there is no quorum while other managers are still locked.
         with suppress(TimeoutError):

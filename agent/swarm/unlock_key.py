@@ -11,11 +11,11 @@ from api.types.swarm import UnlockKeyResponse
 
 async def fetch_unlock_key(manager: LocalManagerClient) -> str:
     """Return the cluster's unlock key. Errors: Unavailable until the manager is ready."""
-    reply = await fetch(manager, ManagerRequest(b"GET", b"/swarm/unlockkey"))
+    response = await fetch(manager, ManagerRequest(b"GET", b"/swarm/unlockkey"))
     try:
-        unlock = msgspec.json.decode(reply.body, type=UnlockKeyResponse)
+        decoded = msgspec.json.decode(response.body, type=UnlockKeyResponse)
     except msgspec.MsgspecError:
-        unlock = UnlockKeyResponse()
-    if reply.status >= 400 or not unlock.UnlockKey:
+        decoded = UnlockKeyResponse()
+    if response.status >= 400 or not decoded.UnlockKey:
         raise Unavailable("the local manager cannot provide the unlock key yet")
-    return unlock.UnlockKey
+    return decoded.UnlockKey

@@ -19,7 +19,7 @@ from agent.ports.task_files import TaskFiles
 from api.errors import NotFound, SkepError
 from api.types.assignments import AssignedTask
 from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
-from process.durations import duration_ns
+from process.durations import parse_duration_ns
 from process.tasks import race
 
 log = structlog.get_logger(__name__)
@@ -49,10 +49,13 @@ class TaskContainerRemoved(TaskFailed):
 
 @dataclass(frozen=True, slots=True)
 class ControllerEnv:
-    """The dependencies of controllers; `build_container` and `build_files` translate a task.
+    """The dependencies of task controllers.
+
+    `build_container` and `build_files` convert a task to its container, and to its secret and
+    config files.
 
     `wait_for_drain` waits, with a timeout, until all nodes have removed the task from load
-    balancing. `hold_networks` protects the task's networks from removal during its block.
+    balancing. `pin_networks` protects the task's networks from removal during its block.
     """
 
     executor: Executor
@@ -60,7 +63,7 @@ class ControllerEnv:
     build_container: Callable[[AssignedTask], TaskContainer]
     build_files: Callable[[AssignedTask], Sequence[TaskFile]]
     wait_for_drain: Callable[[AssignedTask], Awaitable[None]]
-    hold_networks: Callable[[AssignedTask], AbstractAsyncContextManager[None]]
+    pin_networks: Callable[[AssignedTask], AbstractAsyncContextManager[None]]
 
 
 class TaskController:
@@ -89,7 +92,7 @@ class TaskController:
         files = self._env.build_files(self._task)
         await self._env.executor.ensure_image(container.request.Image, self._task.RegistryAuth)
         mounts = await self._env.files.write(self._task.ID, files)
-        async with self._env.hold_networks(self._task):
+        async with self._env.pin_networks(self._task):
             await self._env.executor.create(container, mounts)
 
     async def start(self) -> None:
@@ -101,7 +104,7 @@ class TaskController:
         container_id = self._require_container()
         await self._restore_files()
         try:
-            async with self._env.hold_networks(self._task):
+            async with self._env.pin_networks(self._task):
                 await self._env.executor.start(container_id)
         except SkepError as error:
             raise TaskFailed(f"starting container failed: {error.message}") from error
@@ -146,15 +149,20 @@ class TaskController:
             raise NonZeroExit(exit_status, cause)
 
     async def _wait_for_ports(self, container_id: str) -> None:
-        """Delay RUNNING, and thus traffic, until an HTTP task or a rollout's new task listens."""
+        """Wait until the container listens on its ports, so that it gets no traffic too early.
+
+        This applies to tasks with an HTTP port, and to the new tasks of a rollout.
+        """
         labels = self._task.ServiceLabels
         ports = {port} if (port := get_http_port(self._task)) else set()
-        timeout_ns = duration_ns(
+        timeout_ns = parse_duration_ns(
             labels.get(PORT_TIMEOUT_LABEL, _DEFAULT_PORT_TIMEOUT if ports else "")
         )
         if PORT_TIMEOUT_LABEL in labels:
             ports |= {
-                config.TargetPort for config in self._task.Ports if config.Protocol in ("", "tcp")
+                port_config.TargetPort
+                for port_config in self._task.Ports
+                if port_config.Protocol in ("", "tcp")
             }
         if timeout_ns:
             await self._env.executor.wait_listening(container_id, ports, timeout_ns / 1e9)
@@ -172,17 +180,17 @@ class TaskController:
 
         Returns None if there is no container.
         """
-        code = None
+        exit_code = None
         container_id = self.container_id
         if container_id is not None:
             try:
                 await self._drain(container_id)
                 await self._env.executor.stop(container_id)
-                code = (await self._env.executor.wait_exit(container_id)).code
+                exit_code = (await self._env.executor.wait_exit(container_id)).code
             except NotFound:
                 log.info("task.container_gone", task=task_name(self._task))
         await self._env.files.remove(self._task.ID)
-        return code
+        return exit_code
 
     async def remove_files(self) -> None:
         """Delete the secrets and configs of a task that has ended; a failure is only logged."""
@@ -193,8 +201,8 @@ class TaskController:
 
     async def _drain(self, container_id: str) -> None:
         """Remove a running container from load balancing, and let its connections finish."""
-        is_on_networks = any(attachment.Addresses for attachment in self._task.Networks)
-        if is_on_networks and self._env.executor.inspect(container_id).pid:
+        has_overlay_address = any(attachment.Addresses for attachment in self._task.Networks)
+        if has_overlay_address and self._env.executor.inspect(container_id).pid:
             await self._env.wait_for_drain(self._task)
             await self._env.executor.wait_drained(container_id)
 
@@ -212,6 +220,6 @@ class TaskController:
         return container_id
 
     async def _restore_files(self) -> None:
-        """Write the files again if the machine was rebooted, since they were in memory."""
-        if self._task.ID not in await self._env.files.tasks():
+        """Rewrite the task's secret and config files if a reboot has cleared their tmpfs."""
+        if self._task.ID not in await self._env.files.list_task_ids():
             await self._env.files.write(self._task.ID, self._env.build_files(self._task))

@@ -108,7 +108,7 @@ class LogPublisher:
             container_id = runner.container_id if runner is not None else None
             if runner is None or container_id is None:
                 return
-            chunks = self._logs.read(container_id, options, _log_context(runner.task))
+            chunks = self._logs.read(container_id, options, _format_log_context(runner.task))
             async for chunk in chunks:
                 await queue.put(
                     PublishLogsMessage(data=chunk.data, task_id=task_id, position=chunk.position)
@@ -134,7 +134,7 @@ async def _iter_queue(
         yield message
 
 
-def _log_context(task: AssignedTask) -> str:
+def _format_log_context(task: AssignedTask) -> str:
     """Return the labels from which the Docker CLI determines the task of a log line."""
     ids = {"node": task.NodeID, "service": task.ServiceID, "task": task.ID}
     return ",".join(f"{LABEL_PREFIX}{kind}.id={id_}" for kind, id_ in ids.items())

@@ -102,7 +102,7 @@ class TaskRunner:
 
     async def _wait_for_interruption(self, step: TaskStep) -> None:
         if step.call is ControllerCall.SHUT_DOWN:
-            await asyncio.get_running_loop().create_future()
+            await asyncio.get_running_loop().create_future()  # a shutdown is never interrupted
         await self._changed.wait_for(lambda: to_intent(self.task.DesiredState) is Intent.STOP)
 
     async def _call(self, call: ControllerCall) -> int | None:
@@ -151,25 +151,25 @@ class TaskRunner:
         self.status = replace(
             status,
             Timestamp=self._now(),
-            ContainerStatus=self._container_status(exit_code),
-            PortStatus=self._port_status(status.State),
+            ContainerStatus=self._build_container_status(exit_code),
+            PortStatus=self._build_port_status(status.State),
         )
         await self._on_status(self.task, self.status)
 
-    def _container_status(self, exit_code: int | None) -> ContainerStatus | None:
+    def _build_container_status(self, exit_code: int | None) -> ContainerStatus | None:
         previous = self.status.ContainerStatus
         container_id = self._controller.container_id
         if container_id is None and previous is None:
             return None
         running = self._controller.inspect() if container_id is not None else None
-        before = previous or ContainerStatus()
+        previous_or_empty = previous or ContainerStatus()
         return ContainerStatus(
-            ContainerID=container_id or before.ContainerID,
+            ContainerID=container_id or previous_or_empty.ContainerID,
             PID=running.pid if running is not None else 0,
-            ExitCode=before.ExitCode if exit_code is None else exit_code,
+            ExitCode=previous_or_empty.ExitCode if exit_code is None else exit_code,
         )
 
-    def _port_status(self, state: TaskState) -> PortStatus:
+    def _build_port_status(self, state: TaskState) -> PortStatus:
         if state is not TaskState.RUNNING:
             return PortStatus()
         running = self._controller.inspect()

@@ -32,7 +32,7 @@ from agent.ports.task_files import TaskFiles
 from agent.ports.task_logs import TaskLogReader
 from agent.ports.task_records import TaskRecord, TaskRecords
 from agent.tasks.controller import ControllerEnv, TaskController
-from agent.tasks.disk_watch import DiskWatch
+from agent.tasks.disk_watch import DiskMonitor
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
 from agent.tasks.runner import TaskRunner
@@ -88,17 +88,17 @@ class TaskWorker:
         self._run_tasks: dict[str, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
         self._is_restored = asyncio.Event()
-        self._disk = DiskWatch(env.records, env.clock)
+        self._disk = DiskMonitor(env.records, env.clock)
         # Received but not stored yet, because the session broke or the disk failed.
         self._unsaved_tasks: set[str] = set()
         self._unsaved_networks: set[str] = set()
-        self._controllers = ControllerEnv(
+        self._controller_env = ControllerEnv(
             executor=env.executor,
             files=env.files,
             build_container=self._build_container,
             build_files=self._build_files,
             wait_for_drain=self._wait_for_drain,
-            hold_networks=self._hold_networks,
+            pin_networks=self._pin_networks,
         )
 
     @property
@@ -126,10 +126,10 @@ class TaskWorker:
         Each loop raises a SkepError if one of its RPCs fails. The last loop returns when the disk
         has recovered from a failure, which restarts the session.
         """
-        is_assigned = asyncio.Event()
+        assignments_received = asyncio.Event()
         return [
-            self._receive_assignments(dispatcher, session_id, is_assigned),
-            self._report(dispatcher, session_id, is_assigned),
+            self._receive_assignments(dispatcher, session_id, assignments_received),
+            self._report(dispatcher, session_id, assignments_received),
             self._publisher.run(dispatcher, session_id),
             self._disk.pause_while_broken(dispatcher, session_id),
         ]
@@ -140,22 +140,22 @@ class TaskWorker:
         A new task that cannot be stored is rejected, so that it is rescheduled on another node;
         existing tasks keep running. If a call is interrupted, the next call completes its work.
         """
-        before, after = self._assigned, self._assigned.apply(messages)
-        self._assigned = after
-        for task in after.tasks.values():
-            if before.tasks.get(task.ID) != task:
+        previous, current = self._assigned, self._assigned.apply(messages)
+        self._assigned = current
+        for task in current.tasks.values():
+            if previous.tasks.get(task.ID) != task:
                 self._add_or_update(task)
                 self._unsaved_tasks.add(task.ID)
         self._unsaved_networks |= {
             network.ID
-            for network in after.networks.values()
-            if before.networks.get(network.ID) != network
+            for network in current.networks.values()
+            if previous.networks.get(network.ID) != network
         }
         await self._store_unsaved()
-        for task_id in after.tasks:
+        for task_id in current.tasks:
             self._start_runner(task_id)
         # Includes tasks from before the restart that are no longer assigned.
-        for task_id in [id_ for id_ in self._runners if id_ not in after.tasks]:
+        for task_id in [id_ for id_ in self._runners if id_ not in current.tasks]:
             self._start_removal(task_id)
 
     async def _store_unsaved(self) -> None:
@@ -186,8 +186,8 @@ class TaskWorker:
             await wait_first(
                 self._reporter.wait_sent(task.ID), self._env.clock.sleep(_REPORT_TIMEOUT_S)
             )
-        # Check both: the task may predate its service's HTTP port label, and a restarted daemon has
-        # no routes yet.
+        # Check both the route and the task's port label: the task may predate the label, and a
+        # restarted daemon has no routes yet.
         serves_http = self._env.networks.has_route(task.ServiceID) or bool(get_http_port(task))
         await self._env.networks.wait_for_drain(task.ID, serves_http=serves_http)
 
@@ -207,35 +207,41 @@ class TaskWorker:
             for id_, record in stored.tasks.items()
             if record.task.NodeID == node_id
         }
-        used = {attachment.NetworkID for task in tasks.values() for attachment in task.Networks}
-        networks = {id_: network for id_, network in stored.networks.items() if id_ in used}
+        used_network_ids = {
+            attachment.NetworkID for task in tasks.values() for attachment in task.Networks
+        }
+        networks = {
+            id_: network for id_, network in stored.networks.items() if id_ in used_network_ids
+        }
         await self._put_networks([*networks.values()])
         try:
             await self._env.records.remove(
-                [*stored.tasks.keys() - tasks.keys()], [*stored.networks.keys() - used]
+                [*stored.tasks.keys() - tasks.keys()], [*stored.networks.keys() - used_network_ids]
             )
         except SkepError as error:  # With a full disk, they are kept until the next startup.
             log.warning("tasks.old_records_kept", error=error.message)
         self._assigned = Assignments(tasks=tasks, networks=networks)
-        live = {task_id for task_id in tasks if not is_terminal(stored.tasks[task_id].status.State)}
-        for task_id in await self._env.files.tasks() - live:
+        active_task_ids = {
+            task_id for task_id in tasks if not is_terminal(stored.tasks[task_id].status.State)
+        }
+        for task_id in await self._env.files.list_task_ids() - active_task_ids:
             await self._env.files.remove(task_id)
         for task_id, task in tasks.items():
             self._add(task, stored.tasks[task_id].status)
             self._start_runner(task_id)
 
     async def _report(
-        self, dispatcher: DispatcherClient, session_id: str, is_assigned: asyncio.Event
+        self, dispatcher: DispatcherClient, session_id: str, assignments_received: asyncio.Event
     ) -> None:
         """Start reporting task statuses once the first assignments have been received.
 
         A cluster restored from a backup may not know all stored tasks, and rejects their statuses.
         """
-        await is_assigned.wait()
+        await assignments_received.wait()
         await self._reporter.run(dispatcher, session_id)
 
     async def _receive_assignments(
-        self, dispatcher: DispatcherClient, session_id: str, is_assigned: asyncio.Event
+        self, dispatcher: DispatcherClient, session_id: str, assignments_received: asyncio.Event
     ) -> None:
         messages: list[AssignmentsMessage] = []
         await self._is_restored.wait()
@@ -244,7 +250,7 @@ class TaskWorker:
                 messages.append(message)
                 if not message.more_follows:
                     await self.apply_assignments(messages)
-                    is_assigned.set()
+                    assignments_received.set()
                     messages = []
         except Unsupported as error:
             log.warning("tasks.not_assigned", reason=error.message)
@@ -265,7 +271,7 @@ class TaskWorker:
         runner = TaskRunner(
             task,
             status,
-            TaskController(self._controllers, task),
+            TaskController(self._controller_env, task),
             lambda: to_api_time(self._env.clock.now_ns()),
             self._on_status,
         )
@@ -331,10 +337,10 @@ class TaskWorker:
     def _build_container(self, task: AssignedTask) -> TaskContainer:
         return build_task_container(task, self._env.node(), self._assigned.networks)
 
-    def _hold_networks(self, task: AssignedTask) -> AbstractAsyncContextManager[None]:
+    def _pin_networks(self, task: AssignedTask) -> AbstractAsyncContextManager[None]:
         assigned = self._assigned.networks
         ids = (attachment.NetworkID for attachment in task.Networks)
-        return self._env.networks.hold([assigned[id_] for id_ in ids if id_ in assigned])
+        return self._env.networks.pin_networks([assigned[id_] for id_ in ids if id_ in assigned])
 
     def _build_files(self, task: AssignedTask) -> Sequence[TaskFile]:
         assigned = self._assigned

@@ -6,7 +6,7 @@ import re
 from datetime import UTC, datetime, timedelta, timezone
 
 from api.errors import InvalidArgument
-from process.durations import duration_ns
+from process.durations import parse_duration_ns
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND_NS = 1_000_000_000
@@ -40,7 +40,7 @@ def parse_until(text: str, now_ns: int) -> int:
 
     Errors:  InvalidArgument.
     """
-    age_ns = duration_ns(text[1:] if text.startswith(("+", "-")) else text)
+    age_ns = parse_duration_ns(text[1:] if text.startswith(("+", "-")) else text)
     if age_ns is None:
         return parse_timestamp(text)
     return now_ns + age_ns if text.startswith("-") else now_ns - age_ns

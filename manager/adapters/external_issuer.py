@@ -24,12 +24,12 @@ from manager.core.objects.cluster import RootCA
 from pki.certificates import (
     CertificateRole,
     Identity,
-    identity_of,
     is_ca,
     is_issued_by,
     load_certificate,
-    public_key_of_csr,
+    parse_identity,
     to_pem,
+    verify_csr,
 )
 from pki.channels import Credentials
 from pki.errors import BadCertificate
@@ -171,9 +171,9 @@ def _check_node_certificate(
     """
     if not is_issued_by(certificate, load_certificate(root.encode())):
         raise _SigningFailed("its certificate is not signed by the cluster's root itself")
-    if certificate.public_key() != public_key_of_csr(csr):
+    if certificate.public_key() != verify_csr(csr):
         raise _SigningFailed("its certificate is for another key")
-    if identity_of(certificate) != identity or is_ca(certificate):
+    if parse_identity(certificate) != identity or is_ca(certificate):
         raise _SigningFailed("its certificate is for another subject")
     if identity.role is CertificateRole.MANAGER and identity.role not in _dns_names(certificate):
         raise _SigningFailed("its certificate lacks the DNS name of the manager role")

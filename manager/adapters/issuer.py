@@ -21,9 +21,9 @@ from pki.certificates import (
     is_issued_by,
     load_certificate,
     load_chain,
-    public_key_of_csr,
     to_der,
     to_pem,
+    verify_csr,
 )
 from pki.errors import BadCertificate
 from pki.keys import key_to_pem, new_key
@@ -90,7 +90,7 @@ class LocalIssuer:
     def issue(self, signer: Signer, csr: bytes, identity: Identity, validity_ns: int) -> bytes:
         """Sign a CSR for the given identity; return the PEM chain."""
         root = load_certificate(signer.certificate.encode())
-        key = public_key_of_csr(csr)
+        key = verify_csr(csr)
         now = self._now()
         validity = max(timedelta(microseconds=validity_ns // _NS_PER_US), _MIN_VALIDITY)
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]

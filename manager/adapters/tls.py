@@ -7,7 +7,7 @@ from collections import deque
 import grpc
 
 from pki.channels import Credentials
-from pki.trust import Trust
+from pki.trust import TrustStore
 
 
 class ServerTLS:
@@ -17,7 +17,7 @@ class ServerTLS:
     stay open, and `manager.rpc.auth` checks their calls against the current roots.
     """
 
-    def __init__(self, credentials: Credentials, trust: Trust) -> None:
+    def __init__(self, credentials: Credentials, trust: TrustStore) -> None:
         self._initial = _build_configuration(credentials, trust)
         self._updates: deque[grpc.ServerCertificateConfiguration] = deque(maxlen=1)
 
@@ -29,7 +29,7 @@ class ServerTLS:
             require_client_authentication=True,
         )
 
-    def update(self, credentials: Credentials, trust: Trust) -> None:
+    def update(self, credentials: Credentials, trust: TrustStore) -> None:
         """Use this certificate and these roots from the next handshake on."""
         self._updates.append(_build_configuration(credentials, trust))
 
@@ -41,7 +41,7 @@ class ServerTLS:
 
 
 def _build_configuration(
-    credentials: Credentials, trust: Trust
+    credentials: Credentials, trust: TrustStore
 ) -> grpc.ServerCertificateConfiguration:
     """Build the configuration. The served chain includes the root certificates.
 

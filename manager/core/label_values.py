@@ -6,7 +6,7 @@ import re
 from fractions import Fraction
 from typing import Final
 
-from process.durations import duration_ns
+from process.durations import parse_duration_ns
 
 _MAX_DURATION_NS: Final = 100 * 365 * 24 * 3600 * 10**9
 _DURATION_PART = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,20})?)\s*+([a-z]++)\s*+")
@@ -46,7 +46,7 @@ def parse_duration(text: str) -> int | None:
 def _convert_to_ns(number: str, unit: str) -> int | None:
     """Convert a number with a unit to nanoseconds; return None for an unknown unit.
 
-    Only the unit is passed to `duration_ns`, which would reject a value that overflows.
+    Only the unit is passed to `parse_duration_ns`, which would reject a value that overflows.
     """
-    unit_ns = duration_ns("24h" if unit in _DAYS else f"1{_UNITS.get(unit, unit)}")
+    unit_ns = parse_duration_ns("24h" if unit in _DAYS else f"1{_UNITS.get(unit, unit)}")
     return None if unit_ns is None else int(Fraction(number) * unit_ns)

@@ -22,8 +22,8 @@ from manager.ports.transport import NodeRemoved
 from manager.rpc.roles import METHODS
 from pki.certificates import CertificateRole, Identity
 from pki.errors import BadCertificate
-from pki.trust import AuthenticatedPeer, Trust, authenticate_peer
-from protos.errors import code_of, details_of, metadata_of
+from pki.trust import AuthenticatedPeer, TrustStore, authenticate_peer
+from protos.errors import to_status_code, to_status_details, to_trailing_metadata
 
 log = structlog.get_logger(__name__)
 
@@ -50,7 +50,7 @@ class NodeLookup(Protocol):
 
 
 def caller() -> Identity:
-    """Return the caller of the current call; JOINING for a joining node."""
+    """Return the caller of the current call; JOINING_IDENTITY for a joining node."""
     return _caller.get()
 
 
@@ -61,7 +61,7 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         self,
         cluster_id: str,
         nodes: NodeLookup,
-        trust: Trust,
+        trust: TrustStore,
         methods: Mapping[str, frozenset[CertificateRole]] = METHODS,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
@@ -73,7 +73,7 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         self._peers: dict[tuple[bytes, bytes], AuthenticatedPeer] = {}
         self._handlers: dict[str, _Handler] = {}
 
-    def set_trust(self, trust: Trust) -> None:
+    def set_trust(self, trust: TrustStore) -> None:
         """Check all further calls against these roots and tokens, also on open connections."""
         self._trust = trust
         self._peers.clear()
@@ -162,7 +162,9 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
 
 
 async def _abort(context: grpc.aio.ServicerContext[Any, Any], error: SkepError) -> None:
-    await context.abort(code_of(error), details_of(error), metadata_of(error))
+    await context.abort(
+        to_status_code(error), to_status_details(error), to_trailing_metadata(error)
+    )
 
 
 _HANDLER_FACTORIES: Mapping[tuple[bool, bool], Callable[..., _Handler]] = {

@@ -17,8 +17,8 @@ from manager.ports.leader_ca import LeaderCA
 from manager.ports.leadership import Leadership
 from manager.rpc.auth import caller
 from pki.certificates import CertificateRole, Identity
-from pki.tokens import unlock_key_text
-from pki.trust import JOINING
+from pki.tokens import format_unlock_key
+from pki.trust import JOINING_IDENTITY
 from protos.skep.v1.ca_pb2 import (
     GetRootCertificateRequest,
     GetRootCertificateResponse,
@@ -93,7 +93,7 @@ class CAService(CAServicer):
         """Return the unlock key; "" if autolock is off."""
         await self._leadership.read_barrier()
         key = get_cluster(self._env.store.view().clusters).unlock_key
-        return GetUnlockKeyResponse(unlock_key=unlock_key_text(key) if key else "")
+        return GetUnlockKeyResponse(unlock_key=format_unlock_key(key) if key else "")
 
     async def _forward_to_leader(
         self, request: IssueNodeCertificateRequest, requester: Identity
@@ -125,7 +125,7 @@ def _identify_requester(request: IssueNodeCertificateRequest) -> Identity:
     except ValueError:
         raise InvalidArgument("invalid role in a request on behalf of another node") from None
     return (
-        JOINING
+        JOINING_IDENTITY
         if role is CertificateRole.JOIN
         else Identity(subject.node_id, role, subject.cluster_id)
     )

@@ -24,7 +24,7 @@ from pki.certificates import Identity, load_chain
 from pki.channels import Credentials, open_channel
 from pki.join import derive_join_ca
 from pki.tokens import parse_join_token
-from pki.trust import Trust
+from pki.trust import TrustStore
 
 log = structlog.get_logger(__name__)
 
@@ -98,7 +98,7 @@ class TlsState:
         except FileNotFoundError:
             return ()
 
-    def _build_trust(self) -> Trust:
+    def _build_trust(self) -> TrustStore:
         """Build the trust store from the certificate files, the cluster's roots and join tokens.
 
         The result is cached until one of these changes, because deriving a join token's CA
@@ -113,7 +113,7 @@ class TlsState:
             self._trust_inputs = (pems, tokens)
             roots = dict.fromkeys(root for pem in pems for root in load_chain(pem))
             token_cas = [derive_join_ca(parse_join_token(token)) for token in tokens if token]
-            self._built_trust = Trust(tuple(roots), tuple(token_cas))
+            self._built_trust = TrustStore(tuple(roots), tuple(token_cas))
         return self._built_trust
 
 

@@ -25,7 +25,7 @@ from pki.errors import BadCertificate
 from pki.join_channel import open_join_channel
 from pki.join_csr import delete_join_csr, load_or_create_join_csr
 from pki.keys import key_from_pem, key_to_pem, new_key
-from pki.renewal import renewal_time
+from pki.renewal import compute_renewal_time
 from pki.tokens import parse_join_token
 from process.clock import Clock
 from process.tasks import finish_in_thread, wait_first
@@ -113,7 +113,9 @@ class CertificateRenewer:
     async def _is_due(self) -> bool:
         _, chain = await asyncio.to_thread(self._state.certificates.read_public)
         leaf = load_certificate(chain)
-        renew_at = renewal_time(leaf.not_valid_before_utc, leaf.not_valid_after_utc, self._jitter)
+        renew_at = compute_renewal_time(
+            leaf.not_valid_before_utc, leaf.not_valid_after_utc, self._jitter
+        )
         return _EPOCH + timedelta(microseconds=self._clock.now_ns() // 1000) >= renew_at
 
     async def _renew(self) -> None:

@@ -22,7 +22,7 @@ from manager.consensus.bootstrap import (
 from manager.consensus.member_table import MemberAddress
 from manager.ports.raft_storage import StoredLog
 from pki.certificate_files import CertificateFiles
-from pki.certificates import Identity, identity_of, load_certificate
+from pki.certificates import Identity, load_certificate, parse_identity
 from pki.channels import Credentials
 from pki.keyring import KEY_FILE
 from process.atomic_files import fsync_paths, replace_file
@@ -89,7 +89,7 @@ class StateDirectory:
             raise Conflict(
                 f"{self.directory} holds no certificate: this node is no manager of a cluster"
             ) from error
-        return identity_of(load_certificate(chain))
+        return parse_identity(load_certificate(chain))
 
     async def credentials(self) -> Credentials:
         """Return this node's certificate and trusted roots. Errors: UnusableKey, BadCertificate."""

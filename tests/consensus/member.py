@@ -37,7 +37,7 @@ from manager.rpc.membership import MembershipService
 from manager.rpc.raft import RaftService
 from pki.certificates import load_certificate
 from pki.channels import SERVER_OPTIONS, Credentials, open_channel
-from pki.trust import Trust
+from pki.trust import TrustStore
 from process.clock import SystemClock
 from protos.skep.v1.membership_pb2_grpc import add_MembershipServicer_to_server
 from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server
@@ -157,7 +157,7 @@ async def serve_peers(
     consensus: Consensus, credentials: Credentials, address: str
 ) -> grpc.aio.Server:
     """Serve the other members."""
-    trust = Trust((load_certificate(credentials.roots),))
+    trust = TrustStore((load_certificate(credentials.roots),))
     interceptor = AuthInterceptor(CLUSTER, FakeNodeLookup(), trust)
     server = grpc.aio.server(interceptors=[interceptor], options=SERVER_OPTIONS)
     add_RaftServicer_to_server(RaftService(consensus.inbound), server)

@@ -23,10 +23,10 @@ from manager.ports.issuer import RootKeyPair
 from pki.certificates import (
     CertificateRole,
     Identity,
-    identity_of,
     is_issued_by,
     load_certificate,
     new_csr,
+    parse_identity,
 )
 from pki.channels import Credentials
 from pki.keys import key_to_pem, new_key
@@ -108,7 +108,7 @@ async def request_certificate(cfssl: FakeCfssl) -> bytes:
 async def test_certificate_is_signed_as_requested(cfssl: FakeCfssl) -> None:
     certificate = load_certificate(await request_certificate(cfssl))
 
-    assert MANAGER == identity_of(certificate)
+    assert MANAGER == parse_identity(certificate)
     assert is_issued_by(certificate, load_certificate(cfssl.root.certificate.encode()))
     assert ["swarm-manager", "node1"] == cfssl.sign_requests[0]["hosts"]
 
@@ -178,7 +178,7 @@ async def test_next_ca_is_tried_when_one_fails(cfssl: FakeCfssl, unused_tcp_port
         [dead, *cfssl.external_cas()], cfssl.root.certificate, new_csr(new_key()), MANAGER
     )
 
-    assert MANAGER == identity_of(load_certificate(chain))
+    assert MANAGER == parse_identity(load_certificate(chain))
 
 
 async def test_unresponsive_ca_times_out(cfssl: FakeCfssl) -> None:

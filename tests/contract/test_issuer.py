@@ -17,11 +17,11 @@ from manager.ports.issuer import RootKeyPair
 from pki.certificates import (
     CertificateRole,
     Identity,
-    identity_of,
     is_issued_by,
     load_certificate,
     load_chain,
     new_csr,
+    parse_identity,
     to_der,
 )
 from pki.keys import key_to_pem, new_key
@@ -74,7 +74,7 @@ def test_certificate_names_the_node_and_carries_its_key(
     chain = issuer.issue(signer(root), new_csr(key), identity, NINETY_DAYS_NS)
 
     certificate = load_certificate(chain)
-    assert identity == identity_of(certificate)
+    assert identity == parse_identity(certificate)
     assert key.public_key() == certificate.public_key()
     assert issuer.has_issued(root.certificate, chain)
     assert not issuer.has_issued(issuer.new_root().certificate, chain)
@@ -124,7 +124,7 @@ def test_csr_cannot_choose_role_node_or_ca_flag(issuer: LocalIssuer) -> None:
         issuer.issue(signer(issuer.new_root()), request, WORKER, NINETY_DAYS_NS)
     )
 
-    assert WORKER == identity_of(certificate)
+    assert WORKER == parse_identity(certificate)
     assert ["swarm-worker", "node1"] == dns_names(certificate)
     assert not certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
 

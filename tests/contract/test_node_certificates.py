@@ -26,7 +26,7 @@ from pki.certificate_files import CertificateFiles
 from pki.certificates import CertificateRole, load_certificate
 from pki.errors import BadCertificate
 from pki.tls_info import tls_info
-from pki.tokens import new_unlock_key, unlock_key_text
+from pki.tokens import format_unlock_key, new_unlock_key
 from tests.fakes.ca import HOUR_NS, FakeCaClient
 from tests.fakes.clock import FakeClock
 
@@ -53,7 +53,7 @@ class CertificateHarness:
         """Return the unlock key, as the local manager does."""
         if not self.is_serving:
             raise ManagerNotReady
-        return unlock_key_text(self.unlock_key)
+        return format_unlock_key(self.unlock_key)
 
     async def join_node(self) -> NodeCertificates:
         """Join the swarm, and return the node's certificates."""
@@ -419,8 +419,8 @@ async def test_locked_manager_key_needs_the_unlock_key(harness: CertificateHarne
     assert NodeRole.MANAGER is restarted_node.role
     assert restarted_node.credentials is None
     with pytest.raises(InvalidUnlockKey):
-        await restarted_node.unlock(unlock_key_text(new_unlock_key()))
-    await restarted_node.unlock(unlock_key_text(harness.unlock_key))
+        await restarted_node.unlock(format_unlock_key(new_unlock_key()))
+    await restarted_node.unlock(format_unlock_key(harness.unlock_key))
     assert node.credentials == restarted_node.credentials
 
 
@@ -482,7 +482,7 @@ async def test_key_is_encrypted_again_after_second_promotion(harness: Certificat
         await advance_until(harness, lambda: is_key_encrypted(harness))
 
     restarted_node = await harness.restart_node()
-    await restarted_node.unlock(unlock_key_text(harness.unlock_key))
+    await restarted_node.unlock(format_unlock_key(harness.unlock_key))
     assert node.credentials == restarted_node.credentials
 
 

@@ -18,7 +18,7 @@ from manager.adapters.raft_transport import GrpcRaftTransport
 from manager.core.raft.messages import Entry, Message, MessageKind, Snapshot, SnapshotMeta
 from manager.ports.transport import MemberRemoved, SnapshotNotSent
 from manager.rpc.raft import RaftService
-from protos.errors import code_of, details_of, metadata_of
+from protos.errors import to_status_code, to_status_details, to_trailing_metadata
 from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server
 
 
@@ -60,7 +60,9 @@ class ErrorMappingService(RaftService):
         try:
             return await call
         except (MemberRemoved, InvalidArgument) as error:
-            await context.abort(code_of(error), details_of(error), metadata_of(error))
+            await context.abort(
+                to_status_code(error), to_status_details(error), to_trailing_metadata(error)
+            )
 
 
 @asynccontextmanager

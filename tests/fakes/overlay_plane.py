@@ -95,7 +95,7 @@ class FakeOverlayPlane:
         services = (service for update in self.applied for service in update.services)
         return any(service.id == service_id and service.http is not None for service in services)
 
-    async def draining(self) -> frozenset[str]:
+    async def list_draining_tasks(self) -> frozenset[str]:
         """Return the prepared draining tasks."""
         return self.draining_tasks
 

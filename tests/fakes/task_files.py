@@ -23,6 +23,6 @@ class FakeTaskFiles:
         """Delete the task's files."""
         self.placed.pop(task_id, None)
 
-    async def tasks(self) -> set[str]:
+    async def list_task_ids(self) -> set[str]:
         """Return the tasks that have files."""
         return set(self.placed)

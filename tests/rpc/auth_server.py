@@ -18,7 +18,7 @@ from pki.certificates import CertificateRole, Identity, to_der
 from pki.channels import SERVER_OPTIONS, Credentials, open_channel
 from pki.join import derive_join_ca
 from pki.tokens import JoinToken, new_join_token
-from pki.trust import Trust
+from pki.trust import TrustStore
 from protos.errors import translate_rpc_errors
 from tests.authority import Authority
 from tests.fakes.members import FakeNodeLookup
@@ -66,14 +66,14 @@ class AuthServer:
     root: Authority
     token: JoinToken
     credentials: Credentials
-    trust: Trust
+    trust: TrustStore
     members: FakeNodeLookup
     interceptor: AuthInterceptor
     tls: ServerTLS
     address: str = ""
     now: datetime | None = None
 
-    def set_trust(self, trust: Trust, credentials: Credentials | None = None) -> None:
+    def set_trust(self, trust: TrustStore, credentials: Credentials | None = None) -> None:
         """Replace the server's trusted roots, and optionally its credentials."""
         self.credentials = credentials or self.credentials
         self.trust = trust
@@ -110,7 +110,7 @@ async def auth_server(root: Authority | None = None) -> AsyncIterator[AuthServer
     root = root or Authority()
     token = new_join_token(to_der(root.certificate))
     credentials = root.issue(MANAGER).credentials(root.certificate)
-    trust = Trust((root.certificate,), (derive_join_ca(token),))
+    trust = TrustStore((root.certificate,), (derive_join_ca(token),))
     members = FakeNodeLookup()
     interceptor = AuthInterceptor(
         CLUSTER, members, trust, METHODS, lambda: server.now or datetime.now(UTC)

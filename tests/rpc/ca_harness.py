@@ -38,7 +38,7 @@ from pki.channels import SERVER_OPTIONS, Credentials
 from pki.join import derive_join_ca
 from pki.keys import key_to_pem, new_key
 from pki.tokens import parse_join_token
-from pki.trust import Trust
+from pki.trust import TrustStore
 from protos.skep.v1.ca_pb2_grpc import add_CAServicer_to_server
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import SmallCluster, small_cluster
@@ -73,11 +73,11 @@ class CaCluster:
         node = self.env.store.view().nodes.get(node_id)
         return node is not None and node.role is NodeRole.WORKER
 
-    def trust(self) -> Trust:
+    def trust(self) -> TrustStore:
         """Return the roots and join CAs that managers currently trust."""
         root = self.record.root
         tokens = (root.worker_token, root.manager_token)
-        return Trust(
+        return TrustStore(
             tuple(load_certificate(pem.encode()) for pem in trusted_roots(root)),
             tuple(derive_join_ca(parse_join_token(token)) for token in tokens),
         )

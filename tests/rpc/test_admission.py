@@ -6,7 +6,7 @@ from api.swarm_errors import InvalidJoinToken
 from manager.ports.outcomes import OutcomeUnknown
 from pki.certificates import CertificateRole
 from pki.join_channel import open_join_channel
-from pki.trust import Trust
+from pki.trust import TrustStore
 from tests.rpc.auth_server import auth_server, call_method
 
 
@@ -16,7 +16,7 @@ async def test_token_rotated_during_a_join_is_an_invalid_token(is_connected):
         async with open_join_channel(server.address, server.token) as channel:
             if is_connected:
                 assert CertificateRole.JOIN == await call_method(channel)
-            server.set_trust(Trust(server.trust.roots, ()))
+            server.set_trust(TrustStore(server.trust.roots, ()))
             await call_method(channel)
 
     async with auth_server() as server:

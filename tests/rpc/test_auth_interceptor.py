@@ -16,9 +16,9 @@ from api.cluster_errors import NoSuchNode
 from api.errors import Forbidden, Unauthenticated, Unavailable, Unsupported
 from pki.certificates import CertificateRole, Identity, to_der, to_pem
 from pki.channels import Credentials, open_channel
-from pki.join import derive_join_ca, join_credentials
+from pki.join import derive_join_ca, derive_join_credentials
 from pki.tokens import new_join_token
-from pki.trust import Trust
+from pki.trust import TrustStore
 from tests.authority import DAY, Authority, name
 from tests.rpc.auth_server import (
     CLUSTER,
@@ -53,7 +53,7 @@ async def test_node_is_identified_by_its_certificate(
 
 
 async def test_join_token_allows_only_join_methods(server: AuthServer) -> None:
-    join_certificate = join_credentials(server.token, to_pem(server.root.certificate))
+    join_certificate = derive_join_credentials(server.token, to_pem(server.root.certificate))
 
     assert CertificateRole.JOIN == await server.call(join_certificate)
     for method in ("/t/Nodes", "/t/Managers"):
@@ -64,7 +64,7 @@ async def test_join_token_allows_only_join_methods(server: AuthServer) -> None:
 async def test_token_holder_cannot_forge_a_role(server: AuthServer) -> None:
     """The holder can sign any subject with the token's CA, so the subject must be ignored."""
     holder = Authority("holder")
-    server.set_trust(Trust((server.root.certificate,), (holder.certificate,)))
+    server.set_trust(TrustStore((server.root.certificate,), (holder.certificate,)))
     forged = holder.issue(MANAGER).credentials(server.root.certificate)
 
     assert CertificateRole.JOIN == await server.call(forged)
@@ -142,23 +142,23 @@ async def test_nodes_are_accepted_again_after_a_clock_jump_is_corrected(server: 
 async def test_rotated_token_is_refused_and_the_new_one_works(server: AuthServer) -> None:
     root = server.root.certificate
     old, new = server.token, new_join_token(to_der(root))
-    assert CertificateRole.JOIN == await server.call(join_credentials(old, to_pem(root)))
+    assert CertificateRole.JOIN == await server.call(derive_join_credentials(old, to_pem(root)))
 
-    server.set_trust(Trust((root,), (derive_join_ca(new),)))
+    server.set_trust(TrustStore((root,), (derive_join_ca(new),)))
 
-    assert CertificateRole.JOIN == await server.call(join_credentials(new, to_pem(root)))
+    assert CertificateRole.JOIN == await server.call(derive_join_credentials(new, to_pem(root)))
     with pytest.raises(Unavailable):
-        await server.call(join_credentials(old, to_pem(root)))
+        await server.call(derive_join_credentials(old, to_pem(root)))
 
 
 async def test_rotated_token_is_refused_on_an_open_connection(server: AuthServer) -> None:
     root = server.root.certificate
     async with open_channel(
-        server.address, join_credentials(server.token, to_pem(root))
+        server.address, derive_join_credentials(server.token, to_pem(root))
     ) as channel:
         assert CertificateRole.JOIN == await call_method(channel)
 
-        server.set_trust(Trust((root,), ()))
+        server.set_trust(TrustStore((root,), ()))
 
         with pytest.raises(Unauthenticated):
             await call_method(channel)
@@ -185,7 +185,7 @@ async def test_demoted_manager_has_a_workers_rights(server: AuthServer) -> None:
 
 async def test_server_changes_its_root_and_certificate_while_it_serves(server: AuthServer) -> None:
     old, new = server.root, Authority("next")
-    both = Trust((old.certificate, new.certificate))
+    both = TrustStore((old.certificate, new.certificate))
     async with open_channel(server.address, credentials_for(server, WORKER)) as channel:
         assert CertificateRole.WORKER == await call_method(channel)
 
@@ -197,7 +197,7 @@ async def test_server_changes_its_root_and_certificate_while_it_serves(server: A
             channel
         )  # the open connection stays usable
 
-        server.set_trust(Trust((new.certificate,)))
+        server.set_trust(TrustStore((new.certificate,)))
 
         with pytest.raises(Unauthenticated):
             await call_method(channel)

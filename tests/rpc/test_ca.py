@@ -20,12 +20,12 @@ from manager.cluster.ca.status import NotYours
 from manager.cluster.nodes.remove import remove_node
 from manager.core.objects.node import Node
 from manager.core.store.transaction import Transaction
-from pki.certificates import CertificateRole, Identity, identity_of, load_certificate, new_csr
+from pki.certificates import CertificateRole, Identity, load_certificate, new_csr, parse_identity
 from pki.channels import Credentials, open_channel
 from pki.errors import BadSigningRequest
-from pki.join import join_credentials
+from pki.join import derive_join_credentials
 from pki.keys import new_key
-from pki.tokens import new_join_token, parse_join_token, unlock_key_text
+from pki.tokens import format_unlock_key, new_join_token, parse_join_token
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import ca_pb2 as wire
 from protos.skep.v1.ca_pb2_grpc import CAStub
@@ -63,7 +63,9 @@ async def request_certificate(
 
 def token_credentials(cluster: CaCluster, token: str) -> Credentials:
     """Return the credentials of a node that joins with this token."""
-    return join_credentials(parse_join_token(token), cluster.record.root.certificate.encode())
+    return derive_join_credentials(
+        parse_join_token(token), cluster.record.root.certificate.encode()
+    )
 
 
 def new_request(token: str = "", request: bytes | None = None) -> wire.IssueNodeCertificateRequest:
@@ -157,7 +159,9 @@ async def test_identity_and_extensions_in_the_csr_are_ignored(
     )
 
     certificate = load_certificate(response.chain)
-    assert Identity(response.node_id, CertificateRole.WORKER, CLUSTER) == identity_of(certificate)
+    assert Identity(response.node_id, CertificateRole.WORKER, CLUSTER) == parse_identity(
+        certificate
+    )
     assert "m1" != response.node_id
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert ["swarm-worker", response.node_id] == names.get_values_for_type(x509.DNSName)
@@ -217,7 +221,7 @@ async def test_renewal_uses_the_callers_node_id_and_current_role(
     )
 
     expected = Identity(node.certificates.node_id, CertificateRole.WORKER, CLUSTER)
-    assert expected == identity_of(load_certificate(response.chain))
+    assert expected == parse_identity(load_certificate(response.chain))
     assert 1 == len(cluster.members)
 
 
@@ -299,7 +303,7 @@ async def test_manager_gets_the_unlock_key(cluster: CaCluster) -> None:
     async with open_channel(cluster.leader, credentials) as channel:
         response = await CAStub(channel).GetUnlockKey(wire.GetUnlockKeyRequest(), timeout=10)
 
-    assert unlock_key_text(b"k" * 32) == response.unlock_key
+    assert format_unlock_key(b"k" * 32) == response.unlock_key
 
 
 async def get_status(

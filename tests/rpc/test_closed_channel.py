@@ -11,7 +11,7 @@ from agent.adapters.dispatcher_client import GrpcDispatchers
 from api.errors import Unavailable
 from manager.adapters.tls import ServerTLS
 from pki.certificates import CertificateRole, Identity
-from pki.trust import Trust
+from pki.trust import TrustStore
 from protos.skep.v1.overlay_pb2_grpc import OverlayServicer, add_OverlayServicer_to_server
 from tests.authority import Authority
 
@@ -45,7 +45,7 @@ async def pending(request):
         root
     )
     port = server.add_secure_port(
-        "127.0.0.1:0", ServerTLS(server_credentials, Trust((root,))).credentials()
+        "127.0.0.1:0", ServerTLS(server_credentials, TrustStore((root,))).credentials()
     )
     await server.start()
     credentials = authority.issue(Identity("w1", CertificateRole.WORKER, "c1")).credentials(root)

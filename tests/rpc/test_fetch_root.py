@@ -15,7 +15,7 @@ from pki.errors import BadCertificate, ManagerUnreachable
 from pki.join import derive_join_ca
 from pki.root import fetch_root
 from pki.tokens import new_join_token
-from pki.trust import Trust
+from pki.trust import TrustStore
 from tests.authority import DAY, Authority
 from tests.rpc.auth_server import MANAGER, AuthServer, auth_server
 
@@ -50,7 +50,7 @@ async def test_rotated_token_is_an_invalid_token(server: AuthServer) -> None:
     root = server.root.certificate
     assert await fetch_root(server.address, server.token)
 
-    server.set_trust(Trust((root,), (derive_join_ca(new_join_token(to_der(root))),)))
+    server.set_trust(TrustStore((root,), (derive_join_ca(new_join_token(to_der(root))),)))
 
     with pytest.raises(InvalidJoinToken):
         await fetch_root(server.address, server.token)
@@ -59,7 +59,7 @@ async def test_rotated_token_is_an_invalid_token(server: AuthServer) -> None:
 async def test_new_root_is_fetched_while_the_old_one_is_still_trusted(server: AuthServer) -> None:
     new = Authority("next")
     token = new_join_token(to_der(new.certificate))
-    both = Trust((server.root.certificate, new.certificate), (derive_join_ca(token),))
+    both = TrustStore((server.root.certificate, new.certificate), (derive_join_ca(token),))
 
     server.set_trust(both, new.issue(MANAGER).credentials(*both.roots))
 

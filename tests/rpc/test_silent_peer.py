@@ -15,7 +15,7 @@ import pytest_asyncio
 from manager.adapters.tls import ServerTLS
 from pki.certificates import CertificateRole, Identity
 from pki.channels import SERVER_OPTIONS, open_channel
-from pki.trust import Trust
+from pki.trust import TrustStore
 from tests.authority import Authority
 
 # The ping interval (1 or 2 s), the ping timeout (2 s), and a margin for a busy machine.
@@ -92,7 +92,7 @@ async def harness() -> AsyncIterator[Harness]:
     async with AsyncExitStack() as stack:
         server = grpc.aio.server(options=SERVER_OPTIONS)
         server.add_generic_rpc_handlers((endless,))
-        credentials = ServerTLS(node_credentials, Trust((root,))).credentials()
+        credentials = ServerTLS(node_credentials, TrustStore((root,))).credentials()
         relay = Relay(server.add_secure_port("127.0.0.1:0", credentials))
         await server.start()
         stack.push_async_callback(server.stop, None)

@@ -46,7 +46,7 @@ from manager.rpc.logs import LogsService
 from manager.rpc.overlay import OverlayRpcService
 from pki.certificates import CertificateRole, Identity
 from pki.channels import SERVER_OPTIONS
-from pki.trust import Trust
+from pki.trust import TrustStore
 from protos.skep.v1.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from protos.skep.v1.logs_pb2_grpc import add_LogsServicer_to_server
 from protos.skep.v1.overlay_pb2_grpc import add_OverlayServicer_to_server
@@ -93,13 +93,13 @@ async def harness() -> AsyncIterator[Harness]:
         authority, members = Authority(), FakeNodeLookup()
         root = authority.certificate
         broker = LogBroker(cluster.store, cluster.clock, cluster.sessions)
-        interceptor = AuthInterceptor(CLUSTER, members, Trust((root,)))
+        interceptor = AuthInterceptor(CLUSTER, members, TrustStore((root,)))
         server = grpc.aio.server(interceptors=[interceptor], options=SERVER_OPTIONS)
         _add_services(server, cluster, broker)
         credentials = authority.issue(Identity("m1", CertificateRole.MANAGER, CLUSTER)).credentials(
             root
         )
-        tls = ServerTLS(credentials, Trust((root,))).credentials()
+        tls = ServerTLS(credentials, TrustStore((root,))).credentials()
         address = f"127.0.0.1:{server.add_secure_port('127.0.0.1:0', tls)}"
         await server.start()
         stack.push_async_callback(server.stop, None)

@@ -9,7 +9,7 @@ from api.errors import InvalidArgument
 from api.types.containers import HealthConfig
 from engine.builder.dockerfile.flags import FlagSpec, parse_flags
 from engine.builder.dockerfile.words import BACKSLASH, parse_json_array, split_flags
-from process.durations import duration_ns
+from process.durations import parse_duration_ns
 
 _FIELDS = {
     "retries": "Retries",
@@ -54,7 +54,7 @@ def _parse_option(name: str, value: str) -> int:
         if not value.isdecimal() or len(value) > 9:
             raise InvalidArgument(f"--retries must be a non-negative integer (not {value[:64]})")
         return int(value)
-    value_ns = duration_ns(value)
+    value_ns = parse_duration_ns(value)
     if value_ns is None:
         raise InvalidArgument(
             f'invalid duration "{value[:64]}" for --{name}: use a value such as 30s or 1m'

@@ -17,7 +17,7 @@ from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions, parse_address
 from engine.core.logs.log_source import LogSource, line_id
 from engine.core.timestamps import parse_timestamp
-from process.durations import duration_ns
+from process.durations import parse_duration_ns
 
 _BOOL_OPTIONS = (
     "fluentd-async",
@@ -51,7 +51,7 @@ def check(options: Mapping[str, str]) -> None:
     for key in _BOOL_OPTIONS:
         _parse_bool(options, key)
     for key in _DURATION_OPTIONS:
-        if options.get(key) and duration_ns(options[key]) is None:
+        if options.get(key) and parse_duration_ns(options[key]) is None:
             raise InvalidArgument(f'{key}: time: invalid duration "{options[key]}"')
     limit = options.get("fluentd-buffer-limit")
     if limit and parse_size(limit) is None:

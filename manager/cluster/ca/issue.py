@@ -18,7 +18,7 @@ from manager.core.objects.node import IssuanceState, Node, NodeCertificate
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.core.validate.nodes import check_availability
-from pki.certificates import CertificateRole, Identity, public_key_of_csr
+from pki.certificates import CertificateRole, Identity, verify_csr
 
 CERTIFICATE_ROLES = {
     NodeRole.MANAGER: CertificateRole.MANAGER,
@@ -57,7 +57,7 @@ async def admit_node(
     view = env.store.view()
     cluster = get_cluster(view.clusters)
     role = verify_join_token(token, cluster.root)
-    public_key_of_csr(csr)  # only to reject an invalid CSR
+    verify_csr(csr)  # only to reject an invalid CSR
     if (existing := _find_node_by_csr(view, csr)) is not None:
         return await renew_certificate(env, csr, existing.id)
     availability = availability.lower() or NodeAvailability.ACTIVE.value

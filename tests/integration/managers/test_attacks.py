@@ -22,7 +22,7 @@ from manager.rpc.roles import METHODS
 from pki.certificate_files import CertificateFiles
 from pki.certificates import CertificateRole, Identity
 from pki.channels import MESSAGE_LIMIT_BYTES, Credentials, open_channel
-from pki.join import join_credentials
+from pki.join import derive_join_credentials
 from pki.ssl_context import load_credentials
 from pki.tokens import parse_join_token
 from protos.errors import translate_rpc_errors
@@ -69,7 +69,7 @@ def worker(cluster: ManagerProcess, tmp_path_factory: pytest.TempPathFactory) ->
 def token_credentials(cluster: ManagerProcess) -> Credentials:
     """Return the credentials that any holder of the manager join token can derive."""
     token = parse_join_token(cluster.get("/swarm")["JoinTokens"]["Manager"])
-    return join_credentials(token, CertificateFiles(cluster.state).read_public()[0])
+    return derive_join_credentials(token, CertificateFiles(cluster.state).read_public()[0])
 
 
 async def send(address: str, credentials: Credentials, method: str, message: bytes = b"") -> bytes:

@@ -206,7 +206,7 @@ async def test_completed_task_loses_its_secrets_but_its_files_can_be_copied(
     harness.assign(replace(SPEC, Command=["sh", "-c", script], Secrets=[reference]))
 
     await harness.wait_for_state(TaskState.COMPLETE)
-    assert await harness.files.tasks() == set()
+    assert await harness.files.list_task_ids() == set()
     _, chunks = await get_archive(harness.engine, NAME, "/result")
     assert b"mode=0." in b"".join([chunk async for chunk in chunks])
 
@@ -243,10 +243,10 @@ async def test_task_files_are_on_tmpfs_and_removed_with_their_task(tmp_path: Pat
     assert (content, 0o400) == read_content_and_mode(placed[1].source)
     mounts, _ = read_content_and_mode("/proc/self/mountinfo")
     assert f"{tmp_path}/tasks/t rw,nosuid,nodev" in mounts.decode()
-    assert {"t"} == await files.tasks()
+    assert {"t"} == await files.list_task_ids()
 
     await files.remove("t")
-    assert set() == await files.tasks()
+    assert set() == await files.list_task_ids()
     assert [] == list((tmp_path / "tasks").iterdir())
 
 

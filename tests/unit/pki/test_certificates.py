@@ -11,12 +11,12 @@ from cryptography.x509.oid import NameOID
 from pki.certificates import (
     CertificateRole,
     Identity,
-    identity_of,
     is_issued_by,
     load_chain,
     new_csr,
-    public_key_of_csr,
+    parse_identity,
     to_pem,
+    verify_csr,
 )
 from pki.errors import BadCertificate, BadSigningRequest, UnusableKey
 from pki.keys import is_encrypted, key_from_pem, key_to_pem, new_key
@@ -26,7 +26,7 @@ WORKER = Identity("node1", CertificateRole.WORKER, "cluster1")
 
 
 def test_identity_is_read_from_the_subject() -> None:
-    assert WORKER == identity_of(Authority().issue(WORKER).certificate)
+    assert WORKER == parse_identity(Authority().issue(WORKER).certificate)
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def test_subject_that_names_no_node_is_refused(subject: x509.Name) -> None:
     certificate = Authority().issue_to(subject).certificate
 
     with pytest.raises(BadCertificate):
-        identity_of(certificate)
+        parse_identity(certificate)
 
 
 def test_two_roles_in_one_subject_are_refused() -> None:
@@ -56,7 +56,7 @@ def test_two_roles_in_one_subject_are_refused() -> None:
     )
 
     with pytest.raises(BadCertificate):
-        identity_of(Authority().issue_to(doubled).certificate)
+        parse_identity(Authority().issue_to(doubled).certificate)
 
 
 def test_issuer_with_same_name_but_other_key_does_not_match() -> None:
@@ -79,7 +79,7 @@ def test_malformed_certificate_is_refused(pem: bytes) -> None:
 def test_csr_yields_its_public_key() -> None:
     key = new_key()
 
-    requested = public_key_of_csr(new_csr(key))
+    requested = verify_csr(new_csr(key))
 
     assert key.public_key() == requested
 
@@ -95,7 +95,7 @@ def test_request_signed_by_another_key_is_refused() -> None:
     broken = x509.load_der_x509_csr(forged.replace(signature, swapped))
 
     with pytest.raises(BadSigningRequest):
-        public_key_of_csr(broken.public_bytes(serialization.Encoding.PEM))
+        verify_csr(broken.public_bytes(serialization.Encoding.PEM))
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_request_for_another_kind_of_key_is_refused(
     request = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
     with pytest.raises(BadSigningRequest):
-        public_key_of_csr(request)
+        verify_csr(request)
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_request_for_another_kind_of_key_is_refused(
 )
 def test_malformed_csr_is_refused(pem: bytes) -> None:
     with pytest.raises(BadSigningRequest):
-        public_key_of_csr(pem)
+        verify_csr(pem)
 
 
 def test_encrypted_key_needs_its_passphrase() -> None:

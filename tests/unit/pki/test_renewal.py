@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from pki.renewal import renewal_time
+from pki.renewal import compute_renewal_time
 
 ISSUED = datetime(2030, 1, 1, tzinfo=UTC)
 HOUR = timedelta(hours=1)
@@ -23,11 +23,11 @@ HOUR = timedelta(hours=1)
 def test_renewal_is_due_after_half_of_lifetime_with_jitter(
     lifetime: timedelta, jitter: float, after: timedelta
 ) -> None:
-    assert ISSUED + after == renewal_time(ISSUED - HOUR, ISSUED + lifetime, jitter)
+    assert ISSUED + after == compute_renewal_time(ISSUED - HOUR, ISSUED + lifetime, jitter)
 
 
 @pytest.mark.parametrize("jitter", [0.0, 0.5, 0.999])
 def test_shortest_certificate_is_renewed_neither_immediately_nor_late(jitter: float) -> None:
-    due = renewal_time(ISSUED - HOUR, ISSUED + HOUR, jitter)
+    due = compute_renewal_time(ISSUED - HOUR, ISSUED + HOUR, jitter)
 
     assert ISSUED + timedelta(minutes=15) <= due <= ISSUED + timedelta(minutes=50)

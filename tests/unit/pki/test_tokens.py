@@ -11,11 +11,11 @@ from hypothesis import strategies as st
 
 from api.swarm_errors import InvalidUnlockKey, MalformedJoinToken
 from pki.tokens import (
+    format_unlock_key,
     new_join_token,
     new_unlock_key,
     parse_join_token,
     parse_unlock_key,
-    unlock_key_text,
 )
 
 SECRET = "0" * 25
@@ -70,14 +70,14 @@ def test_repr_hides_secret() -> None:
 
 
 def test_unlock_key_has_dockers_form() -> None:
-    text = unlock_key_text(new_unlock_key())
+    text = format_unlock_key(new_unlock_key())
 
     assert re.fullmatch(r"SWMKEY-1-[0-9A-Za-z+/]{43}", text)
 
 
 @given(st.binary(min_size=32, max_size=32))
 def test_unlock_key_round_trip_ignores_whitespace(key: bytes) -> None:
-    assert key == parse_unlock_key(f" {unlock_key_text(key)}\n")
+    assert key == parse_unlock_key(f" {format_unlock_key(key)}\n")
 
 
 @pytest.mark.parametrize("text", ["", "SWMKEY-1-", "SWMKEY-1-%%%", "AAAA", "SWMKEY-1-" + "A" * 44])

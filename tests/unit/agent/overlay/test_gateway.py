@@ -1,4 +1,4 @@
-"""Confirmations with draining tasks, and reports of the node's gateway."""
+"""Acknowledgements with draining tasks, and reports of the node's gateway."""
 
 import asyncio
 

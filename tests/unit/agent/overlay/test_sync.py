@@ -250,7 +250,7 @@ async def test_held_network_is_dropped_only_after_its_release() -> None:
         return harness.plane.network_ids() == {*network_ids}
 
     async with harness.session():
-        async with harness.overlays.hold([network("held")]):
+        async with harness.overlays.pin_networks([network("held")]):
             harness.send_update(1, full_update("unused"), is_complete=True)
             await until(lambda: harness.manager.confirmed == [1])
             harness.send_update(2, NetworkUpdate(network_id="unused", is_gone=True))

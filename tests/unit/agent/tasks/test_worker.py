@@ -512,7 +512,7 @@ async def test_task_recreates_a_network_that_the_node_dropped_after_its_last_tas
     await harness.reported(TaskState.RUNNING)
     harness.container.finish(0)
     await harness.reported(TaskState.COMPLETE)
-    plane = harness.networks._plane
+    plane = harness.networks._data_plane
     await plane.drop("net")
 
     harness.assign(replace(task, ID="next"))

@@ -271,11 +271,11 @@ async def test_proxy_that_cannot_restart_is_bypassed_without_an_update(node):
 async def test_draining_tasks_stay_known_while_the_proxy_does_not_answer(node):
     await node.update(network(1, WEB), is_complete=True)
     node.proxy.draining_tasks = frozenset({"t2"})
-    await node.plane.draining()
+    await node.plane.list_draining_tasks()
 
     node.proxy.error = Internal("timed out")
 
-    assert await node.plane.draining() == {"t2"}
+    assert await node.plane.list_draining_tasks() == {"t2"}
 
 
 async def test_refused_route_is_not_steered_and_leaves_the_others(node):
