@@ -23,7 +23,7 @@ from agent.startup.root_cgroup import leave_root_cgroup
 from agent.startup.system_stop import should_stop_containers
 from agent.swarm.resume import resume
 from api.errors import SkepError
-from api.http.app import Api, fixed_headers
+from api.http.app import Api, build_default_headers
 from api.http.listeners import Listener, listen, socket_paths
 from api.http.server import ApiServer
 from engine.settings import LiveSettings, Settings
@@ -106,7 +106,7 @@ async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[
     swarm_env = swarm_wiring.install(swarm, app, engine)
     await resume(swarm_env)
     app.prepare()
-    headers = fixed_headers(own_version())
+    headers = build_default_headers(own_version())
     server = ApiServer(app, listeners, headers, swarm_wiring.create_shortcut(swarm))
     metrics = swarm_wiring.create_metrics_server(swarm, engine, metrics_listeners)
     # Objects created at startup live until exit, so the garbage collector can skip them.

@@ -30,7 +30,7 @@ from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.info import SwarmView
 from agent.swarm.networks import NodeNetworks
 from agent.swarm.node import SwarmNode
-from api.http.listeners import Access, Listener, listen
+from api.http.listeners import Listener, ListenerAccess, listen
 from api.http.server import ApiServer
 from api.types.nodes import NodeDescription
 from engine.images.credentials import parse_credentials
@@ -160,7 +160,7 @@ def open_metrics_listeners(config: DaemonConfig) -> list[Listener]:
     They have no TLS, since metrics are not secret. Errors: CannotListen.
     """
     address = config.metrics_address
-    return [] if address is None else listen([address], Access(allow_plain_tcp=True))
+    return [] if address is None else listen([address], ListenerAccess(allow_plain_tcp=True))
 
 
 def create_metrics_server(

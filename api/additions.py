@@ -1,7 +1,7 @@
-"""Compute the oldest format version that can represent a value, from the fields added since.
+"""Compute the oldest format version that can represent a value.
 
-An older node can safely ignore an added field that has its default value, but would lose any other
-value.
+A new format version only adds fields. An older node can safely ignore an added field that has its
+default value, but would lose any other value.
 """
 
 from __future__ import annotations
@@ -15,23 +15,25 @@ Additions: TypeAlias = Mapping[type[Struct], Mapping[str, int]]
 """Maps each Struct to its added fields, and each field to the version that introduced it."""
 
 
-def version_needed(value: Any, additions: Additions) -> int:
+def compute_min_version(value: Any, additions: Additions) -> int:
     """Return the oldest version that can represent a value, including its nested values."""
     match value:
         case Struct():
             added = additions.get(type(value), {})
             return max(
                 (
-                    max(added.get(field.name, 1), version_needed(child, additions))
+                    max(added.get(field.name, 1), compute_min_version(child, additions))
                     for field in structs.fields(type(value))
                     if not _is_default(child := getattr(value, field.name), field)
                 ),
                 default=1,
             )
         case dict():
-            return max((version_needed(child, additions) for child in value.values()), default=1)
+            return max(
+                (compute_min_version(child, additions) for child in value.values()), default=1
+            )
         case list() | tuple():
-            return max((version_needed(child, additions) for child in value), default=1)
+            return max((compute_min_version(child, additions) for child in value), default=1)
         case _:
             return 1
 

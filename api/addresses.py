@@ -142,7 +142,7 @@ def parse_cidr(text: str) -> IPv4Network | IPv6Network:
     return ip_network(_reject_zone(text), strict=False)
 
 
-def has_plain_zone(address: str) -> bool:
+def has_valid_zone(address: str) -> bool:
     """Return whether an address has no IPv6 zone id, or one that is a valid interface name."""
     _, has_zone, zone = address.partition("%")
     return not has_zone or _INTERFACE.fullmatch(zone) is not None
@@ -171,7 +171,7 @@ def first_address(subnet: str) -> str:
     return str(network[1] if network.num_addresses > 2 else network[0])
 
 
-def version_of(address: str) -> int:
+def get_ip_version(address: str) -> int:
     """Return the IP version of a valid address, with or without a prefix length.
 
     Does not parse the address, because callers process thousands of addresses.
@@ -189,13 +189,15 @@ def overlaps(subnet: str, others: Iterable[str]) -> bool:
     return False
 
 
-def find_free_subnet(pools: Iterable[tuple[str, int]], used: Iterable[str], after: str = "") -> str:
+def find_free_subnet(
+    pools: Iterable[tuple[str, int]], used_subnets: Iterable[str], after: str = ""
+) -> str:
     """Return the first subnet from the pools (base, prefix length) that overlaps no used one.
 
     after:   start the search after this subnet, and wrap around at the end.
     Errors:  PoolsExhausted.
     """
-    used_networks = [ip_network(subnet, strict=False) for subnet in used]
+    used_networks = [ip_network(subnet, strict=False) for subnet in used_subnets]
     for pool_range in _search_order(
         [_PoolRange(ip_network(base), size) for base, size in pools], after
     ):
@@ -239,9 +241,9 @@ class _PoolRange:
         return max(distance, 0) >> shift
 
 
-def _search_order(pools: list[_PoolRange], after: str) -> list[_PoolRange]:
-    """Return the pools' ranges in search order, starting after the subnet `after`."""
-    last = ip_network(after, strict=False) if after else None
+def _search_order(pools: list[_PoolRange], previous_subnet: str) -> list[_PoolRange]:
+    """Return the pools' ranges in search order, starting after the subnet `previous_subnet`."""
+    last = ip_network(previous_subnet, strict=False) if previous_subnet else None
     for index, pool in enumerate(pools):
         if last is not None and (number := pool.index_of(last)) is not None:
             tail, head = replace(pool, first=number + 1), replace(pool, end=number + 1)

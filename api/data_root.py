@@ -1,4 +1,4 @@
-"""A hint for bind mounts of `/var/lib/docker`, which contains none of Skep's data."""
+"""Warn about bind mounts of `/var/lib/docker`, which contains none of Skep's data."""
 
 from __future__ import annotations
 

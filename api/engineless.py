@@ -1,6 +1,7 @@
-"""Managers without an engine: their nodes cannot run tasks, and stay drained.
+"""Detect standalone managers, which have no container engine.
 
-Such a node reports a marker in its plugin list, because managers of all releases store that field.
+The node of such a manager cannot run tasks, and stays drained. It reports a marker in its plugin
+list, because managers of all releases store that field.
 """
 
 from __future__ import annotations

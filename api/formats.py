@@ -11,7 +11,7 @@ CLUSTER_SCHEMA: Final = 3
 """The newest schema of the replicated state that managers of this release read."""
 
 FIRST_READERS: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0"}
-"""The first release that reads each schema of the replicated state."""
+"""The first Skep release that can read each schema version of the replicated state."""
 
 FILES: Final = {
     "engine.db": 1,

@@ -1,6 +1,6 @@
 """Decode JSON as Go's `encoding/json` does: null means absent, and field names ignore case.
 
-A cleaner is a function that normalizes decoded JSON before msgspec converts it to a type:
+A normalizer is a function that adjusts decoded JSON before msgspec converts it to a type:
 
 - A key that differs from a field's name only by case is renamed to that field. If the field is
   then specified twice with different values, the object is rejected.
@@ -36,7 +36,7 @@ from msgspec.inspect import (
 
 from api.json_keys import DuplicateKey, check_value_count, fold_key
 
-Cleaner = Callable[[Any], Any]
+Normalizer = Callable[[Any], Any]
 
 _ZEROS: dict[type[Type], Callable[[], Any]] = {
     BoolType: bool,
@@ -48,12 +48,12 @@ _ZEROS: dict[type[Type], Callable[[], Any]] = {
 }
 
 
-def go_cleaner(kind: Any) -> Cleaner:
+def build_normalizer(kind: Any) -> Normalizer:
     """Return the function that normalizes decoded JSON for conversion to the type `kind`."""
-    return _CleanerFactory().for_type(type_info(kind))
+    return _NormalizerFactory().for_type(type_info(kind))
 
 
-_cached_cleaner = cache(go_cleaner)
+_get_cached_normalizer = cache(build_normalizer)
 
 
 def decode_like_go(text: str, kind: Any) -> Any:
@@ -64,18 +64,18 @@ def decode_like_go(text: str, kind: Any) -> Any:
     raw = text.encode(errors="replace")
     check_value_count(raw)
     try:
-        return msgspec.convert(_cached_cleaner(kind)(msgspec.json.decode(raw)), kind)
+        return msgspec.convert(_get_cached_normalizer(kind)(msgspec.json.decode(raw)), kind)
     except RecursionError as error:
         raise msgspec.DecodeError("exceeded max depth") from error
 
 
-class _CleanerFactory:
-    """Builds one cleaner per struct and reuses it, so that recursive types terminate."""
+class _NormalizerFactory:
+    """Builds one normalizer per struct and reuses it, so that recursive types terminate."""
 
     def __init__(self) -> None:
-        self._structs: dict[type, Cleaner] = {}
+        self._structs: dict[type, Normalizer] = {}
 
-    def for_type(self, kind: Type) -> Cleaner:
+    def for_type(self, kind: Type) -> Normalizer:
         match kind:
             case StructType():
                 return self._for_struct(kind)
@@ -89,13 +89,13 @@ class _CleanerFactory:
                 return self._for_union(kind)
         return _identity
 
-    def _for_struct(self, kind: StructType) -> Cleaner:
+    def _for_struct(self, kind: StructType) -> Normalizer:
         if kind.cls in self._structs:
             return self._structs[kind.cls]
-        fields: dict[str, tuple[bool, Cleaner]] = {}
+        fields: dict[str, tuple[bool, Normalizer]] = {}
         names: dict[str, str] = {}
 
-        def clean(value: Any) -> Any:
+        def normalize(value: Any) -> Any:
             if not isinstance(value, dict):
                 return value
             result = {}
@@ -106,27 +106,27 @@ class _CleanerFactory:
                     result[raw_key] = item
                     continue
                 accepts_none, inner = fields[key]
-                cleaned = None if item is None else inner(item)
-                if key in seen and _canonical(seen[key]) != _canonical(cleaned):
+                normalized = None if item is None else inner(item)
+                if key in seen and _canonical(seen[key]) != _canonical(normalized):
                     raise DuplicateKey(raw_key)
-                seen[key] = cleaned
+                seen[key] = normalized
                 if item is not None or accepts_none:
-                    result[key] = cleaned
+                    result[key] = normalized
             return result
 
-        self._structs[kind.cls] = clean
+        self._structs[kind.cls] = normalize
         for field in kind.fields:
             fields[field.encode_name] = self._for_field(field)
             names.setdefault(fold_key(field.encode_name), field.encode_name)
-        return clean
+        return normalize
 
-    def _for_field(self, field: Field) -> tuple[bool, Cleaner]:
+    def _for_field(self, field: Field) -> tuple[bool, Normalizer]:
         return _accepts_none(field.type), self.for_type(field.type)
 
-    def _for_map(self, item: Type) -> Cleaner:
+    def _for_map(self, item: Type) -> Normalizer:
         inner, zero = self.for_type(item), _zero_factory(item)
 
-        def clean(value: Any) -> Any:
+        def normalize(value: Any) -> Any:
             if not isinstance(value, dict):
                 return value
             if inner is _identity and None not in value.values():
@@ -135,31 +135,33 @@ class _CleanerFactory:
                 key: zero() if element is None else inner(element) for key, element in value.items()
             }
 
-        return clean
+        return normalize
 
-    def _for_list(self, item: Type, *, takes_string: bool = False) -> Cleaner:
+    def _for_list(self, item: Type, *, takes_string: bool = False) -> Normalizer:
         inner, zero = self.for_type(item), _zero_factory(item)
 
-        def clean(value: Any) -> Any:
+        def normalize(value: Any) -> Any:
             if takes_string and isinstance(value, str):
                 return [value]
             if not isinstance(value, list):
                 return value
             return [zero() if element is None else inner(element) for element in value]
 
-        return clean
+        return normalize
 
-    def _for_union(self, kind: UnionType) -> Cleaner:
-        cleaners = [
-            cleaner for part in kind.types if (cleaner := self.for_type(part)) is not _identity
+    def _for_union(self, kind: UnionType) -> Normalizer:
+        normalizers = [
+            normalizer
+            for part in kind.types
+            if (normalizer := self.for_type(part)) is not _identity
         ]
 
-        def clean(value: Any) -> Any:
-            for cleaner in cleaners:
-                value = cleaner(value)
+        def normalize(value: Any) -> Any:
+            for normalizer in normalizers:
+                value = normalizer(value)
             return value
 
-        return clean if cleaners else _identity
+        return normalize if normalizers else _identity
 
 
 def _canonical(value: Any) -> bytes:

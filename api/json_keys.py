@@ -90,7 +90,7 @@ class KeyScanner:
     """Checks the keys of JSON documents against the field names of the type `kind`."""
 
     def __init__(self, kind: Any) -> None:
-        names = set(_field_names(type_info(kind), set()))
+        names = set(_iter_field_names(type_info(kind), set()))
         spellings = Counter(map(fold_key, names))
         # The scanner does not know which struct an object belongs to. If one struct has `name` and
         # another `Name`, neither key counts as an exact match.
@@ -132,22 +132,22 @@ class KeyScanner:
         )
 
 
-def _field_names(kind: Type, seen: set[type]) -> Iterator[str]:
-    """Return the names of all fields of all structs in a type."""
+def _iter_field_names(kind: Type, seen: set[type]) -> Iterator[str]:
+    """Yield the names of all fields of all structs in a type."""
     match kind:
         case StructType() if kind.cls not in seen:
             seen.add(kind.cls)
             for field in kind.fields:
                 yield field.encode_name
-                yield from _field_names(field.type, seen)
+                yield from _iter_field_names(field.type, seen)
         case Metadata():
-            yield from _field_names(kind.type, seen)
+            yield from _iter_field_names(kind.type, seen)
         case DictType():
-            yield from _field_names(kind.value_type, seen)
+            yield from _iter_field_names(kind.value_type, seen)
         case CollectionType():
-            yield from _field_names(kind.item_type, seen)
+            yield from _iter_field_names(kind.item_type, seen)
         case UnionType():
             for part in kind.types:
-                yield from _field_names(part, seen)
+                yield from _iter_field_names(part, seen)
         case _:
             pass

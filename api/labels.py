@@ -31,7 +31,8 @@ class LabelScope(StrEnum):
 class Label:
     """A label that Skep reads.
 
-    is_switch: the value `auto` enables it. is_internal: Skep also sets it itself.
+    is_switch: the label is either `auto` (enabled) or `off`.
+    is_internal: Skep sets the label itself.
     """
 
     scopes: tuple[LabelScope, ...] = (LabelScope.SERVICE,)
@@ -150,12 +151,12 @@ def check_network_labels(request: NetworkCreateRequest) -> str:
     return "; ".join(warnings + check_labels(request.Options or {}, LabelScope.NETWORK_OPTIONS))
 
 
-def _table_key(key: str) -> str:
+def _to_registry_key(key: str) -> str:
     return f"{_CHECK_PREFIX}NAME" if key.startswith(_CHECK_PREFIX) else key
 
 
 def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
-    label = LABELS.get(_table_key(key))
+    label = LABELS.get(_to_registry_key(key))
     if label is None or scope not in label.scopes:
         return False
     return not label.is_switch or value == "auto" or value.lower() in _OFF
@@ -163,7 +164,7 @@ def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
 
 def _diagnose(key: str, scope: LabelScope) -> tuple[str, bool]:
     """Return a hint for an ineffective label ("" for none), and whether to reject the label."""
-    if label := LABELS.get(_table_key(key)):
+    if label := LABELS.get(_to_registry_key(key)):
         if scope in label.scopes:
             return "write the value auto or off", True
         return f"Skep reads it only on {' or '.join(label.scopes)}", not label.is_internal
@@ -171,7 +172,7 @@ def _diagnose(key: str, scope: LabelScope) -> tuple[str, bool]:
 
 
 def _diagnose_unknown(key: str, scope: LabelScope) -> tuple[str, bool]:
-    name, similarity = _closest_label(key[:_MAX_COMPARED_LENGTH])
+    name, similarity = _find_closest_label(key[:_MAX_COMPARED_LENGTH])
     scopes = LABELS[name].scopes
     scope_hint = "" if scope in scopes else f" on {' or '.join(scopes)}"
     if similarity >= _TYPO_SIMILARITY:
@@ -190,7 +191,7 @@ def _diagnose_unknown(key: str, scope: LabelScope) -> tuple[str, bool]:
     return "Skep has no such label", False
 
 
-def _closest_label(key: str) -> tuple[str, float]:
+def _find_closest_label(key: str) -> tuple[str, float]:
     """Return the label most similar to a key, ignoring case and separators, and its score."""
     key_parts = _SEPARATORS.split(key.lower().strip(" \t\"'"))[1:]
 

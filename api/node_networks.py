@@ -18,6 +18,6 @@ NODE_NETWORKS: Mapping[str, str] = {
 _NAMES = {network_id: name for name, network_id in NODE_NETWORKS.items()}
 
 
-def node_network(ref: str) -> str | None:
+def find_predefined_network(ref: str) -> str | None:
     """Return the name of the predefined network with this name or id; None if there is none."""
     return ref if ref in NODE_NETWORKS else _NAMES.get(ref)

@@ -41,7 +41,7 @@ def status_line(status: str, item_id: str = "") -> bytes:
     return _encode_line(_Line(status, id=item_id or UNSET))
 
 
-def step_line(status: str, item_id: str) -> bytes:
+def layer_status_line(status: str, item_id: str) -> bytes:
     """Return a message with the current status of a layer."""
     return _encode_line(_Line(status, _Detail(), id=item_id))
 

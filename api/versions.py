@@ -16,7 +16,7 @@ CURRENT: Version = (1, 56)
 # releases and refuse a low one, so /version and /info show this in place of Skep's own version.
 DOCKER_RELEASE = "29.8.0"
 # The name of the /version component that reports Skep's version.
-OWN_COMPONENT = "Skep"
+SKEP_COMPONENT = "Skep"
 
 _PREFIX = re.compile(r"/v([0-9]{1,4})(?:\.([0-9]{1,4}))?(?:\.[0-9]{1,4})*(?=/)")
 
@@ -66,7 +66,7 @@ def split_version(path: str) -> tuple[Version, str]:
     return version, path[match.end() :]
 
 
-def version_of(request: Any) -> Version:
+def get_api_version(request: Any) -> Version:
     """Return the API version of a request (any object with an ASGI `scope`)."""
     version: Version = request.scope["state"].get("api_version", CURRENT)
     return version
@@ -76,6 +76,6 @@ def effective_version(version: Version, user_agent: str) -> Version:
     """Return the newest API version whose responses a client understands.
 
     docker-compose 1 requests the server's newest version, but reads `ContainerConfig` of images,
-    which 1.45 removed. Against Docker itself, it fails at the first service that changes.
+    which 1.45 removed. With Docker itself, it therefore fails when it recreates a service.
     """
     return min(version, _COMPOSE_MAX_VERSION) if user_agent.startswith(_COMPOSE) else version

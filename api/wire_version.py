@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from api.additions import version_needed
+from api.additions import compute_min_version
 from api.types.nodes import NodeDescription, PluginDescription
 
 VERSION: Final = 1
@@ -26,7 +26,7 @@ _PLUGIN_NAME: Final = "tasks.v"
 
 def required_version(value: Any) -> int:
     """Return the oldest version that can represent a value."""
-    return version_needed(value, ADDED) if ADDED else 1
+    return compute_min_version(value, ADDED) if ADDED else 1
 
 
 def version_plugins(version: int = VERSION) -> list[PluginDescription]:

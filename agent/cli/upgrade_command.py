@@ -44,7 +44,7 @@ from agent.core.upgrade import (
 from api.errors import InvalidArgument, SkepError
 from api.formats import CLUSTER_SCHEMA, FILES
 from api.types.services import Service
-from api.versions import OWN_COMPONENT
+from api.versions import SKEP_COMPONENT
 from engine.settings import Settings
 from process.version import own_version
 
@@ -199,7 +199,7 @@ def _fetch_running_version(socket: Path) -> str:
     with send_request(socket, "GET", "/version") as response:
         version = json.loads(response.read())
     versions = {component["Name"]: component["Version"] for component in version["Components"]}
-    return str(versions.get(OWN_COMPONENT, version["Version"]))
+    return str(versions.get(SKEP_COMPONENT, version["Version"]))
 
 
 def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> ClusterUpgrade:

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
-from api.addresses import has_plain_zone
+from api.addresses import has_valid_zone
 from api.errors import InvalidArgument
 
 DEFAULT_PORT = 2377
@@ -263,7 +263,7 @@ def _find_interface_address(host_interfaces: HostInterfaces, name: str) -> Addre
 
 def _parse_ip(host: str) -> Address | None:
     try:
-        return ip_address(host) if has_plain_zone(host) else None
+        return ip_address(host) if has_valid_zone(host) else None
     except ValueError:
         return None
 

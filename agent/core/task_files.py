@@ -20,7 +20,7 @@ from api.errors import InvalidArgument, NotFound
 from api.templates.errors import CallError, excerpt
 from api.templates.execute import render
 from api.templates.limits import Budget
-from api.templates.swarm_functions import Lookup, payload_functions
+from api.templates.swarm_functions import Lookup, build_payload_functions
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.objects import Driver
 from api.types.secrets import FileTarget
@@ -86,7 +86,7 @@ def build_task_files(
             task_configs[config_ref.File.Name] = config.Data
             path = _resolve_path("/", config_ref.File.Name or config.Name)
             unexpanded_files.append((config_ref.File, path, config.Data, config.Templating))
-    functions = payload_functions(
+    functions = build_payload_functions(
         secret=_make_lookup("secret", task_secrets),
         config=_make_lookup("config", task_configs),
         env=_make_lookup("env", _parse_env(spec.Env), b""),

@@ -10,7 +10,7 @@ import structlog
 from msgspec.structs import replace
 
 from api.errors import SkepError
-from api.http.bodies import json_decoder
+from api.http.bodies import build_json_decoder
 from api.references import parse_normalized
 from api.types.services import ServiceSpec
 
@@ -21,7 +21,7 @@ FindDigest = Callable[[str, str], Awaitable[str]]
 
 _CLIENTS_PIN_SINCE = (1, 30)
 _SERVICE_WRITE = re.compile(r"/services/(?:create|[^/]+/update)")
-_decode_spec = json_decoder(ServiceSpec)
+_decode_spec = build_json_decoder(ServiceSpec)
 
 
 def needs_pinning(method: str, path: str, version: tuple[int, int]) -> bool:

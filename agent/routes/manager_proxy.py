@@ -18,11 +18,11 @@ from starlette.responses import Response
 from agent.core.swarm_status import SwarmStatus, manager_unavailable_error
 from agent.ports.manager_api import Header, LocalManagerClient, ManagerRequest, ResponseStream
 from agent.routes.image_pinning import FindDigest, needs_pinning, pin_image, with_warnings
-from api.http.author import author_header
+from api.http.author import build_author_header
 from api.http.bodies import BufferedResponse, StreamResponse, read_body, while_connected
 from api.http.header_case import canonical_name
-from api.http.hijack import connection_of
-from api.versions import format_version, version_of
+from api.http.hijack import get_connection
+from api.versions import format_version, get_api_version
 
 PREFIXES = ("swarm", "nodes", "services", "tasks", "secrets", "configs", "cluster")
 # Prefixes eligible for the fast path (`ManagerShortcut`): the manager serves all of their requests,
@@ -114,7 +114,10 @@ async def _build_request(
         _headers_with_author(request),
     )
     is_rollback = request.query_params.get("rollback") == "previous"
-    if not needs_pinning(request.method, request.scope["path"], version_of(request)) or is_rollback:
+    if (
+        not needs_pinning(request.method, request.scope["path"], get_api_version(request))
+        or is_rollback
+    ):
         return ManagerRequest(method, target, headers, await _read_or_stream_body(request)), []
     auth = request.headers.get("x-registry-auth", "")
     body, warnings = await pin_image(await read_body(request), auth, env.find_digest)
@@ -124,14 +127,14 @@ async def _build_request(
 def _build_target(request: Request) -> bytes:
     path = quote(request.scope["path"], safe=_SAFE_PATH_CHARACTERS)
     query: bytes = request.scope["query_string"]
-    target = f"/v{format_version(version_of(request))}{path}".encode()
+    target = f"/v{format_version(get_api_version(request))}{path}".encode()
     return target + b"?" + query if query else target
 
 
 def _headers_with_author(request: Request) -> Sequence[Header]:
     """Return the request's headers, plus a header that identifies the client to the manager."""
-    connection = connection_of(request.scope)
-    author = [] if connection is None else [author_header(connection.author)]
+    connection = get_connection(request.scope)
+    author = [] if connection is None else [build_author_header(connection.author)]
     return [*author, *request.scope["headers"]]
 
 

@@ -21,7 +21,7 @@ from api.errors import NotFound
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Form, Query
 from api.types.networks import Network, NetworkCreateRequest
-from api.versions import version_of
+from api.versions import get_api_version
 from engine.containers.in_use import networks_in_use
 from engine.overlay.doctor import diagnose
 from engine.routes.envs import Containers
@@ -46,7 +46,7 @@ Networks = Annotated[NodeNetworks, Depends(_from_app)]
 async def get_networks(env: Networks, query: Query, request: Request) -> JsonResponse:
     """List the node's networks and, on a manager, the cluster's."""
     networks = await list_node_networks(env, query.filters())
-    if version_of(request) < _LISTS_CONTAINERS_BEFORE:
+    if get_api_version(request) < _LISTS_CONTAINERS_BEFORE:
         networks = [await _with_containers(env, network) for network in networks]
     return JsonResponse(networks)
 
@@ -58,7 +58,7 @@ async def create_network(
     spec: Annotated[NetworkCreateRequest, body(NetworkCreateRequest)],
 ) -> JsonResponse:
     """Create a network of the node or, on a manager, of the cluster."""
-    if version_of(request) < _ENABLE_IPV4_SINCE:
+    if get_api_version(request) < _ENABLE_IPV4_SINCE:
         spec = replace(spec, EnableIPv4=None)
     return JsonResponse(await create_node_network(env, spec), status=201)
 
@@ -81,7 +81,7 @@ async def get_network(ref: str, env: Networks, query: Query, request: Request) -
     """Inspect a network, with its containers on this node. `Status` requires API 1.52."""
     scope, is_verbose = query.text("scope"), query.boolean("verbose")
     inspected = await inspect_node_network(env, ref, scope=scope, is_verbose=is_verbose)
-    has_status = version_of(request) >= _STATUS_SINCE
+    has_status = get_api_version(request) >= _STATUS_SINCE
     return JsonResponse(inspected if has_status else replace(inspected, Status=UNSET))
 
 

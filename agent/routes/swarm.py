@@ -17,7 +17,7 @@ from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Query
 from api.newer_fields import without_newer_fields
 from api.types.swarm import SwarmInitRequest, SwarmJoinRequest, SwarmUnlockRequest
-from api.versions import version_of
+from api.versions import get_api_version
 
 log = structlog.get_logger(__name__)
 
@@ -40,7 +40,7 @@ async def init_swarm(
 ) -> JsonResponse:
     """Create a swarm with this node as its manager; return the node's id."""
     swarm_request, warnings = without_newer_fields(
-        swarm_request, version_of(request), _INIT_FIELDS_SINCE
+        swarm_request, get_api_version(request), _INIT_FIELDS_SINCE
     )
     for warning in warnings:
         log.warning("swarm.option_ignored", reason=warning)

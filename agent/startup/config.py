@@ -23,7 +23,7 @@ from agent.startup.options import KEYS, DaemonOptions, ProxyOptions
 from agent.startup.origin import Origin, read_origin
 from agent.startup.tls import choose_tls
 from api.errors import InvalidArgument
-from api.http.listeners import Access, Address, TcpAddress, UnixAddress, parse_address
+from api.http.listeners import Address, ListenerAccess, TcpAddress, UnixAddress, parse_address
 from engine.core.images.registry_settings import registry_warnings
 from engine.core.runtime.seccomp import parse_profile
 from engine.settings import Settings
@@ -63,7 +63,7 @@ class DaemonConfig:
 
     settings: Settings
     addresses: tuple[Address, ...]
-    access: Access
+    access: ListenerAccess
     pidfile: Path | None = None
     log_level: str = "info"
     log_format: str = "text"
@@ -144,7 +144,7 @@ def make_config(
         return DaemonConfig(
             settings=replace(settings, is_insecure_on_any_port=is_any_port),
             addresses=addresses,
-            access=Access(
+            access=ListenerAccess(
                 group=or_default(options.group, ""),
                 tls=tls,
                 allow_plain_tcp=or_default(options.allow_plain_tcp, default=False),

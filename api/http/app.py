@@ -22,7 +22,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from api.errors import Forbidden, InvalidArgument, SkepError
 from api.http.bodies import BufferedResponse, EmptyResponse
 from api.http.dispatch import Dispatcher
-from api.http.hijack import connection_of
+from api.http.hijack import get_connection
 from api.versions import CURRENT, format_version, split_version
 
 log = structlog.get_logger(__name__)
@@ -63,7 +63,7 @@ class Api(FastAPI):
         return self.middleware_stack
 
 
-def fixed_headers(version: str) -> list[tuple[bytes, bytes]]:
+def build_default_headers(version: str) -> list[tuple[bytes, bytes]]:
     """Return the headers that a daemon of this version adds to every response."""
     return [
         (b"Api-Version", format_version(CURRENT).encode()),
@@ -216,6 +216,6 @@ async def _send_error(send: Send, error: SkepError) -> None:
 
 
 def _abort_connection(scope: Scope) -> None:
-    connection = connection_of(scope)
+    connection = get_connection(scope)
     if connection is not None:
         connection.abort()

@@ -1,4 +1,6 @@
-"""Identify a request's author: the peer user of a Unix socket, or a client certificate's CN.
+"""Identify a request's author, which is recorded in a service's revision history.
+
+The author is the peer user of a Unix socket, or the common name of a client certificate.
 
 The daemon or standalone manager inserts the author as the first `Skep-Author` header, so it takes
 precedence over any such header that the client sent.
@@ -21,12 +23,12 @@ _UNPRINTABLE = re.compile(r"[^ -~]")
 _UCRED = struct.Struct("3i")
 
 
-def author_of(request: Request) -> str:
+def get_author(request: Request) -> str:
     """Return the sender of a request, as reported by the daemon; "" if it is missing."""
     return request.headers.get(HEADER.decode(), "")
 
 
-def author_header(author: str) -> tuple[bytes, bytes]:
+def build_author_header(author: str) -> tuple[bytes, bytes]:
     """Return the author header, with "?" in place of any character but printable ASCII."""
     return HEADER, _UNPRINTABLE.sub("?", author).strip().encode()
 
@@ -34,7 +36,7 @@ def author_header(author: str) -> tuple[bytes, bytes]:
 def with_author(request: bytes, author: str) -> bytes:
     """Return a raw request with the author's header inserted as the first header."""
     line, end, rest = request.partition(b"\r\n")
-    return b"%b%b%b: %b\r\n%b" % (line, end, *author_header(author), rest)
+    return b"%b%b%b: %b\r\n%b" % (line, end, *build_author_header(author), rest)
 
 
 def peer_identity(transport: Any) -> str:

@@ -17,8 +17,8 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from api.errors import InvalidArgument, SkepError
-from api.go_json import go_cleaner
-from api.http.hijack import connection_of
+from api.go_json import build_normalizer
+from api.http.hijack import get_connection
 from api.json_errors import describe_json_error
 from api.json_keys import KeyScanner, check_value_count
 from process.tasks import race
@@ -52,7 +52,7 @@ def body(kind: type[Any], *, optional: bool = False) -> Any:
     Use:     `Annotated[ContainerCreateRequest, body(ContainerCreateRequest)]`.
     Errors:  InvalidArgument with the field's path; BodyTooLarge.
     """
-    decode = json_decoder(kind)
+    decode = build_json_decoder(kind)
 
     async def read(request: Request) -> Any:
         raw = await read_json(request)
@@ -67,21 +67,21 @@ def body(kind: type[Any], *, optional: bool = False) -> Any:
     return Depends(read)
 
 
-def json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
+def build_json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
     """Return the function that decodes requests' JSON into `kind`. Errors: InvalidArgument."""
 
     @cache
     def build_decoders() -> tuple[msgspec.json.Decoder[Any], Callable[[Any], Any], KeyScanner]:
         """Build the decoders lazily: building them for all types would slow down startup."""
-        return msgspec.json.Decoder(kind), go_cleaner(kind), KeyScanner(kind)
+        return msgspec.json.Decoder(kind), build_normalizer(kind), KeyScanner(kind)
 
     def decode(raw: bytes) -> Any:
         check_value_count(raw)
-        decoder, clean, keys = build_decoders()
+        decoder, normalize, keys = build_decoders()
         try:
             if _has_exact_keys(keys, raw) and b"null" not in raw:
-                return _decode_exact(decoder, clean, raw)
-            return msgspec.convert(clean(msgspec.json.decode(raw) or {}), kind)
+                return _decode_exact(decoder, normalize, raw)
+            return msgspec.convert(normalize(msgspec.json.decode(raw) or {}), kind)
         except RecursionError as error:
             raise InvalidArgument("invalid JSON: exceeded max depth") from error
         except (msgspec.MsgspecError, ValueError) as error:
@@ -90,13 +90,15 @@ def json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
     return decode
 
 
-def _decode_exact(decoder: msgspec.json.Decoder[T], clean: Callable[[Any], Any], raw: bytes) -> T:
+def _decode_exact(
+    decoder: msgspec.json.Decoder[T], normalize: Callable[[Any], Any], raw: bytes
+) -> T:
     """Decode JSON whose keys match the field names exactly; normalize it only on failure."""
     try:
         return decoder.decode(raw)
     except msgspec.ValidationError as error:
         with suppress(msgspec.MsgspecError):
-            return decoder.decode(_ENCODER.encode(clean(msgspec.json.decode(raw))))
+            return decoder.decode(_ENCODER.encode(normalize(msgspec.json.decode(raw))))
         raise error from None
 
 
@@ -163,7 +165,7 @@ class BufferedResponse(Response):
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send the response."""
-        connection = connection_of(scope)
+        connection = get_connection(scope)
         if connection is None:
             await super().__call__(scope, receive, send)
         else:
@@ -218,7 +220,7 @@ class StreamResponse(Response):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send all chunks, or stop when the client disconnects."""
         start = {"type": "http.response.start", "status": self.status_code}
-        connection = connection_of(scope)
+        connection = get_connection(scope)
         try:
             await send({**start, "headers": self.raw_headers})
             if connection is None:
@@ -241,7 +243,7 @@ async def while_connected(request: Request, work: Awaitable[T]) -> T:
     Use it for work that only this client needs and that may block, such as a registry request.
     Errors:  ClientDisconnect, which `ApiMiddleware` handles; any error of `work`.
     """
-    connection = connection_of(request.scope)
+    connection = get_connection(request.scope)
     task = asyncio.ensure_future(work)
     if connection is None:
         return await task

@@ -78,7 +78,7 @@ class Connection(Protocol):
         ...
 
 
-def connection_of(scope: Scope) -> Connection | None:
+def get_connection(scope: Scope) -> Connection | None:
     """Return a request's connection; None if it is served by another ASGI server."""
     connection: Connection | None = scope.get("extensions", {}).get(EXTENSION)
     return connection
@@ -105,7 +105,7 @@ class UpgradeResponse(Response):
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Take over the connection and serve it."""
-        connection = connection_of(scope)
+        connection = get_connection(scope)
         if connection is None:
             raise Internal("the connection to this client cannot be hijacked")
         duplex = await connection.hijack(self._head(upgrade=connection.wants_upgrade))

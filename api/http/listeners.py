@@ -82,7 +82,7 @@ class TlsFiles:
 
 
 @dataclass(frozen=True, slots=True)
-class Access:
+class ListenerAccess:
     """Access control for listeners: the group of unix sockets, TLS files, and plain TCP.
 
     Plain TCP on a non-loopback address must be allowed explicitly.
@@ -127,7 +127,7 @@ def parse_address(text: str) -> Address:
     return TcpAddress(match[1].strip("[]"), None if match[2] is None else int(match[2]))
 
 
-def listen(addresses: Sequence[Address], access: Access) -> list[Listener]:
+def listen(addresses: Sequence[Address], access: ListenerAccess) -> list[Listener]:
     """Bind all addresses and return the listeners. On failure, close those already bound.
 
     Errors:  CannotListen naming the address.
@@ -158,7 +158,7 @@ def socket_paths(listeners: Sequence[Listener]) -> tuple[str, ...]:
     return tuple(os.path.realpath(name) for name in names if isinstance(name, str) and name)
 
 
-def check_access(addresses: Sequence[Address], access: Access) -> None:
+def check_access(addresses: Sequence[Address], access: ListenerAccess) -> None:
     """Check the group and the TLS files, without binding a socket. Errors: CannotListen."""
     for address in addresses:
         if isinstance(address, TcpAddress):
@@ -224,12 +224,12 @@ def _chown_to_group(path: Path, group: str) -> None:
     os.chown(path, -1, gid)
 
 
-def _listen_tcp(address: TcpAddress, access: Access) -> list[Listener]:
+def _listen_tcp(address: TcpAddress, access: ListenerAccess) -> list[Listener]:
     return _bind_all(*_resolve_tcp(address, access))
 
 
 def _resolve_tcp(
-    address: TcpAddress, access: Access
+    address: TcpAddress, access: ListenerAccess
 ) -> tuple[Sequence[tuple[Any, ...]], str, ssl.SSLContext | None]:
     """Return the socket addresses, their display name, and the TLS context.
 
@@ -252,7 +252,7 @@ def _resolve_tcp(
     return address_infos, display_name, context
 
 
-def _check_plain_tcp(host: str, display_name: str, access: Access) -> None:
+def _check_plain_tcp(host: str, display_name: str, access: ListenerAccess) -> None:
     """Reject a non-loopback address without TLS, unless it is allowed. Errors: CannotListen."""
     if not access.allow_plain_tcp and not ip_address(host.partition("%")[0]).is_loopback:
         raise CannotListen(
@@ -306,7 +306,7 @@ def _inherit_by_path(path: Path, group: str) -> Listener | None:
     return None
 
 
-def _inherit_by_name(name: str, access: Access) -> list[Listener]:
+def _inherit_by_name(name: str, access: ListenerAccess) -> list[Listener]:
     """Return the sockets that systemd passed: all, or those with the name or number `name`."""
     listeners = []
     for fd, fd_name in _systemd_fds():

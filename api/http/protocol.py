@@ -26,7 +26,8 @@ from api.http.hijack import EXTENSION
 from api.http.raw_stream import RawStream
 
 HEAD_LIMIT_BYTES = 64 << 10
-AHEAD_LIMIT_BYTES = 256 << 10
+READ_AHEAD_LIMIT_BYTES = 256 << 10
+# How much of a request body is still read after the response has been sent.
 DRAIN_LIMIT_BYTES = 1 << 20
 # How much input is discarded on a closing connection. A client that reads the response stops
 # sending well before this limit.
@@ -52,9 +53,9 @@ class RequestPhase(Enum):
     """The parsing state of a connection's current request."""
 
     HEAD = auto()  # between requests, or in a request's head
-    SIZED = auto()  # in a body with a Content-Length
-    CHUNKED = auto()  # in a body with chunked transfer encoding
-    AHEAD = auto()  # the request is complete; input is buffered until the response ends
+    SIZED_BODY = auto()  # in a body with a Content-Length
+    CHUNKED_BODY = auto()  # in a body with chunked transfer encoding
+    READ_AHEAD = auto()  # the request is complete; input is buffered until the response ends
 
 
 class HijackProtocol(HttpToolsProtocol):
@@ -104,15 +105,15 @@ class HijackProtocol(HttpToolsProtocol):
             match self.phase:
                 case RequestPhase.HEAD:
                     data = self.consume_head(data)
-                case RequestPhase.SIZED:
+                case RequestPhase.SIZED_BODY:
                     self._limit_drain(len(data))
                     data = self._consume_sized(data)
-                case RequestPhase.CHUNKED:
+                case RequestPhase.CHUNKED_BODY:
                     self._limit_drain(len(data))
                     data = self._consume_chunked(data)
-                case RequestPhase.AHEAD:
+                case RequestPhase.READ_AHEAD:
                     self._read_ahead += data
-                    if len(self._read_ahead) > AHEAD_LIMIT_BYTES:
+                    if len(self._read_ahead) > READ_AHEAD_LIMIT_BYTES:
                         self.flow.pause_reading()
                     return
 
@@ -123,7 +124,7 @@ class HijackProtocol(HttpToolsProtocol):
         requested an upgrade, it counts as connected; otherwise as disconnected, as in Go.
         """
         is_unix = self.client is None
-        if self.phase is not RequestPhase.AHEAD or (not is_unix and not self.wants_upgrade):
+        if self.phase is not RequestPhase.READ_AHEAD or (not is_unix and not self.wants_upgrade):
             return None
         self._eof = True
         self._hangup_watch = HangupWatch(self.transport, self.transport.abort)
@@ -168,7 +169,7 @@ class HijackProtocol(HttpToolsProtocol):
     def on_response_complete(self) -> None:
         """Process any input that was buffered during the response."""
         super().on_response_complete()
-        if self.phase is not RequestPhase.AHEAD or self.transport.is_closing():
+        if self.phase is not RequestPhase.READ_AHEAD or self.transport.is_closing():
             return
         self.phase = RequestPhase.HEAD
         if self._read_ahead:
@@ -259,9 +260,9 @@ class HijackProtocol(HttpToolsProtocol):
         if self._is_request_complete:
             self._finish_request()
         elif self._is_chunked:
-            self.phase = RequestPhase.CHUNKED
+            self.phase = RequestPhase.CHUNKED_BODY
         elif self._body_bytes_left:
-            self.phase = RequestPhase.SIZED
+            self.phase = RequestPhase.SIZED_BODY
         else:
             # The parser would wait forever on input of another protocol, such as an HTTP/2 preface.
             self._reject("400 Bad Request")
@@ -291,7 +292,7 @@ class HijackProtocol(HttpToolsProtocol):
                 self._close_gracefully()
 
     def _finish_request(self) -> None:
-        self.phase = RequestPhase.HEAD if self.cycle.response_complete else RequestPhase.AHEAD
+        self.phase = RequestPhase.HEAD if self.cycle.response_complete else RequestPhase.READ_AHEAD
 
     def _feed(self, data: bytes) -> None:
         try:

@@ -159,7 +159,7 @@ class ShortcutProtocol(HijackProtocol):
         return buffered[end:]
 
     def _start_relay(self, relay: Relay) -> None:
-        self.phase = RequestPhase.AHEAD
+        self.phase = RequestPhase.READ_AHEAD
         self._relay = relay
         self._response_started = False
         self._relay_done = self.loop.create_future()

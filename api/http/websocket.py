@@ -10,7 +10,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from api.errors import Forbidden, Internal, InvalidArgument
-from api.http.hijack import Duplex, connection_of
+from api.http.hijack import Duplex, get_connection
 
 
 class WebSocketResponse(Response):
@@ -29,7 +29,7 @@ class WebSocketResponse(Response):
         # Imported at first use, so that the daemon starts without wsproto.
         from api.http.websocket_stream import WebSocketStream, accept_key  # noqa: PLC0415
 
-        connection = connection_of(scope)
+        connection = get_connection(scope)
         if connection is None:
             raise Internal("the connection to this client cannot be hijacked")
         head = (
@@ -53,7 +53,7 @@ def handshake_key(request: Request) -> str:
     Errors:  InvalidArgument (no handshake), Forbidden (another origin).
     """
     key = request.headers.get("sec-websocket-key", "")
-    connection = connection_of(request.scope)
+    connection = get_connection(request.scope)
     if not key or connection is None or not connection.wants_upgrade:
         raise InvalidArgument("this needs a websocket: the request has no handshake")
     if request.headers.get("sec-websocket-version") != "13":

@@ -1,4 +1,4 @@
-"""Errors of templates. Messages name types, not values: a value could be a secret."""
+"""Errors of Go templates. Messages name types, not values, since a value could be a secret."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class CallError(TemplateError):
 
 
 class LimitError(TemplateError):
-    """A template exceeds a limit of its budget."""
+    """A template exceeds a limit on its size, execution steps or output (see `limits.py`)."""
 
 
 def excerpt(source: bytes) -> str:

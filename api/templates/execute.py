@@ -26,6 +26,7 @@ from api.templates.nodes import (
 from api.templates.parser import Parser
 from api.templates.values import NO_VALUE, TYPE_NAMES, Function, Record, Value, type_name
 
+# The truth value of an argument at which each function stops evaluating.
 _SHORT_CIRCUIT_ON = {"and": False, "or": True}
 _NAME_BYTES_PER_STEP = 4096
 # The fixed cost per template, which matters when a spec has thousands of short templates.
@@ -71,11 +72,12 @@ class _Scope:
         self._values.setdefault(name, []).append(value)
         self.declared.append(name)
 
-    def drop_after(self, count: int) -> None:
+    def pop_to(self, count: int) -> None:
+        """Remove the most recently declared variables, until only `count` remain."""
         while len(self.declared) > count:
             self._values[self.declared.pop()].pop()
 
-    def stack_of(self, name: bytes) -> list[Value]:
+    def get_stack(self, name: bytes) -> list[Value]:
         """Return the stack of a variable's values; the innermost is last."""
         values = self._values.get(name)
         if not values:
@@ -84,7 +86,7 @@ class _Scope:
 
 
 class _Execution:
-    """Walks syntax trees. `span` is the span of the current command, for errors."""
+    """Evaluates syntax trees. `span` is the source range of the current command, for errors."""
 
     def __init__(
         self, templates: dict[bytes, list[Node]], functions: Mapping[str, Function], budget: Budget
@@ -112,7 +114,7 @@ class _Execution:
         for node in body:
             if jump := self._run_node(node, dot):
                 break
-        self._scope.drop_after(declared)
+        self._scope.pop_to(declared)
         self._depth -= 1
         return jump
 
@@ -136,7 +138,7 @@ class _Execution:
                     jump = self._run_range(node, dot)
                 else:
                     jump = self._run_conditional(node, dot)
-                self._scope.drop_after(declared)
+                self._scope.pop_to(declared)
                 return jump
         return None
 
@@ -149,13 +151,13 @@ class _Execution:
     def _run_range(self, node: Range, dot: Value) -> Jump | None:
         variables = node.pipeline.variables
         is_empty = True
-        for key, element in self._elements(
+        for key, element in self._iter_range_items(
             self._evaluate_pipeline(node.pipeline, dot), len(variables)
         ):
             self._budget.spend_steps(1)
             is_empty = False
             for name, value in zip(reversed(variables), (element, key), strict=False):
-                self._stack_of(name)[-1] = value
+                self._get_stack(name)[-1] = value
             if self._run_body(node.body, element) is Jump.BREAK:
                 break
         if not is_empty:
@@ -164,7 +166,7 @@ class _Execution:
         jump = self._run_body(node.else_body, dot)
         return None if jump is Jump.BREAK else jump
 
-    def _elements(self, value: Value, variable_count: int) -> Iterable[tuple[Value, Value]]:
+    def _iter_range_items(self, value: Value, variable_count: int) -> Iterable[tuple[Value, Value]]:
         if isinstance(value, dict):
             self._budget.spend_steps(len(value))
             return sorted(value.items())
@@ -176,9 +178,9 @@ class _Execution:
             raise TemplateError("can't use an integer to iterate over more than one variable")
         return enumerate(map(type(value), range(value)))
 
-    def _stack_of(self, name: bytes) -> list[Value]:
+    def _get_stack(self, name: bytes) -> list[Value]:
         self._budget.spend_steps(len(name) // _NAME_BYTES_PER_STEP)
-        return self._scope.stack_of(name)
+        return self._scope.get_stack(name)
 
     def _evaluate_pipeline(self, pipeline: Pipeline, dot: Value) -> Value:
         piped: list[Value] = []
@@ -187,7 +189,7 @@ class _Execution:
         for name in pipeline.variables:
             if not pipeline.is_assignment:
                 self._scope.declare(name, None)
-            self._stack_of(name)[-1] = piped[0]
+            self._get_stack(name)[-1] = piped[0]
         return piped[0]
 
     def _evaluate_command(self, command: CommandNode, dot: Value, piped: list[Value]) -> Value:
@@ -209,7 +211,7 @@ class _Execution:
             case Constant():
                 return operand.value
             case Variable():
-                return dot if operand.name == b"." else self._stack_of(operand.name)[-1]
+                return dot if operand.name == b"." else self._get_stack(operand.name)[-1]
             case Chain():
                 return self._evaluate_chain(operand, [], dot, [])
             case Identifier():

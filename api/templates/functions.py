@@ -1,4 +1,4 @@
-"""The predefined functions of Go templates. `and` and `or` short-circuit, and are in `execute`."""
+"""The predefined functions of Go templates, except `and` and `or`, which are in `execute.py`."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def _call(_: Budget, value: Value, *__: Value) -> Value:
     raise CallError(f"non-function of type {type_name(value)}")  # no field holds a function
 
 
-def _escaper(escape: Callable[[Budget, bytes], bytes]) -> Function:
+def _build_escape_function(escape: Callable[[Budget, bytes], bytes]) -> Function:
     def call(budget: Budget, *values: Value) -> bytes:
         printable = (NO_VALUE if value is None else value for value in values)
         return escape(budget, sprint(budget, *printable))
@@ -134,7 +134,7 @@ PREDEFINED: Mapping[str, Function] = {
     "print": Function(sprint, rest=object),
     "printf": Function(sprintf, (bytes,), object),
     "println": Function(sprintln, rest=object),
-    "html": _escaper(escape_html),
-    "js": _escaper(escape_js),
-    "urlquery": _escaper(escape_query),
+    "html": _build_escape_function(escape_html),
+    "js": _build_escape_function(escape_js),
+    "urlquery": _build_escape_function(escape_query),
 }

@@ -1,4 +1,4 @@
-"""Split a template into tokens, in linear time."""
+"""Split a Go text/template into tokens, in linear time."""
 
 from __future__ import annotations
 
@@ -10,12 +10,13 @@ from api.templates.errors import TemplateError, excerpt
 from api.templates.limits import Budget
 
 _SPACE = b" \t\r\n"
-_OPEN = re.compile(rb"\{\{(?P<trim>-[ \t\r\n])?(?P<comment>[ \t\r\n]*+/\*)?")
-_CLOSE = rb"[ \t\r\n]++-\}\}|[ \t\r\n]*+\}\}"
-_COMMENT_CLOSE = re.compile(_CLOSE)
+_LEFT_DELIM = re.compile(rb"\{\{(?P<trim>-[ \t\r\n])?(?P<comment>[ \t\r\n]*+/\*)?")
+_RIGHT_DELIM = rb"[ \t\r\n]++-\}\}|[ \t\r\n]*+\}\}"
+_COMMENT_RIGHT_DELIM = re.compile(_RIGHT_DELIM)
 # Possessive quantifiers keep no backtracking state, so long tokens need no extra memory.
+# `|(?!)` never matches. Possessive groups need it on Python before 3.11.5.
 _TOKEN = re.compile(
-    rb"(?P<close>" + _CLOSE + rb")|[ \t\r\n]*+(?:"
+    rb"(?P<right_delim>" + _RIGHT_DELIM + rb")|[ \t\r\n]*+(?:"
     rb"(?P<number>(?:[+-]\.?|\.)?[0-9](?:[eEpP][+-]|[\w.]|[+-](?=[0-9.])|(?!)){0,200}+)"
     rb"|(?P<field>(?:\.[\w\x80-\xff]++|(?!))++)"
     rb"|(?P<name>[\w\x80-\xff]++)"
@@ -33,7 +34,10 @@ _UNTERMINATED = {
 
 
 class Token(NamedTuple):
-    """A token at `start`. `kind` is `text`, `end`, a group of `_TOKEN`, or the operator itself."""
+    """A token and its offset in the source.
+
+    `kind` is `text`, `eof`, the name of a group in `_TOKEN`, or the operator itself.
+    """
 
     kind: str
     text: bytes
@@ -41,7 +45,7 @@ class Token(NamedTuple):
 
 
 class Lexer:
-    """Yields text, and the tokens of each action up to its `close`. Comments yield nothing."""
+    """Yields plain text, and the tokens of each action up to its `}}`. Comments are skipped."""
 
     def __init__(self, source: bytes, budget: Budget) -> None:
         self._source = source
@@ -51,7 +55,7 @@ class Lexer:
     def __iter__(self) -> Iterator[Token]:
         source, trims_left = self._source, False
         while True:
-            opening = _OPEN.search(source, self.position)
+            opening = _LEFT_DELIM.search(source, self.position)
             text = source[self.position : opening.start() if opening else None]
             if trims_left:
                 text = text.lstrip(_SPACE)
@@ -68,21 +72,21 @@ class Lexer:
                 yield from self._read_action()
             trims_left = source.endswith(b"-}}", 0, self.position)
         while True:
-            yield Token("end", b"EOF", len(source))
+            yield Token("eof", b"EOF", len(source))
 
     def _skip_comment(self) -> None:
         self._budget.spend_tokens(1)
         end = self._source.find(b"*/", self.position)
         if end < 0:
             raise TemplateError("unclosed comment")
-        closing = _COMMENT_CLOSE.match(self._source, end + 2)
+        closing = _COMMENT_RIGHT_DELIM.match(self._source, end + 2)
         if closing is None:
             raise TemplateError("comment ends before closing delimiter")
         self.position = closing.end()
 
     def _read_action(self) -> Iterator[Token]:
         kind = ""
-        while kind != "close":
+        while kind != "right_delim":
             match = _TOKEN.match(self._source, self.position)
             if match is None:
                 rest = self._source[self.position :].lstrip(_SPACE)
@@ -90,7 +94,7 @@ class Lexer:
                 raise TemplateError(_UNTERMINATED.get(rest[:1], unexpected))
             kind = match.lastgroup or ""
             text = match[kind]
-            # Charge for each field of a chain and each string escape, which are processed singly.
+            # Each field of a chain and each string escape counts as a token of the budget.
             count = text.count(b".") if kind == "field" else 1 + text.count(b"\\")
             self._budget.spend_tokens(count)
             self.position = match.end()

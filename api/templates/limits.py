@@ -1,4 +1,4 @@
-"""Limits on the size of templates, and on the work and memory that they may take."""
+"""Limits on the size of Go templates, and on the CPU time and memory that they may use."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _STEPS_PER_STORED_TOKEN = 4
 
 
 class Budget:
-    """Counts the work of one template, or of all templates of one spec.
+    """Counts the tokens, execution steps and text of one template, or of all templates in a spec.
 
     is_stored: the template was accepted earlier, possibly by a release without limits. It is exempt
     from the token limit, and gets extra steps per token, so only loops can exhaust the budget.

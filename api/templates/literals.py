@@ -1,4 +1,4 @@
-"""Parse Go's literals: strings, characters and numbers."""
+"""Parse the string, character and number literals of Go templates."""
 
 from __future__ import annotations
 
@@ -30,6 +30,7 @@ def parse_string(literal: bytes) -> bytes:
 
 
 def _unescape(escape: bytes, quote: int) -> bytes:
+    """Return the bytes that one backslash escape stands for."""
     letter = escape[1]
     if len(escape) == 2:
         return bytes([letter if letter == quote else _SHORT_ESCAPES[letter]])

@@ -1,4 +1,4 @@
-"""The syntax tree of a template. `start` and `end` are offsets in its source."""
+"""The syntax tree of a Go text/template. `start` and `end` are offsets in its source."""
 
 from __future__ import annotations
 

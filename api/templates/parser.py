@@ -1,4 +1,4 @@
-"""Parse tokens into syntax trees, by recursive descent."""
+"""Recursive descent parser for Go text/template: turns tokens into syntax trees."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _LITERALS: dict[str, Callable[[bytes], bytes | complex]] = {
     "character": parse_character,
 }
 _DOT = Variable(b".")
-_COMMAND_ENDS = frozenset({"|", ")", "close"})
+_COMMAND_ENDS = frozenset({"|", ")", "right_delim"})
 
 
 class Parser:
@@ -49,7 +49,7 @@ class Parser:
         self._pushed_back: list[Token] = []
         self._previous_end = 0
         self._templates: dict[bytes, list[Node]] = {}
-        self._defined: set[bytes] = set()  # only blank definitions may be replaced
+        self._non_empty_names: set[bytes] = set()  # as in Go, these cannot be redefined
         self._variables = {b"$": None}  # ordered, so that leaving a scope pops its variables
         self._depth = 0
         self._is_in_loop = False
@@ -58,7 +58,7 @@ class Parser:
         """Return the main template and all nested definitions, by name. Errors: TemplateError."""
         self._advance()
         body = self._parse_body()
-        if self._token.kind != "end":
+        if self._token.kind != "eof":
             raise TemplateError(f"unexpected {{{{{excerpt(self._token.text)}}}}}")
         self._define(name, body)
         return self._templates
@@ -96,7 +96,7 @@ class Parser:
     def _parse_body(self) -> list[Node]:
         """Parse up to `else`, `end`, or the end of the source."""
         body: list[Node] = []
-        while (token := self._token).kind != "end":
+        while (token := self._token).kind != "eof":
             keyword = token.text if token.kind == "name" else b""
             if token.kind == "text":
                 body.append(self._advance().text)
@@ -105,7 +105,7 @@ class Parser:
             elif keyword == b"define" and self._depth == 0:
                 self._advance()
                 name = parse_string(self._expect("string", "define clause").text)
-                self._expect("close", "define clause")
+                self._expect("right_delim", "define clause")
                 self._parse_definition(name)
             else:
                 body.append(self._parse_action(keyword))
@@ -124,7 +124,7 @@ class Parser:
                 if not self._is_in_loop:
                     raise TemplateError(f"{{{{{keyword.decode()}}}}} outside {{{{range}}}}")
                 self._advance()
-                self._expect("close", keyword.decode())
+                self._expect("right_delim", keyword.decode())
                 return Jump(keyword)
             case _:
                 return self._parse_pipeline("command")
@@ -138,7 +138,7 @@ class Parser:
                 if not self._accept_keyword(b"else"):
                     break
                 if not self._accept_keyword(keyword):
-                    self._expect("close", "else")
+                    self._expect("right_delim", "else")
                     else_body = self._parse_body()
                     break
         self._parse_end()
@@ -152,7 +152,7 @@ class Parser:
             body = self._parse_body()
             self._is_in_loop = was_in_loop
             if self._accept_keyword(b"else"):
-                self._expect("close", "else")
+                self._expect("right_delim", "else")
                 else_body = self._parse_body()
         self._parse_end()
         return Range(pipeline, body, else_body)
@@ -160,12 +160,12 @@ class Parser:
     def _parse_end(self) -> None:
         if not self._accept_keyword(b"end"):
             raise TemplateError(f"unexpected {excerpt(self._token.text)}: expected {{{{end}}}}")
-        self._expect("close", "end")
+        self._expect("right_delim", "end")
 
     def _parse_template_call(self, keyword: bytes) -> TemplateCall:
         context = f"{keyword.decode()} clause"
         name = parse_string(self._expect("string", context).text)
-        if keyword == b"template" and self._token.kind == "close":
+        if keyword == b"template" and self._token.kind == "right_delim":
             self._advance()
             return TemplateCall(name, None)
         call = TemplateCall(name, self._parse_pipeline(context))
@@ -184,15 +184,15 @@ class Parser:
 
     def _define(self, name: bytes, body: list[Node]) -> None:
         if all(isinstance(node, bytes) and node.isspace() for node in body):
-            if name not in self._defined:
+            if name not in self._non_empty_names:
                 self._templates[name] = body
-        elif name in self._defined:
+        elif name in self._non_empty_names:
             raise TemplateError(f'multiple definition of template "{excerpt(name)}"')
         else:
-            self._defined.add(name)
+            self._non_empty_names.add(name)
             self._templates[name] = body
 
-    def _parse_pipeline(self, context: str, closing: str = "close") -> Pipeline:
+    def _parse_pipeline(self, context: str, closing: str = "right_delim") -> Pipeline:
         variables, is_assignment = self._parse_declaration(context)
         commands: list[CommandNode] = []
         while self._token.kind not in _COMMAND_ENDS:
@@ -202,7 +202,7 @@ class Parser:
             commands.append(command)
             if self._token.kind == "|":
                 self._advance()
-        if self._token.kind == "close" and closing == ")":
+        if self._token.kind == "right_delim" and closing == ")":
             raise TemplateError("unclosed left paren")
         if self._token.kind == closing and not commands:
             raise TemplateError(f"missing value for {context}")

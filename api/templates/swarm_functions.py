@@ -31,7 +31,7 @@ def _join(budget: Budget, *values: Value) -> bytes:
 PLACEHOLDER_FUNCTIONS: Mapping[str, Function] = {"join": Function(_join, (object,), object)}
 
 
-def payload_functions(*, secret: Lookup, config: Lookup, env: Lookup) -> dict[str, Function]:
+def build_payload_functions(*, secret: Lookup, config: Lookup, env: Lookup) -> dict[str, Function]:
     """Return the functions of templated secrets and configs."""
 
     def wrap(lookup: Lookup) -> Function:

@@ -21,7 +21,7 @@ _STRFTIME: Mapping[bytes, str] = {
 _PART = re.compile(rb"[.,](?:0{1,9}|9{1,9})(?![0-9])|" + b"|".join(map(re.escape, _STRFTIME)))
 
 
-def time_record(time_ns: int) -> Record:
+def build_time_record(time_ns: int) -> Record:
     """Return a Unix time in nanoseconds as a `time.Time` value for templates."""
     seconds, nanoseconds = divmod(time_ns, _NS)
     utc_time = datetime.fromtimestamp(seconds, UTC)

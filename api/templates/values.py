@@ -23,7 +23,8 @@ class Byte(int):
 class Function(Struct, frozen=True):
     """A function or method. `call` gets the budget, then the arguments, and may raise CallError.
 
-    `parameters` are the types of the required arguments, and `rest` is that of any others.
+    `parameters` are the types of the required arguments, and `rest` is the type of the variadic
+    arguments, if any.
     """
 
     call: Callable[..., Value]
@@ -32,7 +33,7 @@ class Function(Struct, frozen=True):
 
 
 class Record(Struct, frozen=True):
-    """A struct. `text` is the result of its `String` method, if it has one."""
+    """A Go struct. `text` is the result of its `String` method, if it has one."""
 
     type_name: str
     fields: Mapping[bytes, Value]

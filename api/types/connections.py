@@ -11,7 +11,11 @@ from msgspec import Struct
 
 
 class ConnectionCount(Struct, frozen=True, gc=False):
-    """Counts of TCP connections to one port: attempted (`begun`), reset, and timed out."""
+    """Counts of TCP connections to one port.
+
+    begun: connection attempts. refused: attempts that were reset.
+    unanswered: attempts that timed out.
+    """
 
     begun: int = 0
     refused: int = 0

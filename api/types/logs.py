@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 
 class LogPosition(Struct, frozen=True):
-    """A cursor in a log: a timestamp, and how many records with that timestamp were read.
+    """A cursor in a log: a timestamp (`moment_ns`), and the number of records read at it.
 
     The count is needed because records that are written together share a timestamp.
     """

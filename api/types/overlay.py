@@ -55,12 +55,12 @@ class TargetsChange(Struct, frozen=True, kw_only=True):
     targets: Mapping[str, int] = {}
     removed: tuple[str, ...] = ()
 
-    def applied(self, before: Mapping[str, int]) -> dict[str, int]:
+    def applied(self, targets: Mapping[str, int]) -> dict[str, int]:
         """Return the targets after the change."""
-        after = {**before, **self.targets}
+        updated = {**targets, **self.targets}
         for member_id in self.removed:
-            after.pop(member_id, None)
-        return after
+            updated.pop(member_id, None)
+        return updated
 
 
 class NetworkUpdate(Struct, frozen=True, kw_only=True):
@@ -83,7 +83,7 @@ class NetworkUpdate(Struct, frozen=True, kw_only=True):
 
 
 class OverlayKey(Struct, frozen=True):
-    """An encryption key for overlay networks; a higher `clock` means a newer key."""
+    """An encryption key for overlay networks. `clock` is a Lamport time: higher is newer."""
 
     clock: int
     secret: bytes
@@ -107,7 +107,11 @@ class OverlayUpdate(Struct, frozen=True, kw_only=True):
 
 
 class Settled(Struct, frozen=True):
-    """Whether all nodes have applied the current state, and whether a task is still draining."""
+    """The result of waiting for overlay updates to propagate.
+
+    is_settled: all nodes have applied the current state.
+    is_draining: the task that is about to stop must keep running to finish its requests.
+    """
 
     is_settled: bool
     is_draining: bool = False

@@ -6,7 +6,11 @@ from msgspec import Struct, field
 
 
 class RolloutStep(Struct, frozen=True, kw_only=True):
-    """A canary weight in percent, and its duration in nanoseconds (null: until promoted)."""
+    """A step of a rollout.
+
+    Share: the canary weight in percent.
+    Hold: the duration of the step in nanoseconds; null if it lasts until a user promotes it.
+    """
 
     Share: int
     Hold: int | None

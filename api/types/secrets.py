@@ -24,7 +24,7 @@ class Secret(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class FileTarget(Struct, frozen=True, kw_only=True):
-    """The file as which a secret or config is mounted in a task. Mode is as in chmod.
+    """The file in which a task receives a secret or config. Mode is as in chmod.
 
     If Mode is omitted, the file is world-readable, whereas Docker's daemon defaults to 0.
     """

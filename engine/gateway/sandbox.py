@@ -9,7 +9,7 @@ from __future__ import annotations
 import structlog
 from msgspec import UNSET
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from api.errors import SkepError
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.gateway.core.plan import AddressesByNetwork, GatewayEndpoint
@@ -56,9 +56,12 @@ async def ensure_sandbox(env: OverlayEnv) -> None:
     await env.nft.run(GATEWAY_SANDBOX, sandbox_path(env), "\n".join(tables))
     # Route replies by source address: an external client's IP may lie in an overlay's subnet.
     routes = {
-        version_of(route.gateway): route for route in compute_default_routes(env.networks, record)
+        get_ip_version(route.gateway): route
+        for route in compute_default_routes(env.networks, record)
     }
-    by_source = {address: routes[version_of(address)] for address in get_gwbridge_addresses(env)}
+    by_source = {
+        address: routes[get_ip_version(address)] for address in get_gwbridge_addresses(env)
+    }
     await env.links.route_by_source(GATEWAY_SANDBOX, by_source)
 
 
@@ -111,7 +114,7 @@ async def join_networks(env: OverlayEnv, desired: AddressesByNetwork) -> list[st
     """Connect the sandbox to missing networks; return an error message for each failure."""
     problems = []
     for network_id in sorted(desired.keys() - get_overlay_endpoints(env).keys()):
-        by_family = {version_of(address): address for address in desired[network_id]}
+        by_family = {get_ip_version(address): address for address in desired[network_id]}
         addresses = EndpointIPAMConfig(
             IPv4Address=by_family.get(4, UNSET), IPv6Address=by_family.get(6, UNSET)
         )

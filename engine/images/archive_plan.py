@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
-from api.go_json import Cleaner, go_cleaner
+from api.go_json import Normalizer, build_normalizer
 from api.references import InvalidReference, parse_normalized
 from api.types.images import LoadManifestItem
 from engine.core.images.digest import layout_blob_path
@@ -106,8 +106,8 @@ def plan_archive(
 
 
 @cache
-def _get_json_normalizer() -> Cleaner:
-    return go_cleaner(list[LoadManifestItem])
+def _get_json_normalizer() -> Normalizer:
+    return build_normalizer(list[LoadManifestItem])
 
 
 def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from engine.core.networks.firewall import MasqueradedClients
 from engine.networks.default_gateway import choose_gateways, select_port_mapping_endpoint
 from engine.networks.env import NetworksEnv
@@ -56,5 +56,5 @@ def _find_overlapping_clients(
         )
         for subnet in () if network.bridge else subnets:
             # Earlier releases stored subnets with an IPv6 zone ID, which nftables cannot parse.
-            if "%" not in subnet and (address := addresses[version_of(subnet)]):
+            if "%" not in subnet and (address := addresses[get_ip_version(subnet)]):
                 yield MasqueradedClients(address, subnet)

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import structlog
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from api.types.overlay import OverlayKey
 from engine.core.overlay.esp import (
     REKEY_PACKETS,
@@ -38,7 +38,7 @@ async def enable_encryption(env: OverlayEnv, network: NetworkRecord) -> None:
     if overlay is None or not is_encrypted(network):
         return
     if network.id not in encryption.networks:
-        missing_feature = await env.encryption.find_missing_support(version_of(overlay.address))
+        missing_feature = await env.encryption.find_missing_support(get_ip_version(overlay.address))
         if missing_feature:
             raise EncryptionUnavailable(network.name, missing_feature)
     previous = encryption.networks.get(network.id)

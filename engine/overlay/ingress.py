@@ -14,7 +14,7 @@ from typing import NamedTuple
 import structlog
 from msgspec import UNSET
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from api.errors import SkepError
 from api.types.cluster_networks import PortConfig
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
@@ -51,7 +51,7 @@ async def open_ingress(env: OverlayEnv, network_id: str, addresses: Iterable[str
     Errors:  NoSuchNetwork, AddressMissing, Internal.
     """
     network = env.store.get(network_id)
-    by_version: dict[int, str] = {version_of(address): address for address in addresses}
+    by_version: dict[int, str] = {get_ip_version(address): address for address in addresses}
     if not env.links.has_ipv6():
         by_version.pop(6, None)
     if 4 not in by_version:
@@ -241,7 +241,7 @@ def compute_published_targets(
                     local[f"{gwbridge[address]} . {target_port}"] = weight
                 else:
                     remote[f"{address} . {target_port}"] = weight
-                    family = version_of(address)
+                    family = get_ip_version(address)
                     remote_weights[family] = remote_weights.get(family, 0) + weight
             for version, total in remote_weights.items():
                 if version in sandbox_ips:

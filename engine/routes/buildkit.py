@@ -8,7 +8,7 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 
 from api.errors import InvalidArgument
-from api.http.hijack import Duplex, UpgradeResponse, connection_of
+from api.http.hijack import Duplex, UpgradeResponse, get_connection
 from engine.routes.buildx import track_buildkit_connection
 from engine.routes.envs import BuildKit
 
@@ -40,6 +40,6 @@ async def attend_session(request: Request, server: BuildKit) -> Response:
 
 
 def _check_upgrade(request: Request) -> None:
-    connection = connection_of(request.scope)
+    connection = get_connection(request.scope)
     if connection is None or not connection.wants_upgrade:
         raise InvalidArgument("no upgrade proto in request")

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 from fastapi import Request
 
-from api.http.hijack import connection_of
+from api.http.hijack import get_connection
 
 
 @contextmanager
@@ -32,7 +32,7 @@ def is_from_buildx(request: Request) -> bool:
     """
     if "traceparent" in request.headers and _get_buildkit_connection_count(request) > 0:
         return True
-    connection = connection_of(request.scope)
+    connection = get_connection(request.scope)
     return connection is not None and connection.peer_process.endswith(("buildx", "compose"))
 
 

@@ -19,7 +19,7 @@ from api.types.containers import (
     ContainerSummary,
     ContainerWaitResponse,
 )
-from api.versions import effective_version, version_of
+from api.versions import effective_version, get_api_version
 from engine.containers.create import create
 from engine.containers.inspect import inspect, with_legacy_aliases, with_legacy_config
 from engine.containers.kill import kill
@@ -62,9 +62,9 @@ async def list_all(request: Request, query: Query, env: Containers) -> Response:
         limit=query.integer("limit"),
         size=query.boolean("size"),
         filters=query.filters(),
-        health=version_of(request) >= _HEALTH_IN_LIST_SINCE,
+        health=get_api_version(request) >= _HEALTH_IN_LIST_SINCE,
     )
-    if version_of(request) < _ANNOTATIONS_IN_LIST_SINCE:
+    if get_api_version(request) < _ANNOTATIONS_IN_LIST_SINCE:
         rows = without_annotations(rows)
     return JsonResponse(rows)
 
@@ -77,7 +77,7 @@ async def create_container(
     spec: Annotated[ContainerCreateRequest, body(ContainerCreateRequest)],
 ) -> Response:
     """Create a container. Returns 400, 404 (no image for the platform) or 409 (name in use)."""
-    version = version_of(request)
+    version = get_api_version(request)
     spec, warnings = upgrade_request(spec, version)
     # Label problems are only warnings: the same Compose file may also be deployed as a stack.
     labels = spec.Labels or {}
@@ -103,7 +103,7 @@ async def prune_containers(query: Form, env: Containers) -> Response:
 async def inspect_container(ref: str, request: Request, query: Query, env: Containers) -> Response:
     """Inspect a container. Returns 404 if it does not exist."""
     response = await inspect(env, ref, size=query.boolean("size"))
-    version = effective_version(version_of(request), request.headers.get("user-agent", ""))
+    version = effective_version(get_api_version(request), request.headers.get("user-agent", ""))
     if version < _LEGACY_CONFIG_REMOVED_IN:
         response = with_legacy_config(env, response)
     return JsonResponse(
@@ -170,7 +170,7 @@ async def rename_container(ref: str, query: Form, env: Containers) -> Response:
 @router.post("/containers/{ref:path}/wait", response_model=None)
 async def wait_for_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Wait for an exit: send the headers immediately, and the body once the condition is met."""
-    if version_of(request) < _WAIT_CONDITION_SINCE:
+    if get_api_version(request) < _WAIT_CONDITION_SINCE:
         # These clients assume that the container has exited once they receive the headers.
         return JsonResponse(await while_connected(request, wait(env, ref)()))
     return StreamResponse(_stream_wait_result(wait(env, ref, query.text("condition"))))
@@ -187,7 +187,7 @@ async def remove_container(ref: str, query: Query, env: Containers) -> Response:
 
 
 def _parse_signal(request: Request, query: Arguments) -> str:
-    return query.text("signal") if version_of(request) >= _SIGNAL_SINCE else ""
+    return query.text("signal") if get_api_version(request) >= _SIGNAL_SINCE else ""
 
 
 def _parse_timeout(query: Arguments) -> int | None:

@@ -14,7 +14,7 @@ from api.http.query import Arguments, Form, Query
 from api.http.stream_type import stream_media_type
 from api.http.websocket import WebSocketResponse, handshake_key
 from api.types.containers import ContainerTopResponse
-from api.versions import version_of
+from api.versions import get_api_version
 from engine.containers.attach import AttachQuery, attach
 from engine.containers.logs import logs, resolve_for_logs
 from engine.containers.resize import resize
@@ -44,7 +44,7 @@ async def container_logs(request: Request, ref: str, query: Query, env: Containe
         details=query.boolean("details"),
     )
     return StreamResponse(
-        chunks, media_type=stream_media_type(tty=tty, version=version_of(request))
+        chunks, media_type=stream_media_type(tty=tty, version=get_api_version(request))
     )
 
 
@@ -77,14 +77,14 @@ async def attach_container(request: Request, ref: str, query: Query, env: Contai
         detach_keys=query.text("detachKeys"),
     )
     session = await attach(env, ref, attach_query)
-    media_type = stream_media_type(tty=session.tty, version=version_of(request))
+    media_type = stream_media_type(tty=session.tty, version=get_api_version(request))
     return UpgradeResponse(session.serve, media_type)
 
 
 @router.get("/containers/{ref:path}/attach/ws")
 async def attach_websocket(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Attach a websocket to a container's stdio. Returns 400 without a valid handshake."""
-    selects_streams = version_of(request) >= _STREAM_SELECTION_SINCE
+    selects_streams = get_api_version(request) >= _STREAM_SELECTION_SINCE
     attach_query = AttachQuery(
         logs=query.boolean("logs"),
         stream=query.boolean("stream"),
@@ -95,7 +95,7 @@ async def attach_websocket(request: Request, ref: str, query: Query, env: Contai
         framed=False,
     )
     key = handshake_key(request)
-    is_text = version_of(request) < _BINARY_FRAMES_SINCE
+    is_text = get_api_version(request) < _BINARY_FRAMES_SINCE
     return WebSocketResponse((await attach(env, ref, attach_query)).serve, key, is_text=is_text)
 
 

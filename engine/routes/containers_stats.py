@@ -15,7 +15,7 @@ from api.http.bodies import JsonResponse, StreamResponse, body
 from api.http.query import Query
 from api.types.stats import ContainerStatsResponse
 from api.types.update import ContainerUpdateRequest, ContainerUpdateResponse
-from api.versions import version_of
+from api.versions import get_api_version
 from engine.containers.stats import stats_once, stats_stream
 from engine.containers.update import update
 from engine.core.containers.update import without_ignored_fields
@@ -31,10 +31,10 @@ _OS_TYPE_SINCE = (1, 52)
 async def container_stats(ref: str, request: Request, query: Query, env: Containers) -> Response:
     """Stream a container's resource usage every second, or send one sample with `stream=0`."""
     is_stream = query.boolean("stream", default=True)
-    one_shot = query.boolean("one-shot") and version_of(request) >= _ONE_SHOT_SINCE
+    one_shot = query.boolean("one-shot") and get_api_version(request) >= _ONE_SHOT_SINCE
     if is_stream and one_shot:
         raise InvalidArgument("cannot have stream=true and one-shot=true")
-    os_type = version_of(request) >= _OS_TYPE_SINCE
+    os_type = get_api_version(request) >= _OS_TYPE_SINCE
     if is_stream:
         return StreamResponse(_encode_lines(stats_stream(env, ref, os_type=os_type)))
     return JsonResponse(await stats_once(env, ref, one_shot=one_shot, os_type=os_type))
@@ -48,7 +48,9 @@ async def update_container(
     update_request: Annotated[ContainerUpdateRequest, body(ContainerUpdateRequest, optional=True)],
 ) -> Response:
     """Update resource limits and the restart policy. Returns 400, 404, or 409 (being removed)."""
-    warnings = await update(env, ref, without_ignored_fields(update_request, version_of(request)))
+    warnings = await update(
+        env, ref, without_ignored_fields(update_request, get_api_version(request))
+    )
     return JsonResponse(ContainerUpdateResponse(warnings))
 
 

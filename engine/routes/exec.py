@@ -13,7 +13,7 @@ from api.http.query import Form
 from api.http.stream_type import stream_media_type
 from api.newer_fields import without_newer_fields
 from api.types.exec import ExecCreateRequest, ExecCreateResponse, ExecStartRequest
-from api.versions import version_of
+from api.versions import get_api_version
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_inspect import exec_inspect
 from engine.containers.exec_resize import exec_resize
@@ -32,18 +32,18 @@ StartBody = Annotated[ExecStartRequest, body(ExecStartRequest, optional=True)]
 @router.post("/containers/{ref:path}/exec")
 async def create_exec(http: Request, ref: str, request: CreateBody, env: Containers) -> Response:
     """Create an exec. Returns 400 (no command) or 409 (container paused or not running)."""
-    request, _ = without_newer_fields(request, version_of(http), _FIELDS_ADDED_IN)
+    request, _ = without_newer_fields(request, get_api_version(http), _FIELDS_ADDED_IN)
     return JsonResponse(ExecCreateResponse(Id=await exec_create(env, ref, request)), status=201)
 
 
 @router.post("/exec/{exec_id}/start")
 async def start_exec(http: Request, exec_id: str, request: StartBody, env: Containers) -> Response:
     """Start an exec, detached or attached to this connection. Returns 409 if already started."""
-    request, _ = without_newer_fields(request, version_of(http), _FIELDS_ADDED_IN)
+    request, _ = without_newer_fields(request, get_api_version(http), _FIELDS_ADDED_IN)
     session = await exec_start(env, exec_id, request)
     if session is None:
         return EmptyResponse(200)
-    media_type = stream_media_type(tty=session.tty, version=version_of(http))
+    media_type = stream_media_type(tty=session.tty, version=get_api_version(http))
     return UpgradeResponse(session.serve, media_type)
 
 

@@ -22,7 +22,7 @@ from api.http.query import Form, Query
 from api.progress import error_line
 from api.references import parse_normalized
 from api.types.registry import AuthConfig
-from api.versions import effective_version, version_of
+from api.versions import effective_version, get_api_version
 from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import normalize_platform, parse_platform
@@ -54,7 +54,7 @@ _MULTIPLE_PLATFORMS_SINCE = (1, 52)
 @router.get("/images/json")
 async def get_images(request: Request, env: Images, query: Query) -> Response:
     """List images."""
-    version = version_of(request)
+    version = get_api_version(request)
     query = query.in_version(version, {"shared-size": (1, 42), "manifests": (1, 47)})
     shared_size = query.boolean("shared-size")
     filters = query.filters()
@@ -79,7 +79,7 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
 @router.post("/images/create")
 async def create_image(request: Request, env: Images, query: Query) -> Response:
     """Pull an image, or import one from a tar."""
-    query = query.in_version(version_of(request), {"platform": (1, 32)})
+    query = query.in_version(get_api_version(request), {"platform": (1, 32)})
     if query.text("fromImage"):
         auth = parse_credentials(request.headers.get("x-registry-auth", ""))
         name, tag_, platform = map(query.text, ("fromImage", "tag", "platform"))
@@ -181,19 +181,19 @@ async def save_image(name: str, request: Request, env: Images, query: Query) -> 
 @router.get("/images/{name:path}/json")
 async def get_image(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Inspect an image."""
-    query = query.in_version(version_of(request), {"manifests": (1, 48), "platform": (1, 49)})
+    query = query.in_version(get_api_version(request), {"manifests": (1, 48), "platform": (1, 49)})
     platform, manifests = _parse_first_platform(query), query.boolean("manifests")
     if manifests and platform:
         raise InvalidArgument("conflicting options: manifests and platform options cannot both be "
                               "set")  # fmt: skip
-    version = effective_version(version_of(request), request.headers.get("user-agent", ""))
+    version = effective_version(get_api_version(request), request.headers.get("user-agent", ""))
     return JsonResponse(inspect(env, name, version=version, platform=platform, manifests=manifests))
 
 
 @router.get("/images/{name:path}/history")
 async def get_history(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Show an image's history."""
-    query = query.in_version(version_of(request), {"platform": (1, 48)})
+    query = query.in_version(get_api_version(request), {"platform": (1, 48)})
     return JsonResponse(list_history(env, name, _parse_first_platform(query)))
 
 
@@ -208,7 +208,7 @@ async def tag_image(name: str, env: Images, query: Form) -> EmptyResponse:
 async def push_image(name: str, request: Request, env: Images, query: Query) -> StreamResponse:
     """Push an image, or every tag of a repository."""
     auth = parse_credentials(request.headers.get("x-registry-auth", ""))
-    query = query.in_version(version_of(request), {"platform": (1, 46)})
+    query = query.in_version(get_api_version(request), {"platform": (1, 46)})
     lines = stream_push(env, name, query.text("tag"), _parse_first_platform(query), auth)
     return StreamResponse(await lines)
 
@@ -227,7 +227,7 @@ async def stream_push(
 @router.delete("/images/{name:path}")
 async def remove_image(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Remove or untag an image."""
-    query = query.in_version(version_of(request), {"platforms": (1, 50)})
+    query = query.in_version(get_api_version(request), {"platforms": (1, 50)})
     platforms = _parse_platforms(query, "platforms")
     return JsonResponse(await remove(env, name, force=query.boolean("force"), platforms=platforms))
 
@@ -240,7 +240,7 @@ def _parse_first_platform(query: Query) -> OciPlatform | None:
 
 def _parse_archive_platforms(request: Request, query: Query) -> list[OciPlatform]:
     """Return the platforms to save or load. Errors: InvalidArgument."""
-    version = version_of(request)
+    version = get_api_version(request)
     platforms = _parse_platforms(query.in_version(version, {"platform": (1, 48)}))
     if len(platforms) > 1 and version < _MULTIPLE_PLATFORMS_SINCE:
         raise InvalidArgument(

@@ -10,9 +10,9 @@ from api.progress import (
     aux_line,
     build_aux_line,
     error_line,
+    layer_status_line,
     progress_line,
     status_line,
-    step_line,
     stream_line,
 )
 from engine.builder.dockerfile.errors import StepFailed
@@ -44,7 +44,7 @@ class ProgressFeed:
         """Send the current step of a layer."""
         self._bar_line_indexes.pop(item, None)
         self._updated_ns.pop(item, None)
-        self._append(step_line(status, item))
+        self._append(layer_status_line(status, item))
 
     def report_bytes(self, status: str, item: str, current: int, total: int) -> None:
         """Send the progress of a layer, at most ten times a second and at the end."""

@@ -6,7 +6,7 @@ from fastapi import APIRouter, Request, Response
 
 from api.http.bodies import BufferedResponse, JsonResponse, StreamResponse
 from api.http.query import Query
-from api.versions import version_of
+from api.versions import get_api_version
 from engine.events.stream import EventQuery, EventStream
 from engine.routes.buildx import is_from_buildx
 from engine.routes.envs import System
@@ -53,13 +53,13 @@ async def get_info(request: Request, env: System) -> JsonResponse:
     response = await info(env)
     if is_from_buildx(request):
         response = adapt_for_buildx(response)
-    return JsonResponse(adapt_to_api_version(response, version_of(request)))
+    return JsonResponse(adapt_to_api_version(response, get_api_version(request)))
 
 
 @router.get("/events")
 async def get_events(request: Request, env: System, query: Query) -> StreamResponse:
     """Stream events as JSON lines."""
-    is_legacy = version_of(request) < _LEGACY_FORMATS_REMOVED_IN
+    is_legacy = get_api_version(request) < _LEGACY_FORMATS_REMOVED_IN
     accept_header = request.headers.get("accept", "")
     default_type = "application/json" if is_legacy else _STREAM_TYPES[0]
     media_type = next(
@@ -71,7 +71,7 @@ async def get_events(request: Request, env: System, query: Query) -> StreamRespo
         filters=query.filters(),
         legacy=is_legacy,
         is_json_seq=media_type == _JSON_SEQ,
-        hides_image_create=version_of(request) < _IMAGE_CREATE_SINCE,
+        hides_image_create=get_api_version(request) < _IMAGE_CREATE_SINCE,
     )
     return StreamResponse(EventStream(env.events, env.clock, event_query), media_type)
 
@@ -80,7 +80,7 @@ async def get_events(request: Request, env: System, query: Query) -> StreamRespo
 async def get_disk_usage(request: Request, env: System, query: Query) -> JsonResponse:
     """Return the disk usage of objects."""
     kinds = query.texts("type")
-    version = version_of(request)
+    version = get_api_version(request)
     if version < _LEGACY_FORMATS_REMOVED_IN:
         return JsonResponse(await legacy_disk_usage(env, kinds, version))
     return JsonResponse(await disk_usage(env, kinds, version, is_verbose=query.boolean("verbose")))

@@ -12,7 +12,7 @@ from api.http.query import Form, Query
 from api.label_log import check_and_log_labels
 from api.labels import LabelScope
 from api.types.volumes import VolumeCreateRequest
-from api.versions import version_of
+from api.versions import get_api_version
 from engine.routes.envs import Volumes
 from engine.volumes.create import create
 from engine.volumes.inspect import inspect, to_api
@@ -62,7 +62,7 @@ async def create_volume(
 @router.post("/volumes/prune")
 async def prune_volumes(request: Request, env: Volumes, query: Form) -> JsonResponse:
     """Remove unused volumes; since API 1.42, only anonymous volumes by default."""
-    all_by_default = version_of(request) < _PRUNE_ANONYMOUS_ONLY_SINCE
+    all_by_default = get_api_version(request) < _PRUNE_ANONYMOUS_ONLY_SINCE
     return JsonResponse(await prune(env, query.filters(), all_by_default=all_by_default))
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.types.system import ComponentVersion, PlatformName, SystemVersion
-from api.versions import CURRENT, DOCKER_RELEASE, MINIMUM, OWN_COMPONENT, format_version
+from api.versions import CURRENT, DOCKER_RELEASE, MINIMUM, SKEP_COMPONENT, format_version
 from engine.ports.host import HostInfo
 from engine.system.env import SystemEnv
 
@@ -30,7 +30,7 @@ async def version(env: SystemEnv) -> SystemVersion:
         Platform=PlatformName("Skep"),
         Components=[
             ComponentVersion("Engine", DOCKER_RELEASE, engine_details),
-            ComponentVersion(OWN_COMPONENT, env.version, {"GitCommit": host.revision}),
+            ComponentVersion(SKEP_COMPONENT, env.version, {"GitCommit": host.revision}),
             *_list_tool_components(env, host),
         ],
         Version=DOCKER_RELEASE,

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from api.addresses import AddressOutside, Subnet, version_of
+from api.addresses import AddressOutside, Subnet, get_ip_version
 from api.cluster_errors import FailedPrecondition
 from api.errors import Forbidden, Unavailable
 from api.ids import new_object_id
@@ -120,7 +120,7 @@ def _check_addresses(network: Network, addresses: Sequence[str]) -> None:
     configs = network.ipam.Configs if network.ipam is not None else []
     subnets = [Subnet(pool.Subnet) for pool in configs]
     for address in addresses:
-        same_family = [subnet for subnet in subnets if version_of(address) == subnet.version]
+        same_family = [subnet for subnet in subnets if get_ip_version(address) == subnet.version]
         if not any(subnet.is_assignable(address) for subnet in same_family):
             raise AddressOutside(address, ", ".join(str(subnet.network) for subnet in subnets))
 

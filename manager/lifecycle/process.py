@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack
 from msgspec import Struct
 from starlette.types import ASGIApp
 
-from api.http.listeners import Access, listen
+from api.http.listeners import ListenerAccess, listen
 from manager.lifecycle.components import ManagerComponents
 from manager.server.listeners import (
     SwitchableApp,
@@ -76,7 +76,7 @@ async def run_process(
             await stack.enter_async_context(serve_http(api, listen_on_socket(options.socket)))
             if options.hosts:
                 docker_api = DockerApiApp(api, lambda: api.app is unlocker.app)
-                listeners = listen(options.hosts, Access(tls=options.tls))
+                listeners = listen(options.hosts, ListenerAccess(tls=options.tls))
                 await stack.enter_async_context(serve_http(docker_api, listeners))
             on_ready(ReadyNotice(node_id, is_locked))
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 from starlette.requests import Request
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.http.bodies import json_decoder, read_body
+from api.http.bodies import build_json_decoder, read_body
 from api.types.configs import ConfigSpec
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
@@ -21,11 +21,11 @@ from manager.routes.leader_proxy import READ_METHODS, replay_body
 from manager.store.replicated_store import ReplicatedStore
 
 _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
-    "services": json_decoder(ServiceSpec),
-    "secrets": json_decoder(SecretSpec),
-    "configs": json_decoder(ConfigSpec),
+    "services": build_json_decoder(ServiceSpec),
+    "secrets": build_json_decoder(SecretSpec),
+    "configs": build_json_decoder(ConfigSpec),
 }
-_SWARM_DECODER: Final = json_decoder(SwarmSpec)
+_SWARM_DECODER: Final = build_json_decoder(SwarmSpec)
 _PATH_WITH_SPEC: Final = re.compile(rf"/({'|'.join(_DECODERS)})/(?:create|(.+)/update)")
 
 

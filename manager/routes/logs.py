@@ -9,7 +9,7 @@ from api.http.bodies import StreamResponse
 from api.http.query import Arguments, Query
 from api.http.stream_type import stream_media_type
 from api.types.logs import LogOptions
-from api.versions import version_of
+from api.versions import get_api_version
 from manager.cluster.logs.read import (
     LogStream,
     parse_since_ns,
@@ -35,7 +35,7 @@ async def get_task_logs(request: Request, ref: str, query: Query, env: Cluster) 
 
 
 def _stream_response(request: Request, stream: LogStream) -> Response:
-    media_type = stream_media_type(tty=stream.has_terminal, version=version_of(request))
+    media_type = stream_media_type(tty=stream.has_terminal, version=get_api_version(request))
     return StreamResponse(stream.chunks, media_type=media_type)
 
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Query
 from api.types.networks import NetworkCreateRequest
-from api.versions import version_of
+from api.versions import get_api_version
 from manager.cluster.networks.create import create_network
 from manager.cluster.networks.inspect import inspect_network
 from manager.cluster.networks.list import list_networks
@@ -42,7 +42,7 @@ async def post_network(
 async def get_network(ref: str, env: Cluster, query: Query, request: Request) -> JsonResponse:
     """Inspect a swarm-scoped network. `Status` is included from API 1.52."""
     network = await inspect_network(env, ref, is_verbose=query.boolean("verbose"))
-    has_status = version_of(request) >= _STATUS_SINCE
+    has_status = get_api_version(request) >= _STATUS_SINCE
     return JsonResponse(network if has_status else replace(network, Status=UNSET))
 
 

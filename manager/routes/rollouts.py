@@ -6,7 +6,7 @@ from fastapi import APIRouter, Request
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
-from api.http.author import author_of
+from api.http.author import get_author
 from api.http.bodies import JsonResponse
 from api.http.query import Query
 from manager.cluster.services.rollout import (
@@ -49,7 +49,7 @@ async def post_rollout(
 ) -> JsonResponse:
     """Promote, pause, resume, abort or retry a rollout."""
     if verb == _RETRY:
-        return JsonResponse(await retry_rollout(env, ref, author_of(request)))
+        return JsonResponse(await retry_rollout(env, ref, get_author(request)))
     if verb not in [*RolloutCommand]:
         raise InvalidArgument(
             f"unknown verb {verb!r}: expected {', '.join([*RolloutCommand, _RETRY])}"

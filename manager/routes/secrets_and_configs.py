@@ -7,13 +7,13 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Request
 
 from api.errors import InvalidArgument
-from api.http.author import author_of
+from api.http.author import get_author
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Query
 from api.label_log import check_and_log_labels
 from api.labels import LabelScope
 from api.types.contents import ContentVersion
-from api.versions import format_version, version_of
+from api.versions import format_version, get_api_version
 from manager.cluster.configs import CONFIG
 from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
@@ -48,10 +48,10 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
     async def post(env: Cluster, request: Request, spec: Any = spec_body) -> JsonResponse:
         """Create an object: 409 if its name is taken."""
         check_and_log_labels(spec.Labels, LabelScope.SECRET)
-        if spec.Templating is not None and version_of(request) < _TEMPLATING_SINCE:
+        if spec.Templating is not None and get_api_version(request) < _TEMPLATING_SINCE:
             raise InvalidArgument(
                 f"{resource} templating is not supported on the specified API version: "
-                f"{format_version(version_of(request))}"
+                f"{format_version(get_api_version(request))}"
             )
         return JsonResponse(await create_object(env, kind, spec), status=201)
 
@@ -76,7 +76,7 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
         check_and_log_labels(spec.Labels, LabelScope.SECRET, stored)
         if spec.Data and spec.Labels.get(ROTATE) == "auto":
             await rotate_secret_or_config(
-                env, kind, ref, spec.Data, author_of(request), spec.Labels
+                env, kind, ref, spec.Data, get_author(request), spec.Labels
             )
         else:
             await update_object(env, kind, ref, version, spec)
@@ -90,7 +90,7 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
         version: Annotated[ContentVersion, body(ContentVersion)],
     ) -> JsonResponse:
         """Create a new version under the same name."""
-        rotation = await rotate_secret_or_config(env, kind, ref, version.Data, author_of(request))
+        rotation = await rotate_secret_or_config(env, kind, ref, version.Data, get_author(request))
         return JsonResponse(rotation)
 
 

@@ -8,11 +8,11 @@ from fastapi import APIRouter, Request
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
-from api.http.author import author_of
+from api.http.author import get_author
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Arguments, Query
 from api.types.services import ServiceCreateResponse, ServiceSpec, ServiceUpdateResponse
-from api.versions import version_of
+from api.versions import get_api_version
 from manager.cluster.services.create import create_service
 from manager.cluster.services.inspect import inspect_service
 from manager.cluster.services.list import list_services
@@ -29,7 +29,7 @@ router = APIRouter()
 @router.get("/services")
 async def get_services(env: Cluster, query: Query, request: Request) -> JsonResponse:
     """List services."""
-    with_status = version_of(request) >= STATUS_SINCE and query.strict_boolean("status")
+    with_status = get_api_version(request) >= STATUS_SINCE and query.strict_boolean("status")
     services = await list_services(env, query.filters(), with_status=with_status)
     return JsonResponse(services)
 
@@ -40,8 +40,8 @@ async def post_service(
 ) -> JsonResponse:
     """Create a service: 409 if its name is taken."""
     auth = request.headers.get("x-registry-auth", "")
-    spec, warnings = translate_spec(spec, version_of(request))
-    created = await create_service(env, spec, auth, author_of(request))
+    spec, warnings = translate_spec(spec, get_api_version(request))
+    created = await create_service(env, spec, auth, get_author(request))
     return JsonResponse(_with_warnings(created, warnings), status=201)
 
 
@@ -72,11 +72,11 @@ async def post_service_update(
     match query.text("rollback"):
         case "" | "none":
             auth = _parse_registry_auth(request, query)
-            spec, warnings = translate_spec(spec, version_of(request))
-            updated = await update_service(env, ref, version, spec, auth, author_of(request))
+            spec, warnings = translate_spec(spec, get_api_version(request))
+            updated = await update_service(env, ref, version, spec, auth, get_author(request))
             return JsonResponse(_with_warnings(updated, warnings))
         case "previous":
-            return JsonResponse(await roll_back_service(env, ref, version, author_of(request)))
+            return JsonResponse(await roll_back_service(env, ref, version, get_author(request)))
         case other:
             raise InvalidArgument(f"unrecognized rollback option {other}")
 
@@ -90,7 +90,7 @@ async def get_revisions(ref: str, env: Cluster) -> JsonResponse:
 @router.post("/services/{ref}/revisions/{number}")
 async def post_revision(ref: str, number: int, env: Cluster, request: Request) -> JsonResponse:
     """Roll a service back to an earlier revision."""
-    return JsonResponse(await roll_back_to_revision(env, ref, number, author_of(request)))
+    return JsonResponse(await roll_back_to_revision(env, ref, number, get_author(request)))
 
 
 def _with_warnings(

@@ -10,11 +10,11 @@ from pathlib import Path
 import grpc.aio
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.http.app import fixed_headers
+from api.http.app import build_default_headers
 from api.http.listeners import (
-    Access,
     CannotListen,
     Listener,
+    ListenerAccess,
     UnixAddress,
     listen,
     parse_address,
@@ -57,7 +57,7 @@ class SwitchableApp:
 @asynccontextmanager
 async def serve_http(app: ASGIApp, listeners: Sequence[Listener]) -> AsyncIterator[None]:
     """Serve the application while the block runs."""
-    server = ApiServer(app, listeners, fixed_headers(own_version()))
+    server = ApiServer(app, listeners, build_default_headers(own_version()))
     await server.start()
     try:
         yield
@@ -67,14 +67,14 @@ async def serve_http(app: ASGIApp, listeners: Sequence[Listener]) -> AsyncIterat
 
 def listen_on_socket(path: Path) -> list[Listener]:
     """Listen on the unix socket that the local daemon connects to. Errors: CannotListen."""
-    listeners = listen([UnixAddress(path)], Access(group=str(os.getegid())))
+    listeners = listen([UnixAddress(path)], ListenerAccess(group=str(os.getegid())))
     path.chmod(_SOCKET_MODE)
     return listeners
 
 
 def listen_on_health_port(address: str) -> list[Listener]:
     """Listen on the plain HTTP port for health checks and metrics. Errors: CannotListen."""
-    return listen([parse_address(f"tcp://{address}")], Access(allow_plain_tcp=True))
+    return listen([parse_address(f"tcp://{address}")], ListenerAccess(allow_plain_tcp=True))
 
 
 class GrpcServices:

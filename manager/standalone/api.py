@@ -18,9 +18,9 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from api.errors import SkepError, Unavailable, Unsupported
 from api.http.app import Api
-from api.http.author import author_header
+from api.http.author import build_author_header
 from api.http.bodies import BufferedResponse, JsonResponse
-from api.http.hijack import connection_of
+from api.http.hijack import get_connection
 from api.types.swarm import SwarmInfo
 from api.types.system import (
     ComponentVersion,
@@ -34,7 +34,7 @@ from api.versions import (
     CURRENT,
     DOCKER_RELEASE,
     MINIMUM,
-    OWN_COMPONENT,
+    SKEP_COMPONENT,
     format_version,
     split_version,
 )
@@ -87,9 +87,9 @@ class DockerApiApp:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         is_local = scope["type"] == "http" and _first_segment(scope["path"]) in _LOCAL_RESOURCES
-        if not is_local and (connection := connection_of(scope)) is not None:
+        if not is_local and (connection := get_connection(scope)) is not None:
             # Prepend the header, so that it takes precedence over one sent by the client.
-            name, author = author_header(connection.author)
+            name, author = build_author_header(connection.author)
             scope["headers"] = [(name.lower(), author), *scope["headers"]]
         await (self._local_api if is_local else self._manager)(scope, receive, send)
 
@@ -162,7 +162,7 @@ def _first_segment(path: str) -> str:
 def _build_version() -> SystemVersion:
     return SystemVersion(
         Platform=PlatformName("Skep"),
-        Components=[ComponentVersion(name, own_version()) for name in ("Manager", OWN_COMPONENT)],
+        Components=[ComponentVersion(name, own_version()) for name in ("Manager", SKEP_COMPONENT)],
         Version=DOCKER_RELEASE,
         ApiVersion=format_version(CURRENT),
         MinAPIVersion=format_version(MINIMUM),

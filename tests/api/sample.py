@@ -14,7 +14,7 @@ from api.http.app import Api
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
 from api.http.hijack import Duplex, UpgradeResponse
 from api.http.query import Query
-from api.versions import version_of
+from api.versions import get_api_version
 
 RAW = "application/vnd.docker.raw-stream"
 UNREAD_INPUT_RESPONSE = bytes(range(256)) * 1200
@@ -49,7 +49,7 @@ class Sample:
     def _add_plain(self) -> None:
         @self.app.get("/version")
         async def version(request: Request) -> JsonResponse:
-            return JsonResponse(version_of(request))
+            return JsonResponse(get_api_version(request))
 
         @self.app.get("/images/{name:path}/json")
         async def image(name: str, query: Query) -> JsonResponse:

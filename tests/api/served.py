@@ -12,8 +12,8 @@ from typing import Any
 
 import msgspec
 
-from api.http.app import Api, fixed_headers
-from api.http.listeners import Access, UnixAddress, listen
+from api.http.app import Api, build_default_headers
+from api.http.listeners import ListenerAccess, UnixAddress, listen
 from api.http.server import ApiServer
 from api.http.shortcut import Shortcut
 
@@ -84,7 +84,9 @@ def join_chunks(raw: bytes) -> bytes:
 @asynccontextmanager
 async def serve(app: Api, path: Path, shortcut: Shortcut | None = None) -> AsyncIterator[Client]:
     """Serve the application while the block runs."""
-    server = ApiServer(app, listen([UnixAddress(path)], Access()), fixed_headers("0"), shortcut)
+    server = ApiServer(
+        app, listen([UnixAddress(path)], ListenerAccess()), build_default_headers("0"), shortcut
+    )
     await server.start()
     try:
         yield Client(path)

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
-from api.http.app import fixed_headers
+from api.http.app import build_default_headers
 from api.http.listeners import (
-    Access,
     Address,
     CannotListen,
+    ListenerAccess,
     TcpAddress,
     TlsFiles,
     UnixAddress,
@@ -34,10 +34,10 @@ _needs_openssl = pytest.mark.skipif(shutil.which("openssl") is None, reason="nee
 
 
 @asynccontextmanager
-async def _served(addresses: Sequence[Address], access: Access) -> AsyncIterator[int]:
+async def _served(addresses: Sequence[Address], access: ListenerAccess) -> AsyncIterator[int]:
     """Serve the sample application, and yield the port of the last listener."""
     listeners = listen(addresses, access)
-    server = ApiServer(Sample().app, listeners, fixed_headers("0"))
+    server = ApiServer(Sample().app, listeners, build_default_headers("0"))
     await server.start()
     try:
         yield listeners[-1].socket.getsockname()[1]
@@ -56,7 +56,7 @@ async def _get(port: int, headers: str, tls: ssl.SSLContext | None = None) -> tu
 def test_socket_mode_is_0660(tmp_path: Path) -> None:
     path = tmp_path / "deep" / "api.sock"
 
-    (listener,) = listen([UnixAddress(path)], Access())
+    (listener,) = listen([UnixAddress(path)], ListenerAccess())
 
     assert 0o660 == stat.S_IMODE(path.stat().st_mode)
     listener.socket.close()
@@ -66,7 +66,7 @@ def test_socket_mode_is_0660(tmp_path: Path) -> None:
 def test_socket_is_owned_by_the_group(tmp_path: Path) -> None:
     path = tmp_path / "api.sock"
 
-    (listener,) = listen([UnixAddress(path)], Access(group="12345"))
+    (listener,) = listen([UnixAddress(path)], ListenerAccess(group="12345"))
 
     assert 12345 == path.stat().st_gid
     listener.socket.close()
@@ -76,7 +76,7 @@ def test_unknown_group_is_refused_and_leaves_nothing(tmp_path: Path) -> None:
     path = tmp_path / "api.sock"
 
     with pytest.raises(CannotListen, match="no such group: nobody-has-this"):
-        listen([UnixAddress(path)], Access(group="nobody-has-this"))
+        listen([UnixAddress(path)], ListenerAccess(group="nobody-has-this"))
 
     assert not path.exists()
 
@@ -86,7 +86,7 @@ def test_stale_socket_is_replaced(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as stale:
         stale.bind(str(path))
 
-    (listener,) = listen([UnixAddress(path)], Access())
+    (listener,) = listen([UnixAddress(path)], ListenerAccess())
 
     listener.socket.close()
 
@@ -98,7 +98,7 @@ def test_socket_in_use_is_not_replaced(tmp_path: Path) -> None:
         active.listen()
 
         with pytest.raises(CannotListen, match="another process listens there"):
-            listen([UnixAddress(path)], Access())
+            listen([UnixAddress(path)], ListenerAccess())
 
         assert path.exists()
 
@@ -108,7 +108,7 @@ def test_regular_file_at_socket_path_is_not_replaced(tmp_path: Path) -> None:
     path.write_text("precious")
 
     with pytest.raises(CannotListen, match="is not a socket"):
-        listen([UnixAddress(path)], Access())
+        listen([UnixAddress(path)], ListenerAccess())
 
     assert "precious" == path.read_text()
 
@@ -116,20 +116,20 @@ def test_regular_file_at_socket_path_is_not_replaced(tmp_path: Path) -> None:
 @pytest.mark.parametrize("host", ["0.0.0.0", "", "::"])
 def test_plain_tcp_beyond_this_machine_is_refused(host: str) -> None:
     with pytest.raises(CannotListen, match="without TLS"):
-        listen([TcpAddress(host, 0)], Access())
+        listen([TcpAddress(host, 0)], ListenerAccess())
 
 
 def test_failure_leaves_no_other_address_bound(tmp_path: Path) -> None:
     path = tmp_path / "api.sock"
 
     with pytest.raises(CannotListen):
-        listen([UnixAddress(path), TcpAddress("0.0.0.0", 0)], Access())
+        listen([UnixAddress(path), TcpAddress("0.0.0.0", 0)], ListenerAccess())
 
     assert not path.exists()
 
 
 async def test_plain_tcp_is_served_on_loopback() -> None:
-    async with _served([TcpAddress("127.0.0.1", 0)], Access()) as port:
+    async with _served([TcpAddress("127.0.0.1", 0)], ListenerAccess()) as port:
         assert (200, b"[1,56]\n") == await _get(port, f"Host: 127.0.0.1:{port}\r\n")
 
 
@@ -144,13 +144,13 @@ async def test_plain_tcp_is_served_on_loopback() -> None:
 )
 async def test_web_pages_may_not_use_tcp(headers: str) -> None:
     """With DNS rebinding, a web page would otherwise get root on this machine."""
-    async with _served([TcpAddress("127.0.0.1", 0)], Access()) as port:
+    async with _served([TcpAddress("127.0.0.1", 0)], ListenerAccess()) as port:
         assert 403 == (await _get(port, headers))[0]
 
 
 @pytest.mark.parametrize("host", ["localhost:2375", "[::1]:2375", "10.0.0.1", "docker:2375"])
 async def test_local_host_names_may_use_tcp(host: str) -> None:
-    async with _served([TcpAddress("127.0.0.1", 0)], Access()) as port:
+    async with _served([TcpAddress("127.0.0.1", 0)], ListenerAccess()) as port:
         assert 200 == (await _get(port, f"Host: {host}\r\n"))[0]
 
 
@@ -160,14 +160,14 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return make_certificates(tmp_path_factory.mktemp("tls"))
 
 
-def _access(certificates: Path, *, verify: bool) -> Access:
+def _access(certificates: Path, *, verify: bool) -> ListenerAccess:
     files = TlsFiles(
         certificates / "server.pem",
         certificates / "server-key.pem",
         certificates / "ca.pem",
         verify,
     )
-    return Access(tls=files)
+    return ListenerAccess(tls=files)
 
 
 @_needs_openssl
@@ -226,4 +226,4 @@ def test_missing_certificate_is_named(certificates: Path) -> None:
     )
 
     with pytest.raises(CannotListen, match=r"absent\.pem"):
-        listen([TcpAddress("127.0.0.1", 0)], Access(tls=files))
+        listen([TcpAddress("127.0.0.1", 0)], ListenerAccess(tls=files))

@@ -20,7 +20,7 @@ from api.errors import Conflict
 from api.http.app import Api
 from api.http.bodies import StreamResponse
 from api.types.nodes import NodeRole
-from api.versions import version_of
+from api.versions import get_api_version
 from tests.api.served import Client, serve
 
 SERVING = SwarmStatus(in_swarm=True, role=NodeRole.MANAGER, manager=ManagerPhase.SERVING)
@@ -47,7 +47,7 @@ class FakeManager:
         body = await request.body()
         return JSONResponse(
             {
-                "version": version_of(request),
+                "version": get_api_version(request),
                 "query": request.url.query,
                 "auth": request.headers.get("x-registry-auth"),
                 "type": request.headers.get("content-type"),

@@ -15,9 +15,9 @@ import pytest
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_shortcut import ManagerShortcut
 from agent.routes.manager_proxy import SHORTCUT_PREFIXES
-from api.http.app import Api, fixed_headers
+from api.http.app import Api, build_default_headers
 from api.http.author import with_author
-from api.http.listeners import Access, UnixAddress, listen
+from api.http.listeners import ListenerAccess, UnixAddress, listen
 from api.http.server import ApiServer
 from tests.api.served import Reply, parse_reply
 
@@ -95,9 +95,9 @@ async def harness(tmp_path: Path) -> AsyncIterator[ShortcutHarness]:
     manager = FakeManager()
     manager.may_respond.set()
     http = ManagerHttp(tmp_path / "manager.sock")
-    listeners = listen([UnixAddress(tmp_path / "api.sock")], Access())
+    listeners = listen([UnixAddress(tmp_path / "api.sock")], ListenerAccess())
     shortcut = ManagerShortcut(http, lambda: True, SHORTCUT_PREFIXES)
-    server = ApiServer(Api(), listeners, fixed_headers("0"), shortcut)
+    server = ApiServer(Api(), listeners, build_default_headers("0"), shortcut)
     async with await asyncio.start_unix_server(manager.serve, tmp_path / "manager.sock"):
         for exchange in [await http.connect() for _ in range(4)]:
             http.release(exchange)

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from api.http.app import fixed_headers
-from api.http.listeners import Access, Address, TcpAddress, TlsFiles, UnixAddress, listen
+from api.http.app import build_default_headers
+from api.http.listeners import Address, ListenerAccess, TcpAddress, TlsFiles, UnixAddress, listen
 from api.http.server import ApiServer
 from tests.api.sample import UNREAD_INPUT_RESPONSE, Sample
 from tests.certificates import make_certificates
@@ -23,15 +23,15 @@ _REQUEST = b"POST /ignore-input HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUp
 Connect = Callable[[socket.SocketType], socket.SocketType]
 
 
-def _unix(directory: Path) -> tuple[Address, Access, Connect]:
-    return UnixAddress(directory / "api.sock"), Access(), lambda plain: plain
+def _unix(directory: Path) -> tuple[Address, ListenerAccess, Connect]:
+    return UnixAddress(directory / "api.sock"), ListenerAccess(), lambda plain: plain
 
 
-def _tcp(_directory: Path) -> tuple[Address, Access, Connect]:
-    return TcpAddress("127.0.0.1", 0), Access(), lambda plain: plain
+def _tcp(_directory: Path) -> tuple[Address, ListenerAccess, Connect]:
+    return TcpAddress("127.0.0.1", 0), ListenerAccess(), lambda plain: plain
 
 
-def _tls(directory: Path) -> tuple[Address, Access, Connect]:
+def _tls(directory: Path) -> tuple[Address, ListenerAccess, Connect]:
     if shutil.which("openssl") is None:
         pytest.skip("needs openssl")
     certificates = make_certificates(directory)
@@ -45,7 +45,7 @@ def _tls(directory: Path) -> tuple[Address, Access, Connect]:
     wrap = context.wrap_socket
     return (
         TcpAddress("127.0.0.1", 0),
-        Access(tls=files),
+        ListenerAccess(tls=files),
         lambda plain: wrap(plain, server_hostname="127.0.0.1"),
     )
 
@@ -60,7 +60,7 @@ _REFUSED = b"PUT /nowhere HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % l
     ids=["raw", "upload"],
 )
 async def test_response_is_complete_despite_unread_input(
-    kind: Callable[[Path], tuple[Address, Access, Connect]],
+    kind: Callable[[Path], tuple[Address, ListenerAccess, Connect]],
     request_: bytes,
     expected: bytes,
     tmp_path: Path,
@@ -68,7 +68,7 @@ async def test_response_is_complete_despite_unread_input(
     """Examples: `docker exec -i` with surplus stdin, or `docker load` of an invalid archive."""
     address, access, connect = kind(tmp_path)
     listeners = listen([address], access)
-    server = ApiServer(Sample().app, listeners, fixed_headers("0"))
+    server = ApiServer(Sample().app, listeners, build_default_headers("0"))
     await server.start()
     listening_socket = listeners[0].socket
 

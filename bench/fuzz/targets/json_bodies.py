@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.http.bodies import INLINE_LIMIT_BYTES, JSON_LIMIT_BYTES, json_decoder
+from api.http.bodies import INLINE_LIMIT_BYTES, JSON_LIMIT_BYTES, build_json_decoder
 from api.types.containers import ContainerCreateRequest
 from api.types.services import ServiceSpec
 from bench.fuzz.target import Shape, Target
@@ -33,7 +33,7 @@ _WORDS = (
 TARGETS = tuple(
     Target(
         name=name,
-        run=json_decoder(kind),
+        run=build_json_decoder(kind),
         limit_bytes=JSON_LIMIT_BYTES,
         shapes=_SHAPES,
         words=_WORDS,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from ipaddress import IPv6Address, ip_address
 
-from api.addresses import has_plain_zone
+from api.addresses import has_valid_zone
 from api.errors import InvalidArgument
 
 _SYSTEMD_STUB = "127.0.0.53"
@@ -93,10 +93,10 @@ def check_etc_entries(extra_hosts: Sequence[str], dns: Sequence[str]) -> None:
     """
     for entry in extra_hosts:
         _, address = parse_extra_host(entry)
-        if not has_plain_zone(address):
+        if not has_valid_zone(address):
             raise InvalidArgument(f"invalid IP address in add-host: {address!r}")
     for server in dns:
-        if not server.isprintable() or " " in server or not has_plain_zone(server):
+        if not server.isprintable() or " " in server or not has_valid_zone(server):
             raise InvalidArgument(f"invalid IP address of a DNS server: {server!r}")
 
 

@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Struct, field
 
 from api.errors import InvalidArgument
-from api.go_json import Cleaner, go_cleaner
+from api.go_json import Normalizer, build_normalizer
 from api.types.containers import ContainerConfig
 from engine.core.images.digest import is_canonical
 
@@ -81,5 +81,5 @@ def encode_config(config: ImageConfigFile) -> bytes:
 
 
 @cache
-def _get_json_normalizer() -> Cleaner:
-    return go_cleaner(ImageConfigFile)
+def _get_json_normalizer() -> Normalizer:
+    return build_normalizer(ImageConfigFile)

@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct, field
 
 from api.errors import InvalidArgument
-from api.go_json import Cleaner, go_cleaner
+from api.go_json import Normalizer, build_normalizer
 from api.json_keys import fold_key
 from api.references import is_digest
 
@@ -118,8 +118,8 @@ def _decode(document: bytes) -> dict[str, Any]:
 
 
 @cache
-def _get_json_normalizer(kind: type) -> Cleaner:
-    return go_cleaner(kind)
+def _get_json_normalizer(kind: type) -> Normalizer:
+    return build_normalizer(kind)
 
 
 def _check_descriptors(descriptors: list[Descriptor]) -> None:

@@ -15,7 +15,7 @@ from api.templates.errors import CallError, TemplateError
 from api.templates.execute import render
 from api.templates.limits import Budget
 from api.templates.log_functions import LOG_FUNCTIONS
-from api.templates.time_record import time_record
+from api.templates.time_record import build_time_record
 from api.templates.values import Function, Record, encode_map
 
 # The tag is limited because every log message includes it.
@@ -91,7 +91,7 @@ def _to_record(context: TagContext) -> Record:
         b"ContainerArgs": [arg.encode() for arg in context.args],
         b"ContainerImageID": context.image_id.encode(),
         b"ContainerImageName": context.image_name.encode(),
-        b"ContainerCreated": time_record(context.created_ns),
+        b"ContainerCreated": build_time_record(context.created_ns),
         b"ContainerEnv": [variable.encode() for variable in context.env],
         b"ContainerLabels": encode_map(context.labels),
         b"LogPath": context.log_path.encode(),

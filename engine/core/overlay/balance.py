@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from engine.core.networks.nft_batch import NftBatch, replace_table_script
 from engine.core.overlay.slots import SlotChange, Slots, chain_name, write_slots
 
@@ -82,11 +82,11 @@ class BalancerTable:
             slots = self._slots.pop(address, None)
             if slots is not None:
                 self._apply(batch, address, slots.change({}))
-                batch.delete(f"virtual{version_of(address)}", address)
+                batch.delete(f"virtual{get_ip_version(address)}", address)
         for address, targets in services.items():
             if address not in self._slots:
                 self._slots[address] = Slots()
-                batch.add(f"virtual{version_of(address)}", address)
+                batch.add(f"virtual{get_ip_version(address)}", address)
             self._apply(batch, address, self._slots[address].change(targets))
         for address, updates in weights.items():
             if address in self._slots:
@@ -94,7 +94,7 @@ class BalancerTable:
         return batch.script()
 
     def _apply(self, batch: NftBatch, address: str, change: SlotChange) -> None:
-        version = version_of(address)
+        version = get_ip_version(address)
         self._ensure_chain(batch, version, change.size)
         write_slots(batch, address, version, change, verdict_map=f"services{version}")
 

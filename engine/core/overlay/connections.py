@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from api.types.connections import ConnectionCount
 from engine.core.networks.nft_batch import (
     BRIDGE,
@@ -120,7 +120,7 @@ class ConnectionTable:
     @property
     def sets(self) -> tuple[str, ...]:
         """The names of the counter sets for the families in use."""
-        versions = sorted({version_of(address) for address in self._all_targets})
+        versions = sorted({get_ip_version(address) for address in self._all_targets})
         return tuple(
             f"{outcome}{version}"
             for version in versions
@@ -151,9 +151,9 @@ class ConnectionTable:
             return self.rebuild(targets)
         batch = NftBatch(self.name, BRIDGE)
         for address in self._targets.keys() - targets.keys():
-            batch.delete(f"targets{version_of(address)}", address)
+            batch.delete(f"targets{get_ip_version(address)}", address)
         for address in targets.keys() - self._targets.keys():
-            batch.add(f"targets{version_of(address)}", address)
+            batch.add(f"targets{get_ip_version(address)}", address)
         self._targets = dict(targets)
         self._all_targets |= targets
         return batch.script()

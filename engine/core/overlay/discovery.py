@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from api.types.overlay import Member, OverlayService
 from engine.core.networks.dns import DnsEntry
 from engine.core.networks.link_names import derive_endpoint_mac
@@ -58,7 +58,7 @@ def targets_by_address(
         address: {
             target: weight
             for member_id, weight in service.targets.items()
-            if (target := _address_of_family(members.get(member_id), version_of(address)))
+            if (target := _address_of_family(members.get(member_id), get_ip_version(address)))
         }
         for address in service.addresses
     }
@@ -68,7 +68,7 @@ def build_dns_entry(
     names: tuple[str, ...], addresses: tuple[str, ...], *, has_ptr_record: bool = True
 ) -> DnsEntry:
     """Return a DNS entry with these names and the first address of each family."""
-    by_family = {version_of(address): address for address in reversed(addresses)}
+    by_family = {get_ip_version(address): address for address in reversed(addresses)}
     return DnsEntry(
         names, by_family.get(4, ""), by_family.get(6, ""), has_ptr_record=has_ptr_record
     )
@@ -76,4 +76,4 @@ def build_dns_entry(
 
 def _address_of_family(member: Member | None, version: int) -> str:
     addresses = member.addresses if member is not None else ()
-    return next((address for address in addresses if version_of(address) == version), "")
+    return next((address for address in addresses if get_ip_version(address) == version), "")

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import TypeAlias
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from api.types.overlay import OverlayKey
 from engine.core.networks.nft_batch import replace_table_script
 
@@ -80,7 +80,7 @@ def derive_associations(paths: Iterable[TunnelPath], keys: Iterable[OverlayKey])
     policies: dict[TunnelPath, int] = {}
     inbound: set[tuple[str, int]] = set()
     for local, peer, port in sorted(set(paths)):
-        if local == peer or not newest_first or version_of(local) != version_of(peer):
+        if local == peer or not newest_first or get_ip_version(local) != get_ip_version(peer):
             continue
         for key in newest_first:
             spi, secret = _derive_spi_and_key(key, peer, local)

@@ -23,7 +23,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from engine.core.networks.nft_batch import NftBatch, delete_table_script, replace_table_script
 from engine.core.overlay.slots import SlotChange, Slots, chain_name, write_slots
 
@@ -125,7 +125,7 @@ class MeshTable:
                 batch.add("known", _format_key(port))
             by_version: dict[int, dict[str, int]] = {version: {} for version in _FAMILIES}
             for target, weight in targets.items():
-                by_version[version_of(target)][target] = weight
+                by_version[get_ip_version(target)][target] = weight
             for version, slots in self._slots[port].items():
                 change = slots.change(by_version[version])
                 write_slots(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from engine.core.overlay.mesh import MeshTable, TargetsByPort
 
 
@@ -37,11 +37,11 @@ def compute_interim_targets(
         )
         if remote and (remote & remote_before or local & host.targets(port)):
             continue  # Some tasks stay, so this is not a switch.
-        families = {version_of(target) for target in local}
+        families = {get_ip_version(target) for target in local}
         interim[port] = {
             target: weight
             for target, weight in desired.items()
-            if target in local or version_of(target) not in families
+            if target in local or get_ip_version(target) not in families
         }
     return interim
 

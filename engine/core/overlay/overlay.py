@@ -17,7 +17,7 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from api.errors import Conflict, Unsupported
 from engine.core.overlay.esp import OVERHEAD_BYTES as ESP_BYTES
 
@@ -68,7 +68,7 @@ def default_mtu(node: str, *, is_encrypted: bool) -> int:
 
     `node` is the address that the tunnels send from.
     """
-    outer = OVERHEAD_BYTES + (_IPV6_EXTRA_BYTES if version_of(node) == 6 else 0)
+    outer = OVERHEAD_BYTES + (_IPV6_EXTRA_BYTES if get_ip_version(node) == 6 else 0)
     return _ETHERNET_MTU - outer - (ESP_BYTES if is_encrypted else 0)
 
 

@@ -21,7 +21,7 @@ from ipaddress import IPv6Address, ip_address
 
 from msgspec import Struct
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from engine.core.networks.nft_batch import BRIDGE, NftBatch, replace_table_script
 from engine.core.overlay.difference_lines import format_differences
 
@@ -118,7 +118,7 @@ class SourceFilter:
             subnets = [
                 subnet
                 for subnet in self._subnets
-                if version_of(subnet.partition("/")[0]) == version
+                if get_ip_version(subnet.partition("/")[0]) == version
             ]
             if version == 6:
                 subnets.append(_LINK_LOCAL)
@@ -144,9 +144,9 @@ def derive_link_local(mac: str) -> str:
 def _build_elements(link: str, source: PermittedSource) -> Iterable[tuple[str, str]]:
     name = f'"{link}"'
     for address in source.addresses:
-        if version_of(address) == 4:
+        if get_ip_version(address) == 4:
             yield "own4", f"{name} . {source.mac} . {address}"
-    ipv6_addresses = [address for address in source.addresses if version_of(address) == 6]
+    ipv6_addresses = [address for address in source.addresses if get_ip_version(address) == 6]
     for address in [*ipv6_addresses, derive_link_local(source.mac)] if ipv6_addresses else []:
         yield "own6", f"{name} . {source.mac} . {address}"
         yield "claims6", f"{name} . {int(ip_address(address)):#034x}"

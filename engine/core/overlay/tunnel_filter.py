@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from engine.core.networks.nft_batch import NftBatch, delete_table_script, replace_table_script
 
 # The 24-bit id follows the UDP header and the first word of the VXLAN header (RFC 7348).
@@ -71,7 +71,7 @@ class TunnelFilter:
         """Return the script that accepts a network's VXLAN traffic only from these nodes."""
         tunnels = [f"{port} . {vni}" for vni in vnis]
         desired = {("tunnels", tunnel) for tunnel in tunnels} | {
-            (f"senders{version_of(node)}", f"{tunnel} . {node}")
+            (f"senders{get_ip_version(node)}", f"{tunnel} . {node}")
             for tunnel in tunnels
             for node in nodes
         }

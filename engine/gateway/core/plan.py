@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from api.types.gateway import HttpRoute, gateway_id
 from api.types.overlay import Member, OverlayService, OverlayUpdate
 from engine.gateway.core.route import ProxyRoute
@@ -100,12 +100,12 @@ def _select_task_addresses(
     endpoint: GatewayEndpoint, targets: Collection[str], members: Mapping[str, Member]
 ) -> dict[str, str]:
     """Return each target's address in an IP family that the gateway has, preferring IPv4."""
-    families = set(map(version_of, endpoint.addresses))
+    families = set(map(get_ip_version, endpoint.addresses))
     by_task = {}
     for task_id in targets:
         addresses = members[task_id].addresses if task_id in members else ()
-        if usable := [address for address in addresses if version_of(address) in families]:
-            by_task[task_id] = min(usable, key=version_of)
+        if usable := [address for address in addresses if get_ip_version(address) in families]:
+            by_task[task_id] = min(usable, key=get_ip_version)
     return by_task
 
 

@@ -19,7 +19,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.addresses import version_of
+from api.addresses import get_ip_version
 from engine.core.networks.nft_batch import NftBatch, replace_table_script
 from engine.gateway.core.plan import RoutePlan
 
@@ -150,13 +150,13 @@ class RouteRules(Struct, frozen=True, kw_only=True):
 
 def build_route_rules(plan: RoutePlan, port: int) -> RouteRules:
     """Return the elements that redirect connections to a route's `port` in the proxy."""
-    targets = {version_of(address): f"{address} . {port}" for address in plan.route.addresses}
+    targets = {get_ip_version(address): f"{address} . {port}" for address in plan.route.addresses}
     return RouteRules(
         network_id=plan.network_id,
         client={
             (f"routes{family}", f"{address} . {plan.route.http.port}"): targets[family]
             for address in plan.virtual_addresses
-            if (family := version_of(address)) in targets
+            if (family := get_ip_version(address)) in targets
         },
         host={
             (f"routes{family}", str(published)): target
@@ -169,7 +169,9 @@ def build_route_rules(plan: RoutePlan, port: int) -> RouteRules:
 
 def build_host_name_rules(gwbridge_ips: Iterable[str], ports: Iterable[int]) -> RouteRules:
     """Return the elements that redirect ports of the host to the same ports of the gateway."""
-    targets = [(version_of(ip), port, f"{ip} . {port}") for port in ports for ip in gwbridge_ips]
+    targets = [
+        (get_ip_version(ip), port, f"{ip} . {port}") for port in ports for ip in gwbridge_ips
+    ]
     return RouteRules(
         host={(f"routes{family}", str(port)): target for family, port, target in targets},
         gateway={(f"open{family}", target): "" for family, _, target in targets},
@@ -178,4 +180,4 @@ def build_host_name_rules(gwbridge_ips: Iterable[str], ports: Iterable[int]) -> 
 
 def build_hold_elements(addresses: Iterable[str], port: int) -> Elements:
     """Return the set elements that delay connections to `port` on these VIPs by dropping SYNs."""
-    return {(f"held{version_of(address)}", f"{address} . {port}"): "" for address in addresses}
+    return {(f"held{get_ip_version(address)}", f"{address} . {port}"): "" for address in addresses}

@@ -8,7 +8,7 @@ from itertools import chain
 
 from msgspec.structs import replace
 
-from api.addresses import Subnet, version_of
+from api.addresses import Subnet, get_ip_version
 from api.errors import SkepError
 from api.types.cluster_networks import Endpoint
 from api.types.networks import (
@@ -94,7 +94,7 @@ def _compute_status(view: View, network: StoredNetwork) -> NetworkStatus:
         ip_range = config.Range and str(ip_network(config.Range, strict=False))
         subnet = Subnet(config.Subnet, ip_range)
         for address in (config.Gateway, *used_addresses):
-            if version_of(address) == subnet.version:
+            if get_ip_version(address) == subnet.version:
                 with suppress(SkepError):  # it belongs to another subnet
                     subnet.claim(address.partition("/")[0])
         subnets[config.Subnet] = subnet.status()

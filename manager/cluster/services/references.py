@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from api.cluster_errors import IngressAttachment, PublishedPortTaken, ReferencesMissing
 from api.errors import Forbidden
-from api.node_networks import node_network
+from api.node_networks import find_predefined_network
 from api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, PublishMode
 from api.types.services import ServiceSpec
 from manager.cluster.refs import resolve
@@ -138,7 +138,8 @@ def _resolve_attachments(
     return [
         replace(
             attachment,
-            Target=node_network(attachment.Target) or _resolve_network_id(tx, attachment.Target),
+            Target=find_predefined_network(attachment.Target)
+            or _resolve_network_id(tx, attachment.Target),
         )
         for attachment in attachments
     ]

@@ -7,7 +7,7 @@ from ipaddress import ip_network
 
 from msgspec.structs import replace
 
-from api.addresses import find_free_subnet, first_address, overlaps, version_of
+from api.addresses import find_free_subnet, first_address, get_ip_version, overlaps
 from api.cluster_errors import FailedPrecondition
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from api.types.objects import Driver
@@ -109,14 +109,14 @@ def is_address_visible(network: Network | None, address: str) -> bool:
     IPv6 addresses on the ingress network are hidden unless the user specified their subnet.
     Otherwise service discovery tools would list each task twice.
     """
-    if version_of(address) == 4 or network is None or not network.spec.Ingress:
+    if get_ip_version(address) == 4 or network is None or not network.spec.Ingress:
         return True
     return 6 in _requested_versions(network.spec)
 
 
 def _requested_versions(spec: NetworkSpec) -> set[int]:
     configs = spec.IPAMOptions.Configs if spec.IPAMOptions is not None else []
-    return {version_of(config.Subnet) for config in configs}
+    return {get_ip_version(config.Subnet) for config in configs}
 
 
 def _allocate_subnets(

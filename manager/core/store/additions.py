@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from api.additions import Additions, version_needed
+from api.additions import Additions, compute_min_version
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Analysis, Rollout
 from manager.core.objects.service import JobRun
@@ -46,4 +46,6 @@ def compute_required_schema(
     """Return the oldest schema that can hold these fields of an object."""
     added = fields.get(table.type, {})
     field_schemas = (added.get(name, 1) for name in values)
-    return max(kinds.get(table.kind, 1), *field_schemas, version_needed([*values.values()], fields))
+    return max(
+        kinds.get(table.kind, 1), *field_schemas, compute_min_version([*values.values()], fields)
+    )

@@ -9,7 +9,7 @@ from api.container_templates import TEMPLATE_NAME
 from api.templates.errors import CallError, TemplateError
 from api.templates.execute import render
 from api.templates.limits import Budget
-from api.templates.swarm_functions import payload_functions
+from api.templates.swarm_functions import build_payload_functions
 from api.types.configs import ConfigSpec
 from api.types.objects import Driver
 from api.types.secrets import SecretSpec
@@ -54,7 +54,9 @@ def _check_templating(driver: Driver | None, data: bytes) -> None:
         return
     if driver.Name != "golang":
         raise InvalidSpec("unrecognized template type")
-    functions = payload_functions(secret=lambda _: b"", config=lambda _: b"", env=lambda _: b"")
+    functions = build_payload_functions(
+        secret=lambda _: b"", config=lambda _: b"", env=lambda _: b""
+    )
     try:
         data.decode()
         with suppress(CallError):  # the call may succeed with a real task's values

@@ -14,7 +14,7 @@ from msgspec import UNSET, UnsetType
 
 from api.errors import InvalidArgument
 from api.go_json import decode_like_go
-from api.http.bodies import JSON_LIMIT_BYTES, json_decoder
+from api.http.bodies import JSON_LIMIT_BYTES, build_json_decoder
 from api.json_keys import MEMBER_LIMIT
 from api.types.containers import ContainerCreateRequest
 from api.types.networks import NetworkCreateRequest
@@ -38,7 +38,7 @@ class _Tree(msgspec.Struct):
     Children: list[_Tree] = []
 
 
-_decode = json_decoder(_Tree)
+_decode = build_json_decoder(_Tree)
 
 
 @pytest.mark.parametrize(
@@ -121,7 +121,7 @@ def test_duplicate_keys_with_equal_values_are_accepted(raw: bytes, expected: _Tr
 
 @pytest.mark.parametrize("value", [b"null", b"true"])
 def test_network_request_of_docker_java_is_accepted(value: bytes) -> None:
-    decode = json_decoder(NetworkCreateRequest)
+    decode = build_json_decoder(NetworkCreateRequest)
 
     request = decode(b'{"enableIPv6":%b,"Name":"n","EnableIPv6":%b}' % (value, value))
 
@@ -151,7 +151,7 @@ def _one_field_documents(kind: Any) -> Iterator[tuple[Any, Any]]:
     "kind", [ServiceSpec, SwarmSpec, ContainerCreateRequest, NetworkCreateRequest]
 )
 def test_each_field_is_read_in_any_case_when_it_is_the_only_key(kind: type) -> None:
-    decode = json_decoder(kind)
+    decode = build_json_decoder(kind)
 
     for exact, other in _one_field_documents(msgspec.inspect.type_info(kind)):
         assert decode(msgspec.json.encode(other)) == decode(msgspec.json.encode(exact)), other

@@ -7,7 +7,14 @@ import json
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.progress import error_line, human_size, progress_line, render_bar, status_line, step_line
+from api.progress import (
+    error_line,
+    human_size,
+    layer_status_line,
+    progress_line,
+    render_bar,
+    status_line,
+)
 
 
 def test_lines_have_dockers_fields_in_its_order() -> None:
@@ -16,7 +23,9 @@ def test_lines_have_dockers_fields_in_its_order() -> None:
         "Pulling from a", "latest"
     )
     assert b'{"status":"Digest: x"}\r\n' == status_line("Digest: x")
-    assert b'{"status":"Waiting","progressDetail":{},"id":"a"}\r\n' == step_line("Waiting", "a")
+    assert b'{"status":"Waiting","progressDetail":{},"id":"a"}\r\n' == layer_status_line(
+        "Waiting", "a"
+    )
     line = progress_line("Downloading", "a", 5, 10)
     assert ["status", "progressDetail", "progress", "id"] == list(json.loads(line))
     assert b'{"errorDetail":{"message":"no"},"error":"no"}\r\n' == error_line("no")

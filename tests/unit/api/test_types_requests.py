@@ -16,7 +16,7 @@ import msgspec
 import pytest
 
 from api.errors import InvalidArgument
-from api.http.bodies import json_decoder
+from api.http.bodies import build_json_decoder
 from api.types.cluster_networks import ClusterNetwork
 from api.types.resources import GenericResource, NamedGenericResource
 from api.types.secrets import SecretSpec
@@ -28,7 +28,7 @@ LINES = [json.loads(line) for line in REQUESTS.read_text().splitlines()]
 
 
 def round_trip(raw: bytes, kind: type[Any]) -> Any:
-    return json.loads(msgspec.json.encode(json_decoder(kind)(raw)))
+    return json.loads(msgspec.json.encode(build_json_decoder(kind)(raw)))
 
 
 def with_labels(value: Any) -> Any:
@@ -109,8 +109,8 @@ def test_task_round_trips() -> None:
 
 def test_omitted_field_equals_zero_value() -> None:
     """An update with an equivalent spec must not replace any task."""
-    short = json_decoder(TaskSpec)(b'{"ContainerSpec": {"Image": "a"}}')
-    long = json_decoder(TaskSpec)(
+    short = build_json_decoder(TaskSpec)(b'{"ContainerSpec": {"Image": "a"}}')
+    long = build_json_decoder(TaskSpec)(
         b'{"ContainerSpec": {"Image": "a", "Env": null, "Labels": {}, "TTY": false, "Init": null},'
         b' "Placement": null, "Networks": [], "ForceUpdate": 0, "Runtime": ""}'
     )
@@ -119,13 +119,15 @@ def test_omitted_field_equals_zero_value() -> None:
 
 
 def test_zero_replicas_differs_from_unset() -> None:
-    unset, zero = (json_decoder(ReplicatedService)(raw) for raw in (b"{}", b'{"Replicas": 0}'))
+    unset, zero = (
+        build_json_decoder(ReplicatedService)(raw) for raw in (b"{}", b'{"Replicas": 0}')
+    )
 
     assert (ReplicatedService(), b'{"Replicas":0}') == (unset, msgspec.json.encode(zero))
 
 
 def test_data_of_secrets_is_base64_on_the_wire() -> None:
-    spec = json_decoder(SecretSpec)(b'{"Name": "pw", "Data": "aHVudGVyMgo="}')
+    spec = build_json_decoder(SecretSpec)(b'{"Name": "pw", "Data": "aHVudGVyMgo="}')
 
     assert (b"hunter2\n", {}) == (spec.Data, spec.Labels)
 
@@ -141,7 +143,7 @@ def test_data_of_secrets_is_base64_on_the_wire() -> None:
 )
 def test_values_invalid_for_go_types_are_rejected(body: bytes) -> None:
     with pytest.raises(InvalidArgument, match="invalid JSON"):
-        json_decoder(ServiceSpec)(body)
+        build_json_decoder(ServiceSpec)(body)
 
 
 def test_empty_objects_keep_fields_without_omitempty() -> None:

@@ -11,14 +11,14 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from api.errors import InvalidArgument
-from api.http.bodies import json_decoder
+from api.http.bodies import build_json_decoder
 from api.types.containers import ContainerCreateRequest
 
 
 @pytest.mark.parametrize("rest", ["", ',"Env":null', ',"hostname":"a"'])
 def test_a_command_may_be_a_string(rest: str) -> None:
     """The string becomes a list of one element. Other list fields still reject a string."""
-    decode = json_decoder(ContainerCreateRequest)
+    decode = build_json_decoder(ContainerCreateRequest)
 
     request = decode(f'{{"Cmd":"ls","HostConfig":{{"CapAdd":"ALL"}}{rest}}}'.encode())
 
@@ -38,7 +38,7 @@ _FIELDS = st.sampled_from([*ContainerCreateRequest.__struct_encode_fields__])
 @settings(suppress_health_check=[HealthCheck.too_slow])
 @given(st.dictionaries(_FIELDS, _JSON))
 def test_any_json_is_decoded_or_refused(value: dict[str, Any]) -> None:
-    decode = json_decoder(ContainerCreateRequest)
+    decode = build_json_decoder(ContainerCreateRequest)
 
     with suppress(InvalidArgument):
         decode(json.dumps(value).encode())
@@ -47,6 +47,6 @@ def test_any_json_is_decoded_or_refused(value: dict[str, Any]) -> None:
 @given(_FIELDS)
 def test_null_in_any_field_of_a_container_is_accepted(field: str) -> None:
     """Clients in Go send null for every list and map that they leave out."""
-    decode = json_decoder(ContainerCreateRequest)
+    decode = build_json_decoder(ContainerCreateRequest)
 
     assert isinstance(decode(json.dumps({field: None}).encode()), ContainerCreateRequest)
