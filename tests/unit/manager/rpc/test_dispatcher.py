@@ -142,11 +142,11 @@ async def test_heartbeat_reports_connection_counts_and_returns_the_counted_servi
         response = await dispatcher.Heartbeat(request, context())
 
         assert ["s1"] == [*response.counted_services]
-        assert {("w1", "t", 80): Count(9, 2, 1)} == sessions.connections.counts_for({"t"})
+        assert {("w1", "t", 80): Count(9, 2, 1)} == sessions.connections.get_counts({"t"})
         assert not sessions.connections.nodes_without_counts
         await dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())
         assert ({}, {"w1"}) == (
-            sessions.connections.counts_for({"t"}),
+            sessions.connections.get_counts({"t"}),
             sessions.connections.nodes_without_counts,
         )
 
