@@ -24,7 +24,7 @@ async def search(
 ) -> list[SearchResult]:
     """Search Docker Hub, or the registry named before the first slash.
 
-    `limit` 0 means the default.
+    A `limit` of 0 selects the default.
     Errors:  InvalidArgument, SearchNotSupported, Internal (network or registry error).
     """
     check_filters(filters)

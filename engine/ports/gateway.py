@@ -11,7 +11,7 @@ from api.types.overlay import OverlayUpdate
 class NodeGateway(Protocol):
     """Runs the HTTP proxy for the routes of overlay networks.
 
-    Failures are not raised, but included in the result of `report`.
+    `report` returns the failures that occurred while updates were applied.
     """
 
     async def adopt(self) -> None:

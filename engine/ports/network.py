@@ -101,10 +101,10 @@ class Links(Protocol):
         """
 
     async def attach(self, key: str, link: LinkSpec) -> None:
-        """Add one more link to an open namespace. Errors: Internal."""
+        """Add a link to an existing namespace. Errors: Internal."""
 
     async def unplug(self, key: str, link: LinkSpec) -> None:
-        """Remove one link from an open namespace, if it exists. Errors: Internal."""
+        """Remove a link from a namespace, if the link exists. Errors: Internal."""
 
     async def set_default_routes(self, key: str, routes: Sequence[DefaultRoute]) -> None:
         """Replace a namespace's default routes by these, one per family. Errors: Internal."""
@@ -122,7 +122,7 @@ class Links(Protocol):
         """
 
     async def detach(self, host_name: str) -> None:
-        """Remove a link, both ends, if it exists. Errors: Internal."""
+        """Delete a veth pair by the name of its host end, if it exists. Errors: Internal."""
 
     async def ensure_bridge(self, spec: BridgeSpec) -> None:
         """Create the bridge, or configure the existing one.
@@ -136,7 +136,9 @@ class Links(Protocol):
         """Remove the bridge that was created for a spec, if it exists. Errors: Internal."""
 
     async def narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
-        """Route only these IPv4 addresses to our bridge, or its subnets if `addresses` is empty.
+        """Replace the bridge's subnet routes with host routes for these IPv4 addresses.
+
+        If `addresses` is empty, the subnet routes are restored.
 
         Calls apply in order. Errors: Internal.
         """
@@ -168,7 +170,7 @@ class Links(Protocol):
         """Return the subnets of the host's interfaces and routes, except of links in `exclude`."""
 
     async def list_bridge_addresses(self, name: str) -> list[str]:
-        """Return the addresses of an interface in CIDR form; [] when there is none."""
+        """Return the addresses of an interface in CIDR form, or [] if it does not exist."""
 
     async def namespaces(self) -> set[str]:
         """Return the keys of the namespaces on disk."""

@@ -20,7 +20,7 @@ from engine.core.overlay.overlay import KernelTables, TablesChange, VxlanTunnel
 class OverlayNamespaceSpec:
     """The namespace of one network: a bridge and its tunnels.
 
-    `local` is the address that this node's tunnels send from, `port` their UDP port.
+    `key` is the network id. `local` is this node's VTEP address, and `port` the VXLAN UDP port.
     """
 
     key: str
@@ -63,7 +63,7 @@ class OverlayNamespaces(Protocol):
         ...
 
     async def tables(self, key: str) -> KernelTables:
-        """Return the neighbour and forwarding tables. Errors: Internal."""
+        """Return the neighbor (ARP) table and the FDB. Errors: Internal."""
         ...
 
     async def change(self, key: str, change: TablesChange) -> None:
@@ -85,11 +85,11 @@ class Encryption(Protocol):
         ...
 
     async def read_associations(self) -> esp.Associations:
-        """Return our XFRM states and policies. Errors: Internal."""
+        """Return the engine's XFRM states and policies. Errors: Internal."""
         ...
 
     async def max_packets_sent(self) -> int:
-        """Return the highest packet count of our sending states. Errors: Internal."""
+        """Return the highest packet count of the outbound XFRM states. Errors: Internal."""
         ...
 
     async def change(self, change: esp.AssociationsChange) -> None:
