@@ -106,7 +106,7 @@ class BridgeDriver(NetworkDriver):
             await self._env.firewall.isolate_ports()
 
     async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
-        """Update the routes and masquerading that let replies reach external clients."""
+        """Update the routes and masquerading rules that let replies reach external clients."""
         # The route to a container must exist before the container sends anything.
         if any(endpoint.network_name == GWBRIDGE for endpoint in sandbox.endpoints):
             await narrow_gwbridge_routes(self._env)

@@ -1,5 +1,6 @@
 """Delete conntrack entries (flows) that would pin clients to removed load-balancing targets.
 
+A target is a task that receives a service's traffic.
 Conntrack keeps a flow on its target for as long as the client sends packets. Two cases differ:
 
 - A *deleted* target has left the network. Its flows are deleted immediately.

@@ -36,16 +36,17 @@ _SYSCTL_DIRECTORY = Path("/proc/sys/net/netfilter")
 class TrackedFlow(NamedTuple):
     """A conntrack entry.
 
-    original_tuple: the raw original-direction tuple (CTA_TUPLE_ORIG), which identifies the entry.
-    is_translated:  DNAT was applied.
-    unacked_s:      the time since the last packet of a TCP flow with unacknowledged data, or None
-                    if all data was acknowledged.
+    original_tuple:  the raw original-direction tuple (CTA_TUPLE_ORIG), which identifies the entry.
+    is_dnat:         the destination was translated (DNAT).
+    is_answered:     a packet was seen in the reply direction.
+    unacked_s:       the time since the last packet of a TCP flow with unacknowledged data, or None
+                     if all data was acknowledged.
     """
 
     family: int
     original_tuple: bytes
     protocol: int
-    is_translated: bool
+    is_dnat: bool
     is_answered: bool
     unacked_s: int | None
     is_established: bool = False
@@ -121,7 +122,7 @@ class Conntrack:
             family=family,
             original_tuple=attributes[_TUPLE_ORIG],
             protocol=transport.get(_PROTO_NUMBER, b"\0")[0],
-            is_translated=bool(status & _IPS_DST_NAT),
+            is_dnat=bool(status & _IPS_DST_NAT),
             is_answered=bool(status & _IPS_SEEN_REPLY),
             unacked_s=self._unacked_timeout_s - remaining_s if is_unacked else None,
             is_established=is_established,

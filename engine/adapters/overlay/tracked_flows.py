@@ -120,7 +120,7 @@ def _reset(targets: Collection[str], ports: Collection[int]) -> None:
         for flow in [*table.list_flows(targets)]:
             client, server = flow.endpoints()
             _, server_port = server
-            if flow.is_translated and (not ports or server_port in ports):
+            if flow.is_dnat and (not ports or server_port in ports):
                 table.delete(flow)
                 if flow.is_established:
                     _trigger_reset(flow.family, server, client)
@@ -196,7 +196,7 @@ def _should_delete(
 ) -> bool:
     if flow.protocol == socket.IPPROTO_UDP:
         return FlowKind.DATAGRAMS in kinds
-    if not flow.is_translated:
+    if not flow.is_dnat:
         return False
     if FlowKind.STREAMS in kinds or (FlowKind.UNANSWERED in kinds and not flow.is_answered):
         return True

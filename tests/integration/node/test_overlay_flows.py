@@ -192,6 +192,6 @@ def has_flow_to(netns_path: Path, address: str) -> bool:
 
     def check() -> bool:
         with open_conntrack() as table:
-            return any(table.flows([address]))
+            return any(table.list_flows([address]))
 
     return in_namespace(netns_path, check)
