@@ -154,7 +154,7 @@ class FakeOperations:
         names = ",".join(exporter.attributes["name"] for exporter in exports)
         return {"containerimage.config.digest": IMAGE, "image.name": names}
 
-    def release(self, env: BuildEnv, built: BuildResult) -> None:
+    def release_result(self, env: BuildEnv, built: BuildResult) -> None:
         self.released += 1
 
 
@@ -168,7 +168,7 @@ async def client(
     builder: FakeOperations, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Client]:
     """Return a client of the build routes."""
-    for operation in ("build", "export", "release"):
+    for operation in ("build", "export", "release_result"):
         monkeypatch.setattr(classic_build, operation, getattr(builder, operation))
     app = Api()
     app.state.build_server = FakeSessions(tmp_path)

@@ -92,7 +92,7 @@ class FakeBuilder:
         """Return a BuildKit server that calls this fake instead of the builder's operations."""
         monkeypatch.setattr(solver, "run_build", self.build)
         monkeypatch.setattr(solver, "export", self.export)
-        monkeypatch.setattr(server, "release", self.release)
+        monkeypatch.setattr(server, "release_result", self.release_result)
         monkeypatch.setattr(control_service, "list_cache_usage", self.usage)
         monkeypatch.setattr(control_service, "prune", self.prune)
         monkeypatch.setattr(worker, "list_supported_platforms", self.platforms)
@@ -110,7 +110,7 @@ class FakeBuilder:
         """Return the native platform only."""
         return [MACHINE]
 
-    def release(self, env: BuildEnv, result: BuildResult) -> None:
+    def release_result(self, env: BuildEnv, result: BuildResult) -> None:
         """Record that a result was released."""
         self.was_released.set()
 
