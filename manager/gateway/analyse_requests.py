@@ -52,6 +52,7 @@ class RequestAnalysisLoop:
         analyzer = None if rollout is None else self._reports.ensure_analyzer(view, rollout)
         if rollout is None or analyzer is None:
             return
+        # `instance` changes when a node's proxy restarts, which resets its cumulative counts.
         for node_id, instance, counts in node_counts:
             analyzer.add(node_id, instance, counts, int(self._clock.now_s() * 1e9))
         if may_fail_on_checks(rollout) and (failure := analyzer.describe_failure()):

@@ -104,21 +104,17 @@ def _iter_precedence_warnings(
     settings = get_certificate_settings(spec.Labels)
     for host in () if settings is None else settings.hosts:
         for oldest in list_https_services(tx, host)[:1]:
-            has_precedence = stored is None or oldest.meta.created_ns < stored.meta.created_ns
-            if has_precedence and _resolve_secret_names(tx, oldest.spec) != _resolve_secret_names(
-                tx, spec
-            ):
+            is_older = stored is None or oldest.meta.created_ns < stored.meta.created_ns
+            if is_older and _get_secret_names(tx, oldest.spec) != _get_secret_names(tx, spec):
                 yield (
                     f"label {CERTIFICATE} has no effect on {host}: a host name has one "
                     f"certificate, and the older service '{oldest.spec.Name}' decides it"
                 )
 
 
-def _resolve_secret_names(tx: Transaction, spec: ServiceSpec) -> tuple[str, ...]:
+def _get_secret_names(tx: Transaction, spec: ServiceSpec) -> tuple[str, ...]:
     """Return the full names of the secrets that hold a spec's certificate; empty for ACME."""
     settings = get_certificate_settings(spec.Labels)
-    return (
-        ()
-        if settings is None or settings.is_acme
-        else load_secret_certificate(tx, spec, settings).secret_names
-    )
+    if settings is None or settings.is_acme:
+        return ()
+    return load_secret_certificate(tx, spec, settings).secret_names

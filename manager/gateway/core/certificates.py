@@ -167,7 +167,8 @@ def may_refer_to(settings: CertificateSettings, secret: Secret) -> bool:
     Names are compared by suffix, because a stack prefixes the names of its secrets.
     """
     suffixes = tuple(name.lower() for name in settings.secrets)
-    return any(n.lower().endswith(suffixes) for n in (secret.spec.Name, get_original_name(secret)))
+    names = secret.spec.Name, get_original_name(secret)
+    return any(name.lower().endswith(suffixes) for name in names)
 
 
 def _iter_certificate_settings(
@@ -175,8 +176,8 @@ def _iter_certificate_settings(
 ) -> Iterator[tuple[ServiceSpec, CertificateSettings]]:
     """Yield the certificate settings of each current spec, then of each previous spec.
 
-    Previous specs are included so that the previous certificate is served until ACME issues a new
-    one.
+    After a service switches to ACME, its previous certificate is served until the CA issues the
+    first one.
     """
     for spec in (
         *(service.spec for service in services),
