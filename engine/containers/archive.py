@@ -12,13 +12,13 @@ import structlog
 from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.oci_spec import find_user
+from engine.containers.oci_spec import lookup_user
 from engine.containers.record import ContainerRecord
-from engine.containers.rootfs_view import RootfsChunks, read_and_keep_mounted, rootfs_view
+from engine.containers.rootfs_view import RootfsStream, read_and_keep_mounted, rootfs_view
 from engine.core.containers.container_path import (
-    NoFileInContainer,
-    PathMissing,
-    RootReadOnly,
+    ContainerPathNotFound,
+    PathNotFound,
+    RootfsReadOnly,
     TargetReadOnly,
     absolute_path,
     base_name,
@@ -44,7 +44,7 @@ class PutOptions:
 async def path_stat(env: ContainersEnv, ref: str, path: str) -> str:
     """Return the X-Docker-Container-Path-Stat header of a path.
 
-    Errors:  NoSuchContainer, NoFileInContainer.
+    Errors:  NoSuchContainer, ContainerPathNotFound.
     """
     record = env.store.resolve(ref)
     absolute = absolute_path(path)
@@ -56,7 +56,7 @@ async def path_stat(env: ContainersEnv, ref: str, path: str) -> str:
 async def get_archive(env: ContainersEnv, ref: str, path: str) -> tuple[str, AsyncIterator[bytes]]:
     """Return the stat header of a path, and a tar stream of its content.
 
-    Errors:  NoSuchContainer, NoFileInContainer, InvalidArgument (a parent is not a directory).
+    Errors:  NoSuchContainer, ContainerPathNotFound, InvalidArgument (a parent is not a directory).
     """
     record = env.store.resolve(ref)
     absolute = absolute_path(path)
@@ -67,7 +67,7 @@ async def get_archive(env: ContainersEnv, ref: str, path: str) -> tuple[str, Asy
         lambda view: _translate_missing(env.archiver.pack(view, absolute, name), path, ref),
     )
     publish_event(env, record, "archive-path", path=path)
-    return _build_stat_header(absolute, info), RootfsChunks(chunks, stack)
+    return _build_stat_header(absolute, info), RootfsStream(chunks, stack)
 
 
 async def put_archive(
@@ -75,8 +75,8 @@ async def put_archive(
 ) -> None:
     """Extract a tar into a directory of a container.
 
-    Errors:  NoSuchContainer, NoFileInContainer, InvalidArgument (not a directory, not a tar),
-             RootReadOnly, TargetReadOnly, Internal (no space).
+    Errors:  NoSuchContainer, ContainerPathNotFound, InvalidArgument (not a directory, not a tar),
+             RootfsReadOnly, TargetReadOnly, Internal (no space).
     """
     record = env.store.resolve(ref)
     try:
@@ -98,7 +98,7 @@ async def _extract_archive(
     async with rootfs_view(env, record) as view:
         owner = None
         if options.copy_uid_gid and record.config.User:
-            user = await find_user(env, view.root, record.config.User, None)
+            user = await lookup_user(env, view.root, record.config.User, None)
             owner = (user.uid, user.gid)
         request = ExtractRequest(path, options.no_overwrite_dir_non_dir, owner)
         try:
@@ -106,7 +106,7 @@ async def _extract_archive(
         except TargetReadOnly as error:
             if _is_in_mount(record, path):
                 raise
-            raise RootReadOnly from error
+            raise RootfsReadOnly from error
 
 
 def _is_in_mount(record: ContainerRecord, path: str) -> bool:
@@ -127,8 +127,8 @@ async def _drain_body(chunks: AsyncIterator[bytes]) -> None:
 async def _translate_missing(work: Awaitable[Result], path: str, ref: str) -> Result:
     try:
         return await work
-    except PathMissing as error:
-        raise NoFileInContainer(path, ref) from error
+    except PathNotFound as error:
+        raise ContainerPathNotFound(path, ref) from error
 
 
 def _build_stat_header(absolute: str, info: FileInfo) -> str:

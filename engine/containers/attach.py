@@ -17,7 +17,7 @@ from engine.containers.events import publish_event
 from engine.containers.live import LiveContainer, OpenStream
 from engine.containers.logs import check_readable, open_log
 from engine.containers.record import ContainerRecord
-from engine.containers.stdio import StreamConfig, StreamEnd, copy_streams, read_output
+from engine.containers.stdio import StreamConfig, StreamEndReason, copy_streams, read_output
 from engine.core.containers.container_state import Status
 from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.logs.log_renderer import LogQuery
@@ -104,7 +104,7 @@ async def _serve(
             aclosing(_stream_output(env, record, query, streams, stream))
         )
         end_reason = await copy_streams(client, output, stream, streams)
-        if end_reason is StreamEnd.OUTPUT_ENDED and query.stream and not exited.done():
+        if end_reason is StreamEndReason.OUTPUT_ENDED and query.stream and not exited.done():
             # The client requests the exit code as soon as the stream ends.
             conditions: list[Awaitable[object]] = [
                 exited,
@@ -114,7 +114,7 @@ async def _serve(
             with suppress(TimeoutError):
                 async with asyncio.timeout(_EXIT_TIMEOUT_S):
                     await wait_first(*conditions)
-    if end_reason is StreamEnd.DETACHED:
+    if end_reason is StreamEndReason.DETACHED:
         publish_event(env, record, "detach")
     log.debug("container.attach_ended", container_id=record.id, ending=end_reason.name)
 

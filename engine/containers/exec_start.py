@@ -22,7 +22,7 @@ from engine.containers.exec_instance import (
     find_instance,
 )
 from engine.containers.exec_process import prepare_process
-from engine.containers.stdio import StreamConfig, StreamEnd, copy_streams, read_output
+from engine.containers.stdio import StreamConfig, StreamEndReason, copy_streams, read_output
 from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.containers.exec_state import ExecEvent
 from engine.core.errors import RuntimeFailed
@@ -111,10 +111,12 @@ async def _serve(
             end_reason = await copy_streams(client, output, stream, streams)
     finally:
         stream.close()
-    if end_reason is StreamEnd.OUTPUT_ENDED:
+    if end_reason is StreamEndReason.OUTPUT_ENDED:
         # The client requests the exit code as soon as the stream ends.
         await instance.ended.wait()
-    elif end_reason is StreamEnd.DETACHED and (record := env.store.find(instance.container_id)):
+    elif end_reason is StreamEndReason.DETACHED and (
+        record := env.store.find(instance.container_id)
+    ):
         publish_exec_event(env, record, instance, "exec_detach")
 
 

@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator
 
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.rootfs_view import RootfsChunks, read_and_keep_mounted
+from engine.containers.rootfs_view import RootfsStream, read_and_keep_mounted
 
 
 async def export(env: ContainersEnv, ref: str) -> AsyncIterator[bytes]:
-    """Return the tar. Errors: NoSuchContainer, RootfsGone."""
+    """Return the tar. Errors: NoSuchContainer, RootfsUnavailable."""
     record = env.store.resolve(ref)
     chunks, stack = await read_and_keep_mounted(env, record, env.archiver.pack_rootfs, mounts=False)
     publish_event(env, record, "export")
-    return RootfsChunks(chunks, stack)
+    return RootfsStream(chunks, stack)

@@ -48,9 +48,8 @@ def check_host_config(env: ContainersEnv, host_config: HostConfig) -> tuple[Host
     )
     if not host_config.Privileged:
         capabilities.check_available(host_config.CapAdd or [], features.capabilities)
-    resolve_cgroups_path(
-        env, host_config, "x"
-    )  # only validates the cgroup parent; the id does not matter
+    # This call only validates the cgroup parent, so the container id does not matter.
+    resolve_cgroups_path(env, host_config, "x")
     parse_port_requests(host_config.PortBindings or {}, frozenset(), publish_all=False)
     check_etc_entries(host_config.ExtraHosts or [], host_config.Dns or [])
     if host_config.NetworkMode == "host" and host_config.PortBindings:

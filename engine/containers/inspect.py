@@ -59,9 +59,11 @@ def with_legacy_aliases(response: ContainerInspectResponse) -> ContainerInspectR
 
     Without these aliases, docker-compose v1 would reconnect the container to the network.
     """
-    implicit = [name for name in (short_id(response.Id), response.Config.Hostname) if name]
+    implicit_aliases = [name for name in (short_id(response.Id), response.Config.Hostname) if name]
     networks = {
-        name: replace(endpoint, Aliases=list(dict.fromkeys([*(endpoint.Aliases or []), *implicit])))
+        name: replace(
+            endpoint, Aliases=list(dict.fromkeys([*(endpoint.Aliases or []), *implicit_aliases]))
+        )
         for name, endpoint in response.NetworkSettings.Networks.items()
         if name not in _NETWORKS_WITHOUT_ALIASES
     }
@@ -78,9 +80,9 @@ def with_legacy_config(
     """
     record = env.store.find(response.Id)
     primary = next(iter(record.requested_endpoints.values()), None) if record else None
-    address = response.Config.MacAddress or (primary.MacAddress if primary else "")
+    mac_address = response.Config.MacAddress or (primary.MacAddress if primary else "")
     return replace(
-        response, Config=replace(response.Config, MacAddress=address or UNSET, OnBuild=None)
+        response, Config=replace(response.Config, MacAddress=mac_address or UNSET, OnBuild=None)
     )
 
 
@@ -94,7 +96,7 @@ async def measure_sizes(env: ContainersEnv, record: ContainerRecord) -> tuple[in
 def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerInspectResponse:
     """Build the inspect response from in-memory state."""
     directory = env.files.directory(record.id)
-    started_once = record.state.started_ns > 0
+    has_started = record.state.started_ns > 0
     live = env.live.get_or_create(record.id)
     driver_data = env.images.snapshotter.driver_data(record.id, record.chain_ids)
     return ContainerInspectResponse(
@@ -104,9 +106,9 @@ def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerIn
         Args=record.args,
         State=_render_state(record.state, record.health),
         Image=record.image_id,
-        ResolvConfPath=str(directory / "resolv.conf") if started_once else "",
-        HostnamePath=str(directory / "hostname") if started_once else "",
-        HostsPath=str(directory / "hosts") if started_once else "",
+        ResolvConfPath=str(directory / "resolv.conf") if has_started else "",
+        HostnamePath=str(directory / "hostname") if has_started else "",
+        HostsPath=str(directory / "hosts") if has_started else "",
         LogPath=record.log_path,
         Name=f"/{record.name}",
         RestartCount=record.restart_count,

@@ -30,7 +30,7 @@ from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 
-_UNKNOWN_EXIT = 128
+_UNKNOWN_EXIT_CODE = 128
 _ATTACH_TIMEOUT_S = 10.0
 
 
@@ -162,13 +162,13 @@ def _running_endpoints(
 
 async def _roll_back(env: ContainersEnv, record: ContainerRecord, error: BaseException) -> None:
     await teardown(env, record)
-    code = error.exit_code if isinstance(error, RuntimeFailed) else _UNKNOWN_EXIT
+    exit_code = error.exit_code if isinstance(error, RuntimeFailed) else _UNKNOWN_EXIT_CODE
     state = apply_event(
         record.state,
         LifecycleEvent.FAIL,
         record.id,
         pid=0,
-        exit_code=code,
+        exit_code=exit_code,
         error=error.message if isinstance(error, SkepError) else str(error),
         finished_ns=env.clock.now_ns() if record.state.started_ns else 0,
     )

@@ -32,15 +32,15 @@ def check_links(env: ContainersEnv, host_config: HostConfig) -> None:
 
 
 def linked_hosts(env: ContainersEnv, record: ContainerRecord) -> list[str]:
-    """Return the links' lines for /etc/hosts, as "name:address".
+    """Return the links' entries for /etc/hosts, as "name:address".
 
     Errors:  NoSuchContainer, LinkTargetNotRunning.
     """
-    lines = []
+    entries = []
     for alias, linked, address in _resolve_links(env, record):
         names = dict.fromkeys([alias, linked.config.Hostname or short_id(linked.id), linked.name])
-        lines += [f"{name}:{address}" for name in names]
-    return lines
+        entries += [f"{name}:{address}" for name in names]
+    return entries
 
 
 def with_link_environment(env: ContainersEnv, record: ContainerRecord) -> ContainerConfig:

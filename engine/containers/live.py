@@ -47,7 +47,7 @@ class LiveContainer:
     """The in-memory state of one container.
 
     lock:              held during state changes.
-    exited:            notified at every exit, also before a restart by policy.
+    exited:            notified at every exit, even before a restart by policy.
     removed:           notified after the removal.
     execs:             exec instances by id.
     monitored:         the running process and its monitor (conmon).
@@ -55,7 +55,7 @@ class LiveContainer:
     teardown:          the cleanup after the last exit; the next start awaits it.
     restart_task:      the pending start under a restart policy.
     health_task:       runs health checks while the container runs.
-    delivery:          forwards the log to the server of a remote log driver.
+    log_sender:        forwards the log to the server of a remote log driver.
     stop_requested:    the user stopped the container, so the restart policy does not apply.
     skip_auto_remove:  AutoRemove does not apply to this exit (`docker restart`).
     expects_inspect:   a client has requested the log and will inspect next; see `RecentExit`.
@@ -74,7 +74,7 @@ class LiveContainer:
     teardown: asyncio.Task[None] | None = None
     restart_task: asyncio.Task[None] | None = None
     health_task: asyncio.Task[None] | None = None
-    delivery: LogSender | None = None
+    log_sender: LogSender | None = None
     stop_requested: bool = False
     skip_auto_remove: bool = False
     expects_inspect: bool = False

@@ -32,11 +32,11 @@ log = structlog.get_logger(__name__)
 
 # Delay before reading again, so that a burst of lines is sent as one batch.
 _BATCH_DELAY_S = 0.05
-_RETRY = Backoff(first_s=0.5, longest_s=15.0, jitter=0.0)
+_RETRY_BACKOFF = Backoff(first_s=0.5, longest_s=15.0, jitter=0.0)
 _FINISH_TIMEOUT_S = 10.0
 
 
-class ServerUnreachable(Unavailable):
+class LogServerUnreachable(Unavailable):
     """The log server is unreachable when the container starts."""
 
     def __init__(self, reason: str) -> None:
@@ -51,14 +51,14 @@ class _Checkpoint(Struct, frozen=True, array_like=True):
 
 
 async def check_log_server(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Refuse to start a container whose log server is unreachable. Errors: ServerUnreachable."""
+    """Check the connection to the log server before a start. Errors: LogServerUnreachable."""
     servers = _get_log_servers(record)
     if not servers or servers[0].is_optional:
         return
     try:
         connection = await env.log_delivery.connect(servers)
     except Unavailable as error:
-        raise ServerUnreachable(error.message) from error
+        raise LogServerUnreachable(error.message) from error
     connection.close()
 
 
@@ -70,19 +70,19 @@ def start_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
     if not _get_log_servers(record):
         return
     live = env.live.get_or_create(record.id)
-    if live.delivery is None:
-        live.delivery = LogForwarder(env, record)
+    if live.log_sender is None:
+        live.log_sender = LogForwarder(env, record)
     else:
-        live.delivery.recheck()
+        live.log_sender.recheck()
 
 
 async def finish_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
     """Send the remaining log of a container that is being removed, unless the server is down."""
     start_delivery(env, record)
     live = env.live.get_or_create(record.id)
-    if live.delivery is not None:
-        await live.delivery.finish()
-        live.delivery = None
+    if live.log_sender is not None:
+        await live.log_sender.finish()
+        live.log_sender = None
 
 
 def _get_log_servers(record: ContainerRecord) -> tuple[LogServer, ...]:
@@ -105,7 +105,7 @@ class LogForwarder:
         self._outbox: deque[bytes] = deque()
         self._reader = LineReader()
         self._connection: LogConnection | None = None
-        self._is_unreachable = asyncio.Event()
+        self._unreachable = asyncio.Event()
         self._may_grow = False
         self._task = env.live.spawn(self._run(), f"log:{record.id}")
 
@@ -115,7 +115,7 @@ class LogForwarder:
 
     async def finish(self) -> None:
         """Wait until the log is sent or the server proves unreachable; then stop."""
-        unreachable = asyncio.ensure_future(self._is_unreachable.wait())
+        unreachable = asyncio.ensure_future(self._unreachable.wait())
         await asyncio.wait(
             {self._task, unreachable},
             timeout=_FINISH_TIMEOUT_S,
@@ -138,7 +138,7 @@ class LogForwarder:
             cursor.close()
             self._disconnect()
             # From here on, a container start creates a new forwarder.
-            self._env.live.get_or_create(self._record.id).delivery = None
+            self._env.live.get_or_create(self._record.id).log_sender = None
 
     def _create_encoder(self) -> LineWriter:
         config = self._record.host_config.LogConfig
@@ -191,11 +191,11 @@ class LogForwarder:
 
     async def _send_unterminated_lines(self, cursor: LogCursor, encode: LineWriter) -> bool:
         """Send the unterminated lines; return whether there were any."""
-        rest = self._reader.flush()
-        if rest:
-            self._enqueue(rest, encode)
+        unterminated = self._reader.flush()
+        if unterminated:
+            self._enqueue(unterminated, encode)
             await self._send(cursor)
-        return bool(rest)
+        return bool(unterminated)
 
     def _enqueue(self, lines: list[LogLine], encode: LineWriter) -> None:
         for line in lines:
@@ -214,10 +214,10 @@ class LogForwarder:
                 failures += 1
                 if failures == 1:
                     log.warning("log.not_sent", reason=error.message, **self._log_fields())
-                self._is_unreachable.set()
-                await self._env.clock.sleep(_RETRY.wait_s(failures, 0.0))
+                self._unreachable.set()
+                await self._env.clock.sleep(_RETRY_BACKOFF.wait_s(failures, 0.0))
         if failures:
-            self._is_unreachable.clear()
+            self._unreachable.clear()
             log.info("log.sent_again", **self._log_fields())
         await self._save_checkpoint(cursor)
 

@@ -108,16 +108,16 @@ async def _stream_log(
     exited = (
         env.live.get_or_create(record.id).exited if current else ValueNotifier[int]()
     ).subscribe()
-    is_final = asyncio.Event()
+    output_ended = asyncio.Event()
     if not (follow and current is not None and current.state.has_process):
-        is_final.set()
-    cursor = await _open_cursor(env, record, follow=not is_final.is_set())
+        output_ended.set()
+    cursor = await _open_cursor(env, record, follow=not output_ended.is_set())
     try:
-        exited.add_done_callback(partial(_on_exit, is_final, cursor))
+        exited.add_done_callback(partial(_on_exit, output_ended, cursor))
         if query.tail is not None:
             await cursor.seek_tail(query.tail)
         yield b""
-        async with aclosing(_render_chunks(env, cursor, query, is_final, renderer)) as chunks:
+        async with aclosing(_render_chunks(env, cursor, query, output_ended, renderer)) as chunks:
             async for chunk in chunks:
                 yield chunk
     finally:
@@ -133,8 +133,8 @@ async def _open_cursor(env: ContainersEnv, record: ContainerRecord, *, follow: b
     return await env.logs.open(Path(record.log_path), follow=follow)
 
 
-def _on_exit(is_final: asyncio.Event, cursor: LogCursor, _: asyncio.Future[int]) -> None:
-    is_final.set()
+def _on_exit(output_ended: asyncio.Event, cursor: LogCursor, _: asyncio.Future[int]) -> None:
+    output_ended.set()
     cursor.wake()
 
 
@@ -142,19 +142,19 @@ async def _render_chunks(
     env: ContainersEnv,
     cursor: LogCursor,
     query: LogQuery,
-    is_final: asyncio.Event,
+    output_ended: asyncio.Event,
     renderer: LogRenderer | None,
 ) -> AsyncGenerator[bytes, None]:
     renderer = renderer or LogRenderer(query)
     while not renderer.finished:
         # Check before reading, so that one more read follows the exit and no output is lost.
-        is_last = is_final.is_set()
+        is_last_read = output_ended.is_set()
         chunk = await cursor.read(renderer.feed)
         if chunk:
             yield chunk
         if chunk is not None:
             continue
-        if is_last:
+        if is_last_read:
             break
         remaining_s = _remaining_s(env, query)
         if remaining_s is not None and remaining_s <= 0:

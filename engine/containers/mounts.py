@@ -73,6 +73,6 @@ async def _pin_subpath(
 ) -> str:
     if not mount.subpath:
         return str(base)
-    is_root = mount.kind == "image"
-    pinned = await env.volumes.pins.pin(container_id, index, base, mount.subpath, is_root=is_root)
+    is_rootfs = mount.kind == "image"
+    pinned = await env.volumes.pins.pin(container_id, index, base, mount.subpath, is_root=is_rootfs)
     return str(pinned)

@@ -38,9 +38,9 @@ from engine.networks.sandbox import Sandbox
 
 log = structlog.get_logger(__name__)
 
-_SHARED = frozenset({"shared", "rshared"})
+_SHARED_PROPAGATIONS = frozenset({"shared", "rshared"})
 _RECURSIVE_READ_ONLY_SINCE = (5, 12)
-_SLAVE = frozenset({"slave", "rslave"})
+_SLAVE_PROPAGATIONS = frozenset({"slave", "rslave"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +59,7 @@ async def prepare_rootfs(env: ContainersEnv, record: ContainerRecord, root: Path
     cwd = check_cwd(record.config.WorkingDir or "/")
     if cwd != "/":
         await env.rootfs.make_directory(root, cwd)
-    user = await find_user(env, root, record.config.User, record.host_config.GroupAdd)
+    user = await lookup_user(env, root, record.config.User, record.host_config.GroupAdd)
     return MountedRootfs(root, user)
 
 
@@ -76,12 +76,14 @@ async def build_container_spec(
     return spec
 
 
-async def find_user(env: ContainersEnv, root: Path, spec: str, group_add: list[str] | None) -> User:
+async def lookup_user(
+    env: ContainersEnv, root: Path, user_spec: str, group_add: list[str] | None
+) -> User:
     """Look up "user:group" in the image. Errors: NoSuchUser, NoSuchGroup, IdOutOfRange."""
     passwd, group = await asyncio.gather(
         env.rootfs.read(root, "/etc/passwd"), env.rootfs.read(root, "/etc/group")
     )
-    return resolve_user(spec, passwd, group, group_add)
+    return resolve_user(user_spec, passwd, group, group_add)
 
 
 async def gather_spec_input(
@@ -119,7 +121,7 @@ async def gather_spec_input(
             (mapping, await env.kernel.find_devices(mapping.PathOnHost))
             for mapping in host_config.Devices or []
         ],
-        block_devices=await find_block_devices(env, record.host_config),
+        block_devices=await lookup_block_devices(env, record.host_config),
         init_path=_find_init_path(env, host_config),
         default_ulimits=settings.default_ulimits,
         no_new_privileges=settings.no_new_privileges,
@@ -193,7 +195,7 @@ def _resolve_shm_source(env: ContainersEnv, record: ContainerRecord) -> str:
 async def _build_spec_mounts(env: ContainersEnv, record: ContainerRecord) -> list[SpecMount]:
     sources = await resolve_sources(env, record)
     for mount in record.mounts:
-        if mount.kind == "bind" and mount.propagation in _SHARED | _SLAVE:
+        if mount.kind == "bind" and mount.propagation in _SHARED_PROPAGATIONS | _SLAVE_PROPAGATIONS:
             await _check_propagation(env, mount)
     has_recursive_ro = env.kernel.features().kernel >= _RECURSIVE_READ_ONLY_SINCE
     return [
@@ -222,11 +224,11 @@ def _build_spec_mount(
 
 async def _check_propagation(env: ContainersEnv, mount: MountRecord) -> None:
     mount_point, actual = await env.kernel.propagation(mount.source)
-    if mount.propagation in _SHARED and actual != "shared":
+    if mount.propagation in _SHARED_PROPAGATIONS and actual != "shared":
         raise InvalidArgument(
             f"path {mount.source} is mounted on {mount_point} but it is not a shared mount"
         )
-    if mount.propagation in _SLAVE and actual not in {"shared", "slave"}:
+    if mount.propagation in _SLAVE_PROPAGATIONS and actual not in {"shared", "slave"}:
         is_in_data_root = Path(mount.source).is_relative_to(env.settings.current.data_root)
         if not (mount.default_propagation or is_in_data_root):
             raise InvalidArgument(
@@ -237,7 +239,7 @@ async def _check_propagation(env: ContainersEnv, mount: MountRecord) -> None:
         log.warning("container.bind_stays_private", source=mount.source)
 
 
-async def find_block_devices(env: ContainersEnv, host_config: HostConfig) -> dict[str, Device]:
+async def lookup_block_devices(env: ContainersEnv, host_config: HostConfig) -> dict[str, Device]:
     """Look up the devices that have block I/O limits, by path. Errors: InvalidArgument."""
     by_path = {}
     for path in block_device_paths(host_config):

@@ -16,7 +16,7 @@ from engine.core.containers.container_filters import (
 from engine.core.timestamps import parse_until
 
 
-class ContainersPruned(Struct, frozen=True):
+class ContainerPruneResponse(Struct, frozen=True):
     """The removed containers and the reclaimed bytes."""
 
     ContainersDeleted: list[str] | None = None
@@ -25,7 +25,7 @@ class ContainersPruned(Struct, frozen=True):
 
 async def prune(
     env: ContainersEnv, filters: Mapping[str, Collection[str]] | None = None
-) -> ContainersPruned:
+) -> ContainerPruneResponse:
     """Remove the stopped containers that match the `label`, `label!` and `until` filters.
 
     Errors:  InvalidFilter.
@@ -47,11 +47,11 @@ async def prune(
         ):
             continue
         try:
-            size = await env.images.snapshotter.usage(record.id)
+            size_bytes = await env.images.snapshotter.usage(record.id)
             await remove(env, record.id)
         except SkepError:
             continue  # a concurrent request has started or removed the container
         removed_ids.append(record.id)
-        reclaimed_bytes += size
+        reclaimed_bytes += size_bytes
     env.events.publish("container", "prune", "", {"reclaimed": str(reclaimed_bytes)})
-    return ContainersPruned(removed_ids or None, reclaimed_bytes)
+    return ContainerPruneResponse(removed_ids or None, reclaimed_bytes)

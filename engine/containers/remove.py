@@ -12,7 +12,7 @@ from engine.containers.stop import terminate
 from engine.core.containers.container_state import LifecycleEvent, apply_event, transition_error
 from engine.core.containers.signals import KILL
 
-_KILL_WAIT_S = 10
+_KILL_TIMEOUT_S = 10
 
 
 class CannotRemove(Conflict):
@@ -34,7 +34,7 @@ async def remove(
         if not force:
             reason = transition_error(record.state.status, LifecycleEvent.REMOVE, record.id).message
             raise CannotRemove(record.name, reason)
-        await terminate(env, record, KILL, _KILL_WAIT_S)
+        await terminate(env, record, KILL, _KILL_TIMEOUT_S)
     async with env.live.get_or_create(record.id).lock:
         current = env.store.find(record.id)
         if current is None:

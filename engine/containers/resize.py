@@ -9,13 +9,13 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.core.containers.container_state import NotRunning
 
-MAX_SIZE = 0xFFFF
+MAX_DIMENSION = 0xFFFF
 
 
 def check_size(height: int, width: int) -> None:
     """Raise InvalidArgument unless both dimensions fit the 16-bit fields of `struct winsize`."""
     for name, value in (("h", height), ("w", width)):
-        if not 0 <= value <= MAX_SIZE:
+        if not 0 <= value <= MAX_DIMENSION:
             raise InvalidArgument(f"invalid resize {name} {value}: value out of range")
 
 

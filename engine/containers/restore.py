@@ -138,7 +138,7 @@ async def _remove_leftovers(env: ContainersEnv, adopted: dict[str, MonitoredProc
     records = {record.id: record for record in env.store.all()}
     recorded_running = {record.id for record in records.values() if record.state.has_process}
     settings = env.settings.current
-    fallback = settings.runtimes[settings.default_runtime]
+    default_runtime = settings.runtimes[settings.default_runtime]
     for container_id in await env.runtime.list_ids() | await env.bundles.list_ids():
         if container_id in adopted or container_id in recorded_running:
             continue
@@ -146,7 +146,7 @@ async def _remove_leftovers(env: ContainersEnv, adopted: dict[str, MonitoredProc
         if record is not None:
             await teardown(env, record)
         else:
-            await _remove_orphan(env, container_id, fallback)
+            await _remove_orphan(env, container_id, default_runtime)
     for container_id in env.images.snapshotter.container_ids() - set(records):
         await env.images.snapshotter.remove(container_id)
     for container_id in await env.volumes.pins.list_ids() - set(records):

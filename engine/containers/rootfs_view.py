@@ -22,7 +22,7 @@ Result = TypeVar("Result")
 _KERNEL_MOUNTS = ("/proc", "/sys", "/dev")
 
 
-class RootfsGone(Conflict):
+class RootfsUnavailable(Conflict):
     """The container is being removed."""
 
     def __init__(self, record: ContainerRecord) -> None:
@@ -40,7 +40,7 @@ async def rootfs_view(
     A stopped container's rootfs is mounted for the duration of the block, during which the
     container cannot be started or removed.
 
-    Errors:  NoSuchContainer, RootfsGone, Internal.
+    Errors:  NoSuchContainer, RootfsUnavailable, Internal.
     """
     live = env.live.get_or_create(record.id)
     if record.state.has_process:
@@ -52,7 +52,7 @@ async def rootfs_view(
             yield _running_view(env, record, mounts=mounts)
             return
         if record.state.status in {Status.REMOVING, Status.DEAD}:
-            raise RootfsGone(record)
+            raise RootfsUnavailable(record)
         if live.teardown is not None:
             await asyncio.shield(live.teardown)
             live.teardown = None
@@ -104,14 +104,14 @@ async def _unmount_stopped(env: ContainersEnv, record: ContainerRecord, *, mount
     await env.images.snapshotter.unmount(record.id)
 
 
-class RootfsChunks:
+class RootfsStream:
     """A stream read from a rootfs; releases the rootfs after the last chunk or on `aclose`."""
 
     def __init__(self, chunks: Chunks, cleanup: AsyncExitStack) -> None:
         self._chunks = chunks
         self._cleanup = cleanup
 
-    def __aiter__(self) -> RootfsChunks:
+    def __aiter__(self) -> RootfsStream:
         return self
 
     async def __anext__(self) -> bytes:

@@ -84,8 +84,8 @@ def _endpoints_to_create(
 
 
 def _user_namespace(env: ContainersEnv, record: ContainerRecord) -> UserNamespace | None:
-    ids = get_id_maps(env, record)
-    return UserNamespace(ids, find_joined_user_namespace(env, record)) if ids else None
+    id_maps = get_id_maps(env, record)
+    return UserNamespace(id_maps, find_joined_user_namespace(env, record)) if id_maps else None
 
 
 def static_endpoints(env: ContainersEnv, mode: str) -> dict[str, EndpointSettings]:

@@ -24,7 +24,9 @@ async def stats_once(
 ) -> ContainerStatsResponse:
     """Return one response; unless `one_shot`, `precpu_stats` is sampled half a second earlier.
 
-    All counters are empty if the container is not running. Errors: NoSuchContainer.
+    All counters are empty if the container is not running. `os_type` adds the field of that name.
+
+    Errors:  NoSuchContainer.
     """
     record = env.store.resolve(ref)
     previous = None
@@ -90,13 +92,13 @@ def _has_network_stats(env: ContainersEnv, record: ContainerRecord) -> bool:
 def _build_response(
     record: ContainerRecord, sample: Sample | None, previous: Sample | None, *, os_type: bool
 ) -> ContainerStatsResponse:
-    kind = "linux" if os_type else UNSET
+    os_name = "linux" if os_type else UNSET
     if sample is None:
-        return ContainerStatsResponse(id=record.id, name=f"/{record.name}", os_type=kind)
+        return ContainerStatsResponse(id=record.id, name=f"/{record.name}", os_type=os_name)
     return ContainerStatsResponse(
         id=record.id,
         name=f"/{record.name}",
-        os_type=kind,
+        os_type=os_name,
         read=to_api_time(sample.read_ns),
         cpu_stats=sample.cpu,
         memory_stats=sample.memory,

@@ -16,7 +16,7 @@ from engine.ports.runtime import MonitorStream
 _MAX_COPY_BYTES = 1 << 16
 
 
-class StreamEnd(Enum):
+class StreamEndReason(Enum):
     """Why copying stopped: the output ended, or the client disconnected or detached."""
 
     OUTPUT_ENDED = auto()
@@ -37,18 +37,18 @@ class StreamConfig:
     raw: bool
     detach_keys: bytes = b""
 
-    def includes(self, stream: int) -> bool:
+    def includes(self, stream_id: int) -> bool:
         """Return whether output of this stream goes to the client."""
-        return self.stdout if stream == Stream.STDOUT else self.stderr
+        return self.stdout if stream_id == Stream.STDOUT else self.stderr
 
 
-async def read_output(stream: MonitorStream, streams: StreamConfig) -> AsyncGenerator[bytes, None]:
+async def read_output(stream: MonitorStream, config: StreamConfig) -> AsyncGenerator[bytes, None]:
     """Yield the requested streams of a process's output; read and drop the others."""
     while (chunk := await stream.read()) is not None:
         stream_id, payload = chunk
-        if not streams.includes(stream_id):
+        if not config.includes(stream_id):
             continue
-        if streams.raw:
+        if config.raw:
             yield payload
         elif len(payload) <= _MAX_COPY_BYTES:
             yield frame_header(stream_id, len(payload)) + payload
@@ -61,8 +61,8 @@ async def copy_streams(
     client: Duplex,
     output: AsyncIterator[bytes],
     stream: MonitorStream | None,
-    streams: StreamConfig,
-) -> StreamEnd:
+    config: StreamConfig,
+) -> StreamEndReason:
     """Copy output to the client and its input to `stream`; return why copying stopped.
 
     The output counts as ended once all of it is in the client socket's buffer. A client that
@@ -70,16 +70,16 @@ async def copy_streams(
     it is a terminal. Without `stream`, input is read and discarded.
     """
     output_task = asyncio.create_task(_copy_output(client, output))
-    input_task = asyncio.create_task(_copy_input(client, stream, streams))
+    input_task = asyncio.create_task(_copy_input(client, stream, config))
     disconnected = asyncio.create_task(client.closed())
-    pending: set[asyncio.Task[StreamEnd | None]] = {output_task, input_task, disconnected}
+    pending: set[asyncio.Task[StreamEndReason | None]] = {output_task, input_task, disconnected}
     try:
         while True:
             done, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
             if output_task in done:
                 return output_task.result()
             if disconnected in done:
-                return StreamEnd.CLIENT_GONE
+                return StreamEndReason.CLIENT_GONE
             if input_task in done and (end_reason := input_task.result()) is not None:
                 return end_reason
     finally:
@@ -89,26 +89,24 @@ async def copy_streams(
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def _copy_output(client: Duplex, output: AsyncIterator[bytes]) -> StreamEnd:
+async def _copy_output(client: Duplex, output: AsyncIterator[bytes]) -> StreamEndReason:
     async for data in output:
         try:
             await client.write(data)
         except ConnectionError:
-            return StreamEnd.CLIENT_GONE
+            return StreamEndReason.CLIENT_GONE
     await client.flush()
-    return StreamEnd.OUTPUT_ENDED
+    return StreamEndReason.OUTPUT_ENDED
 
 
 async def _copy_input(
-    client: Duplex, stream: MonitorStream | None, streams: StreamConfig
-) -> StreamEnd | None:
+    client: Duplex, stream: MonitorStream | None, config: StreamConfig
+) -> StreamEndReason | None:
     """Forward the client's input; return None at EOF, or the reason to stop copying."""
-    detach_filter = (
-        DetachFilter(streams.detach_keys) if streams.raw and streams.detach_keys else None
-    )
+    detach_filter = DetachFilter(config.detach_keys) if config.raw and config.detach_keys else None
     try:
         while data := await client.read():
-            if stream is None or not streams.stdin:
+            if stream is None or not config.stdin:
                 continue
             if detach_filter is None:
                 await stream.write(data)
@@ -117,9 +115,9 @@ async def _copy_input(
             if forwarded:
                 await stream.write(forwarded)
             if is_detach:
-                return StreamEnd.DETACHED
+                return StreamEndReason.DETACHED
     except ConnectionError:
-        return StreamEnd.CLIENT_GONE
-    if stream is not None and streams.stdin and not streams.raw:
+        return StreamEndReason.CLIENT_GONE
+    if stream is not None and config.stdin and not config.raw:
         stream.write_eof()
     return None

@@ -146,6 +146,6 @@ def _stop_timeout_s(env: ContainersEnv, record: ContainerRecord) -> int:
     )
 
 
-async def _completes_within(future: asyncio.Future[int], wait_s: float | None) -> bool:
-    done, _ = await asyncio.wait({future}, timeout=wait_s)
+async def _completes_within(future: asyncio.Future[int], timeout_s: float | None) -> bool:
+    done, _ = await asyncio.wait({future}, timeout=timeout_s)
     return bool(done)

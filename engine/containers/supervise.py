@@ -30,7 +30,7 @@ from engine.ports.runtime import MonitoredProcess, MonitorExit
 log = structlog.get_logger(__name__)
 
 _SECOND_NS = 1_000_000_000
-_EXIT_KILLED = 137
+_KILLED_EXIT_CODE = 137
 _UNAVAILABLE_RETRY_S = 2.0
 
 
@@ -117,7 +117,7 @@ def _apply_exit(
     env: ContainersEnv, record: ContainerRecord, exit_status: MonitorExit
 ) -> tuple[ContainerRecord, bool]:
     live = env.live.get_or_create(record.id)
-    exit_code = _EXIT_KILLED if exit_status.exit_code is None else exit_status.exit_code
+    exit_code = _KILLED_EXIT_CODE if exit_status.exit_code is None else exit_status.exit_code
     if resets_back_off(exit_status.finished_ns - record.state.started_ns):
         live.failures = 0
         live.restart_attempts = 0

@@ -59,10 +59,10 @@ async def _release_resources(
     await _try_step("bundle", record.id, env.bundles.remove(record.id))
 
 
-async def _try_step(part: str, container_id: str, work: Awaitable[None]) -> None:
+async def _try_step(step: str, container_id: str, work: Awaitable[None]) -> None:
     try:
         await work
     except SkepError as error:
         log.warning(
-            "container.teardown_failed", part=part, container_id=container_id, reason=error.message
+            "container.teardown_failed", part=step, container_id=container_id, reason=error.message
         )

@@ -9,7 +9,7 @@ from api.types.containers import HostConfig
 from api.types.update import ContainerUpdateRequest
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.oci_spec import find_block_devices
+from engine.containers.oci_spec import lookup_block_devices
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
 from engine.core.containers import restart
@@ -79,5 +79,5 @@ async def _apply_limits(
 
 async def _build_oci_resources(env: ContainersEnv, host_config: HostConfig) -> dict[str, object]:
     return build_resources(
-        host_config, env.kernel.features(), await find_block_devices(env, host_config)
+        host_config, env.kernel.features(), await lookup_block_devices(env, host_config)
     )

@@ -39,16 +39,16 @@ def find_joined_user_namespace(env: ContainersEnv, record: ContainerRecord) -> s
     refs = map(
         joined_container, (host_config.NetworkMode, host_config.PidMode, host_config.IpcMode)
     )
-    others = {
+    joined_records = {
         other.id: other for other in (env.store.resolve(ref) for ref in refs if ref is not None)
     }
-    owners = {_find_namespace_owner(env, other).id for other in others.values()}
-    if len(owners) > 1:
+    owner_ids = {_find_namespace_owner(env, other).id for other in joined_records.values()}
+    if len(owner_ids) > 1:
         raise Conflict(
-            f"cannot join the namespaces of {' and '.join(sorted(others))}: "
+            f"cannot join the namespaces of {' and '.join(sorted(joined_records))}: "
             "their user namespaces are not the same"
         )
-    for other in others.values():
+    for other in joined_records.values():
         if get_id_maps(env, other) is None:
             raise Conflict(
                 f"cannot join namespaces of container {other.id}, which is in the host's user "

@@ -45,15 +45,15 @@ def wait(
 
     async def respond() -> ContainerWaitResponse:
         try:
-            code = await future
+            exit_code = await future
         finally:
             future.cancel()
         if live.readers:
             await asyncio.wait(set(live.readers), timeout=_READERS_TIMEOUT_S)
         current = env.store.find(record.id)
         if current is not None and current.state.error and condition != "removed":
-            return ContainerWaitResponse(code, ContainerWaitExitError(current.state.error))
-        return ContainerWaitResponse(code)
+            return ContainerWaitResponse(exit_code, ContainerWaitExitError(current.state.error))
+        return ContainerWaitResponse(exit_code)
 
     return respond
 

@@ -118,7 +118,7 @@ class Archiver(Protocol):
     async def stat(self, view: RootfsView, path: str) -> FileInfo:
         """Stat an absolute path, without following a final symlink.
 
-        Errors:  PathMissing, NotADirectoryPath, Conflict (the container exited).
+        Errors:  PathNotFound, NotADirectoryPath, Conflict (the container exited).
         """
 
     async def pack(self, view: RootfsView, path: str, name: str) -> tuple[FileInfo, Chunks]:
@@ -135,7 +135,7 @@ class Archiver(Protocol):
     ) -> None:
         """Extract a plain or compressed tar as it arrives.
 
-        Errors:  PathMissing, InvalidArgument (not a directory, bad tar), TargetReadOnly, Internal.
+        Errors:  PathNotFound, InvalidArgument (not a directory, bad tar), TargetReadOnly, Internal.
         """
 
     async def changes(self, layers: LayerPaths) -> list[FileChange]:

@@ -25,7 +25,7 @@ from engine.containers.inspect import inspect, with_legacy_aliases, with_legacy_
 from engine.containers.kill import kill
 from engine.containers.list import list_containers, without_annotations
 from engine.containers.pause import pause
-from engine.containers.prune import ContainersPruned, prune
+from engine.containers.prune import ContainerPruneResponse, prune
 from engine.containers.remove import remove
 from engine.containers.rename import rename
 from engine.containers.restart import restart
@@ -95,7 +95,7 @@ async def create_container(
 @router.post("/containers/prune", response_model=None)
 async def prune_containers(query: Form, env: Containers) -> Response:
     """Remove all stopped containers."""
-    pruned: ContainersPruned = await prune(env, query.filters())
+    pruned: ContainerPruneResponse = await prune(env, query.filters())
     return JsonResponse(pruned)
 
 

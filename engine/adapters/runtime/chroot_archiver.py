@@ -31,7 +31,7 @@ from engine.adapters.worker_launcher import (
     parse_worker_error,
     worker_command,
 )
-from engine.core.containers.container_path import NotADirectoryPath, PathMissing, TargetReadOnly
+from engine.core.containers.container_path import NotADirectoryPath, PathNotFound, TargetReadOnly
 from engine.core.errors import NoSpaceLeft
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.archiver import (
@@ -403,7 +403,7 @@ def _translate_os_error(error: OSError, path: str) -> SkepError:
     if isinstance(error, ContainerGone):
         return Conflict("the container exited during the operation")
     if error.errno in {errno.ENOENT, errno.ELOOP}:
-        return PathMissing(path)
+        return PathNotFound(path)
     if error.errno == errno.ENOTDIR:
         return NotADirectoryPath(path)
     if error.errno == errno.ENAMETOOLONG:
@@ -416,7 +416,7 @@ def _translate_worker_error(output: str, path: str) -> SkepError:
     kind, _, text = output.splitlines()[-1].partition(" ")
     match kind:
         case "missing":
-            return PathMissing(path) if text.startswith(f"{path}:") else InvalidArgument(text)
+            return PathNotFound(path) if text.startswith(f"{path}:") else InvalidArgument(text)
         case "readonly":
             return TargetReadOnly()
         case "invalid" | "busy":

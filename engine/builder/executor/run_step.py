@@ -24,7 +24,7 @@ from engine.builder.executor.step_container import (
 )
 from engine.builder.plan.steps import RunCommand
 from engine.builder.snapshots.mount_points import MountStub
-from engine.containers.oci_spec import MountedRootfs, find_user
+from engine.containers.oci_spec import MountedRootfs, lookup_user
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
 from engine.core.errors import RuntimeFailed
@@ -94,7 +94,7 @@ async def _resolve_user(executor: RunExecutor, container: ContainerRecord, root:
     """Resolve the command's user. The default is root, whatever /etc/passwd contains."""
     if not container.config.User:
         return User()
-    return await find_user(executor.env.containers, root, container.config.User, None)
+    return await lookup_user(executor.env.containers, root, container.config.User, None)
 
 
 async def _run_container(

@@ -19,7 +19,7 @@ _TIME_KEYS = frozenset({"before", "since"})
 _PORT_KEYS = frozenset({"expose", "publish"})
 _PRUNE_KEYS = frozenset({"until", "label", "label!"})
 _STATUSES = frozenset(Status)
-_HEALTH = frozenset({"none", "starting", "healthy", "unhealthy"})
+_HEALTH_STATUSES = frozenset({"none", "starting", "healthy", "unhealthy"})
 _PORT_COUNT = 65536
 
 
@@ -63,7 +63,7 @@ def check_list_filters(filters: ContainerFilters) -> None:
                 f"of {', '.join(sorted(_STATUSES))}"
             )
     for value in filters.get("health", ()):
-        if value not in _HEALTH:
+        if value not in _HEALTH_STATUSES:
             raise InvalidFilter(f"health={value}")
     for value in filters.get("exited", ()):
         _parse_number(value, f"exited={value}")
@@ -130,10 +130,10 @@ def _parse_is_task(values: Collection[str]) -> bool | None:
     return Filters({"is-task": values}).flag("is-task")
 
 
-def _parse_number(text: str, label: str) -> int:
+def _parse_number(text: str, filter_text: str) -> int:
     digits = text[1:] if text.startswith(("+", "-")) else text
     if not (digits.isascii() and digits.isdecimal() and len(digits) <= 10):
-        raise InvalidFilter(label)
+        raise InvalidFilter(filter_text)
     return int(text)
 
 

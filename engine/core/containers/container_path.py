@@ -14,26 +14,26 @@ from engine.core.timestamps import format_utc
 
 # The bits of Go's os.FileMode.
 _DIRECTORY, _SYMLINK, _DEVICE, _PIPE, _SOCKET = 1 << 31, 1 << 27, 1 << 26, 1 << 25, 1 << 24
-_SETUID, _SETGID, _CHAR, _STICKY = 1 << 23, 1 << 22, 1 << 21, 1 << 20
-_KINDS = {
+_SETUID, _SETGID, _CHAR_DEVICE, _STICKY = 1 << 23, 1 << 22, 1 << 21, 1 << 20
+_FILE_TYPE_BITS = {
     stat.S_IFDIR: _DIRECTORY,
     stat.S_IFLNK: _SYMLINK,
     stat.S_IFBLK: _DEVICE,
-    stat.S_IFCHR: _DEVICE | _CHAR,
+    stat.S_IFCHR: _DEVICE | _CHAR_DEVICE,
     stat.S_IFIFO: _PIPE,
     stat.S_IFSOCK: _SOCKET,
 }
-_SPECIAL = ((stat.S_ISUID, _SETUID), (stat.S_ISGID, _SETGID), (stat.S_ISVTX, _STICKY))
+_SPECIAL_BITS = ((stat.S_ISUID, _SETUID), (stat.S_ISGID, _SETGID), (stat.S_ISVTX, _STICKY))
 
 
-class PathMissing(NotFound):
+class PathNotFound(NotFound):
     """The path does not exist in the rootfs."""
 
     def __init__(self, path: str) -> None:
         super().__init__(f"Could not find the file {path}")
 
 
-class NoFileInContainer(NotFound):
+class ContainerPathNotFound(NotFound):
     """A container has no such path."""
 
     def __init__(self, path: str, container: str) -> None:
@@ -48,13 +48,13 @@ class NotADirectoryPath(InvalidArgument):
 
 
 class TargetReadOnly(Forbidden):
-    """The target is read-only. The message is for volumes; see `RootReadOnly` for the rootfs."""
+    """The target is read-only. The message is for volumes; see `RootfsReadOnly` for the rootfs."""
 
     def __init__(self) -> None:
         super().__init__("mounted volume is marked read-only")
 
 
-class RootReadOnly(Forbidden):
+class RootfsReadOnly(Forbidden):
     """The container's rootfs is read-only."""
 
     def __init__(self) -> None:
@@ -95,8 +95,8 @@ def base_name(path: str) -> str:
 
 def to_go_file_mode(mode: int) -> int:
     """Return st_mode as Go's os.FileMode, which the API uses."""
-    bits = mode & 0o777 | _KINDS.get(stat.S_IFMT(mode), 0)
-    for posix_bit, go_bit in _SPECIAL:
+    bits = mode & 0o777 | _FILE_TYPE_BITS.get(stat.S_IFMT(mode), 0)
+    for posix_bit, go_bit in _SPECIAL_BITS:
         if mode & posix_bit:
             bits |= go_bit
     return bits

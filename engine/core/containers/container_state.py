@@ -66,7 +66,7 @@ class LifecycleState(Struct, frozen=True, kw_only=True):
     @property
     def is_running(self) -> bool:
         """The `Running` field of inspect: a process exists, or a restart is pending."""
-        return self.status in _RUNNING
+        return self.status in _RUNNING_STATUSES
 
     @property
     def has_process(self) -> bool:
@@ -88,7 +88,7 @@ class AlreadyStarted(NotModified):
         super().__init__(f"container {container_id} is already running")
 
 
-_RUNNING = frozenset({Status.RUNNING, Status.PAUSED, Status.RESTARTING})
+_RUNNING_STATUSES = frozenset({Status.RUNNING, Status.PAUSED, Status.RESTARTING})
 
 TRANSITIONS: Mapping[tuple[Status, LifecycleEvent], Status] = {
     (Status.CREATED, LifecycleEvent.START): Status.CREATED,

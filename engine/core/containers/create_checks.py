@@ -162,12 +162,14 @@ def _check_namespaces(config: ContainerConfig, host_config: HostConfig) -> None:
         raise InvalidArgument(f"invalid UTS mode: {host_config.UTSMode}")
     if host_config.UTSMode == "host" and config.Hostname:
         raise InvalidArgument("conflicting options: hostname and the UTS mode")
-    pid = host_config.PidMode
-    if pid not in {"", "host"} and not joined_container(pid):
-        raise InvalidArgument(f"invalid PID mode: {pid}")
-    ipc = host_config.IpcMode
-    if ipc not in {"", "host", "none", "private", "shareable"} and not joined_container(ipc):
-        raise InvalidArgument(f"invalid IPC mode: {ipc}")
+    pid_mode = host_config.PidMode
+    if pid_mode not in {"", "host"} and not joined_container(pid_mode):
+        raise InvalidArgument(f"invalid PID mode: {pid_mode}")
+    ipc_mode = host_config.IpcMode
+    if ipc_mode not in {"", "host", "none", "private", "shareable"} and not joined_container(
+        ipc_mode
+    ):
+        raise InvalidArgument(f"invalid IPC mode: {ipc_mode}")
     if host_config.CgroupnsMode not in {"", "host", "private"}:
         raise InvalidArgument(f"invalid cgroup namespace mode: {host_config.CgroupnsMode}")
     if host_config.UsernsMode not in {"", "host"}:

@@ -23,8 +23,8 @@ _CONSOLE_SIZE_SINCE = (1, 42)
 _MULTIPLE_ENDPOINTS_SINCE = (1, 44)
 _SUBPATH_SINCE = (1, 45)
 _IMAGE_MOUNTS_SINCE = (1, 48)
-_WARNS_OF_VOLUME_DRIVER_SINCE = (1, 48)
-_WARNS_OF_EMPTY_BINDINGS_SINCE = (1, 52)
+_VOLUME_DRIVER_WARNING_SINCE = (1, 48)
+_EMPTY_BINDINGS_WARNING_SINCE = (1, 52)
 _FIELDS_ADDED_IN = {
     "HostConfig.AutoRemove": (1, 25),
     "HostConfig.Mounts.BindOptions.NonRecursive": (1, 40),
@@ -45,28 +45,30 @@ def upgrade_request(
     """
     _check_endpoints(request, version)
     request, warnings = without_newer_fields(request, version, _FIELDS_ADDED_IN)
-    host = request.HostConfig or HostConfig()
+    host_config = request.HostConfig or HostConfig()
     if version < _PRIVATE_IPC_SINCE:
-        host = replace(host, IpcMode=host.IpcMode or "shareable")
+        host_config = replace(host_config, IpcMode=host_config.IpcMode or "shareable")
     if version < _CONSOLE_SIZE_SINCE:
-        host = replace(host, ConsoleSize=HostConfig().ConsoleSize)
-    if version < _STRICT_MOUNTS_SINCE and host.Mounts:
-        host = replace(host, Mounts=[_without_mismatched_options(mount) for mount in host.Mounts])
-    for mount in host.Mounts or []:
+        host_config = replace(host_config, ConsoleSize=HostConfig().ConsoleSize)
+    if version < _STRICT_MOUNTS_SINCE and host_config.Mounts:
+        host_config = replace(
+            host_config, Mounts=[_without_mismatched_options(mount) for mount in host_config.Mounts]
+        )
+    for mount in host_config.Mounts or []:
         _check_mount(mount, version)
-    host, binding_warnings = _fill_empty_bindings(host, version)
-    warnings += [*_deprecation_warnings(request, host, version), *binding_warnings]
-    return replace(request, HostConfig=host), warnings
+    host_config, binding_warnings = _fill_empty_bindings(host_config, version)
+    warnings += [*_deprecation_warnings(request, host_config, version), *binding_warnings]
+    return replace(request, HostConfig=host_config), warnings
 
 
 def _check_endpoints(request: ContainerCreateRequest, version: Version) -> None:
-    networking, host = request.NetworkingConfig, request.HostConfig or HostConfig()
+    networking, host_config = request.NetworkingConfig, request.HostConfig or HostConfig()
     endpoints = (networking.EndpointsConfig if networking else None) or {}
-    mode = network_mode(host)
+    mode = network_mode(host_config)
     if version >= _MULTIPLE_ENDPOINTS_SINCE:
         primary = endpoints.get(mode)
-        addresses = {request.MacAddress or "", primary.MacAddress if primary else ""} - {""}
-        if len({address.lower() for address in addresses}) > 1:
+        mac_addresses = {request.MacAddress or "", primary.MacAddress if primary else ""} - {""}
+        if len({address.lower() for address in mac_addresses}) > 1:
             raise InvalidArgument(
                 "the container-wide MAC address must match the endpoint-specific MAC address for "
                 "the main network, or be left empty"
@@ -95,7 +97,7 @@ def _check_mount(mount: Mount, version: Version) -> None:
 
 
 def _deprecation_warnings(
-    request: ContainerCreateRequest, host: HostConfig, version: Version
+    request: ContainerCreateRequest, host_config: HostConfig, version: Version
 ) -> list[str]:
     warnings = []
     if request.MacAddress and version >= _MULTIPLE_ENDPOINTS_SINCE:
@@ -104,9 +106,9 @@ def _deprecation_warnings(
             "It should be specified in EndpointsConfig instead."
         )
     if (
-        version >= _WARNS_OF_VOLUME_DRIVER_SINCE
-        and host.VolumeDriver
-        and any(map(_is_volume_without_driver, host.Mounts or []))
+        version >= _VOLUME_DRIVER_WARNING_SINCE
+        and host_config.VolumeDriver
+        and any(map(_is_volume_without_driver, host_config.Mounts or []))
     ):
         warnings.append(
             "WARNING: the container-wide volume-driver configuration is ignored for volumes "
@@ -130,17 +132,17 @@ def _without_mismatched_options(mount: Mount) -> Mount:
     )
 
 
-def _fill_empty_bindings(host: HostConfig, version: Version) -> tuple[HostConfig, list[str]]:
+def _fill_empty_bindings(host_config: HostConfig, version: Version) -> tuple[HostConfig, list[str]]:
     """Replace each empty list of port bindings with a binding to any free host port."""
-    bindings = host.PortBindings or {}
+    bindings = host_config.PortBindings or {}
     empty = sorted(port for port, requested in bindings.items() if not requested)
     if not empty:
-        return host, []
+        return host_config, []
     filled = {port: requested or [PortBinding()] for port, requested in bindings.items()}
     warnings = []
-    if version >= _WARNS_OF_EMPTY_BINDINGS_SINCE:
+    if version >= _EMPTY_BINDINGS_WARNING_SINCE:
         warnings.append(
             "Following container port(s) have an empty list of port-bindings: "
             f"{', '.join(empty)}. Such bindings will be discarded in a future version."
         )
-    return replace(host, PortBindings=filled), warnings
+    return replace(host_config, PortBindings=filled), warnings

@@ -9,7 +9,7 @@ from api.errors import InvalidArgument
 
 DEFAULT_DETACH_KEYS = "ctrl-p,ctrl-q"
 
-_CONTROL = {f"ctrl-{chr(ord('a') + code - 1)}": code for code in range(1, 27)} | {
+_CONTROL_KEYS = {f"ctrl-{chr(ord('a') + code - 1)}": code for code in range(1, 27)} | {
     "ctrl-@": 0,
     "ctrl-[": 27,
     "ctrl-\\": 28,
@@ -28,8 +28,8 @@ def parse_detach_keys(text: str) -> bytes:
     for key in (text or DEFAULT_DETACH_KEYS).split(","):
         if len(key) == 1 and key.isascii():
             sequence.append(ord(key))
-        elif key in _CONTROL:
-            sequence.append(_CONTROL[key])
+        elif key in _CONTROL_KEYS:
+            sequence.append(_CONTROL_KEYS[key])
         else:
             raise InvalidArgument(f"Invalid detach keys ({text}) provided: unknown key {key!r}")
     return bytes(sequence)

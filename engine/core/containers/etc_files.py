@@ -56,8 +56,8 @@ def with_addresses(text: str, hostname: str, domainname: str, addresses: Iterabl
 
 def _format_host_names(hostname: str, domainname: str) -> str:
     """Return the FQDN, the hostname and its first label, without duplicates."""
-    full = f"{hostname}.{domainname}" if domainname else hostname
-    return " ".join(dict.fromkeys([full, hostname, hostname.partition(".")[0]]))
+    fqdn = f"{hostname}.{domainname}" if domainname else hostname
+    return " ".join(dict.fromkeys([fqdn, hostname, hostname.partition(".")[0]]))
 
 
 def without_addresses(text: str, addresses: Iterable[str]) -> str:
@@ -100,17 +100,17 @@ def check_etc_entries(extra_hosts: Sequence[str], dns: Sequence[str]) -> None:
             raise InvalidArgument(f"invalid IP address of a DNS server: {server!r}")
 
 
-def uses_only_systemd_stub(host_text: str) -> bool:
+def uses_only_systemd_stub(host_resolv_conf: str) -> bool:
     """Return whether systemd-resolved, on its loopback address, is the host's only resolver.
 
     Source:  systemd-resolved.service(8): the upstream servers are listed in another file.
     """
-    servers, _, _ = _parse_resolv_conf(host_text)
+    servers, _, _ = _parse_resolv_conf(host_resolv_conf)
     return servers == [_SYSTEMD_STUB]
 
 
 def build_resolv_conf(
-    host_text: str,
+    host_resolv_conf: str,
     dns: Sequence[str] = (),
     search: Sequence[str] = (),
     options: Sequence[str] = (),
@@ -125,7 +125,7 @@ def build_resolv_conf(
     The search domain "." means none. `resolver` is the embedded DNS server: it is then the only
     server in the file, forwards to the others (`nameservers`), and needs ndots:0.
     """
-    host_servers, host_search, host_options = _parse_resolv_conf(host_text)
+    host_servers, host_search, host_options = _parse_resolv_conf(host_resolv_conf)
     servers = [resolver] if resolver else list(dns) or host_servers
     if not resolver and not dns and not in_host_mode:
         servers = [server for server in servers if _is_reachable(server)] or list(
@@ -143,13 +143,13 @@ def build_resolv_conf(
     return "\n".join(lines) + "\n"
 
 
-def nameservers(host_text: str, dns: Sequence[str] = ()) -> tuple[str, ...]:
+def nameservers(host_resolv_conf: str, dns: Sequence[str] = ()) -> tuple[str, ...]:
     """Return the embedded DNS server's upstream servers: `dns` if given, otherwise the host's.
 
     These may be on the host's loopback. Addresses with a zone and invalid entries are omitted.
     """
     return tuple(
-        server for server in dns or _parse_resolv_conf(host_text)[0] if _is_address(server)
+        server for server in dns or _parse_resolv_conf(host_resolv_conf)[0] if _is_address(server)
     )
 
 

@@ -11,7 +11,7 @@ from api.errors import Conflict
 
 
 class ExecPhase(StrEnum):
-    """The phase of an instance; a finished one can never be started again."""
+    """The phase of an exec instance; an exited instance cannot be started again."""
 
     CREATED = "created"
     STARTING = "starting"

@@ -15,13 +15,13 @@ from api.types.containers import ContainerConfig
 
 NO_EXIT_CODE = -1
 _SECOND_NS = 1_000_000_000
-_INTERVAL_NS = 30 * _SECOND_NS
-_TIMEOUT_NS = 30 * _SECOND_NS
-_START_INTERVAL_NS = 5 * _SECOND_NS
-_RETRIES = 3
+_DEFAULT_INTERVAL_NS = 30 * _SECOND_NS
+_DEFAULT_TIMEOUT_NS = 30 * _SECOND_NS
+_DEFAULT_START_INTERVAL_NS = 5 * _SECOND_NS
+_DEFAULT_RETRIES = 3
 _MAX_RESULTS = 5
-_OUTPUT_LIMIT = 4096
-_SHELL = ("/bin/sh", "-c")
+_MAX_OUTPUT_BYTES = 4096
+_DEFAULT_SHELL = ("/bin/sh", "-c")
 
 
 class HealthStatus(StrEnum):
@@ -36,11 +36,11 @@ class Probe(Struct, frozen=True, kw_only=True):
     """A container's health check, with defaults applied; durations are in nanoseconds."""
 
     command: list[str]
-    interval_ns: int = _INTERVAL_NS
-    timeout_ns: int = _TIMEOUT_NS
+    interval_ns: int = _DEFAULT_INTERVAL_NS
+    timeout_ns: int = _DEFAULT_TIMEOUT_NS
     start_period_ns: int = 0
-    start_interval_ns: int = _START_INTERVAL_NS
-    retries: int = _RETRIES
+    start_interval_ns: int = _DEFAULT_START_INTERVAL_NS
+    retries: int = _DEFAULT_RETRIES
 
 
 class ProbeResult(Struct, frozen=True, kw_only=True):
@@ -63,16 +63,16 @@ class HealthState(Struct, frozen=True, kw_only=True):
 def build_probe(config: ContainerConfig) -> Probe | None:
     """Return a container's probe; None if the test is missing, `NONE` or of an unknown type."""
     check = config.Healthcheck
-    command = _parse_test_command(check.Test or [], config.Shell or _SHELL) if check else []
+    command = _parse_test_command(check.Test or [], config.Shell or _DEFAULT_SHELL) if check else []
     if not check or not command:
         return None
     return Probe(
         command=command,
-        interval_ns=check.Interval or _INTERVAL_NS,
-        timeout_ns=check.Timeout or _TIMEOUT_NS,
+        interval_ns=check.Interval or _DEFAULT_INTERVAL_NS,
+        timeout_ns=check.Timeout or _DEFAULT_TIMEOUT_NS,
         start_period_ns=check.StartPeriod or 0,
-        start_interval_ns=check.StartInterval or _START_INTERVAL_NS,
-        retries=check.Retries or _RETRIES,
+        start_interval_ns=check.StartInterval or _DEFAULT_START_INTERVAL_NS,
+        retries=check.Retries or _DEFAULT_RETRIES,
     )
 
 
@@ -123,8 +123,8 @@ def health_after_exit(state: HealthState | None) -> HealthState | None:
 
 def truncate_output(output: bytes) -> str:
     """Truncate a probe's output to 4096 bytes, appending "..." if it was longer."""
-    text = output[:_OUTPUT_LIMIT].decode(errors="replace")
-    return f"{text}..." if len(output) > _OUTPUT_LIMIT else text
+    text = output[:_MAX_OUTPUT_BYTES].decode(errors="replace")
+    return f"{text}..." if len(output) > _MAX_OUTPUT_BYTES else text
 
 
 def timeout_message(probe: Probe, output: bytes) -> str:

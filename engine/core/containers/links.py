@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 
 from api.types.containers import HostConfig
 
-_DEFAULT_BRIDGE = frozenset({"", "default", "bridge"})
+_DEFAULT_BRIDGE_MODES = frozenset({"", "default", "bridge"})
 _EXCLUDED_VARIABLES = ("HOME=", "PATH=")
 
 
@@ -22,7 +22,7 @@ def parse_link(text: str) -> tuple[str, str]:
 
 def parse_links(host_config: HostConfig) -> list[tuple[str, str]]:
     """Return (target container, alias) of each link; [] unless on the default bridge."""
-    if host_config.NetworkMode not in _DEFAULT_BRIDGE:
+    if host_config.NetworkMode not in _DEFAULT_BRIDGE_MODES:
         return []
     return [parse_link(text) for text in host_config.Links or []]
 
@@ -40,8 +40,8 @@ def without_link(host_config: HostConfig, alias: str) -> list[str]:
 
 def with_renamed_target(host_config: HostConfig, old: str, new: str) -> list[str]:
     """Return `HostConfig.Links` with the target container `old` renamed to `new`."""
-    pairs = [(text, *parse_link(text)) for text in host_config.Links or []]
-    return [f"{new}:{alias}" if target == old else text for text, target, alias in pairs]
+    links = [(text, *parse_link(text)) for text in host_config.Links or []]
+    return [f"{new}:{alias}" if target == old else text for text, target, alias in links]
 
 
 def build_link_environment(
@@ -53,12 +53,12 @@ def build_link_environment(
     """
     prefix = alias.upper().replace("-", "_").replace(".", "_")
     environment = [f"{prefix}_NAME=/{owner}/{alias}"]
-    numbers = sorted(
+    sorted_ports = sorted(
         (int(number), protocol or "tcp")
         for number, _, protocol in (text.partition("/") for text in ports)
         if number.isdigit()
     )
-    for position, (number, protocol) in enumerate(numbers):
+    for position, (number, protocol) in enumerate(sorted_ports):
         url = f"{protocol}://{address}:{number}"
         if not position:
             environment.append(f"{prefix}_PORT={url}")

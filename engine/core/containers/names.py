@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from api.errors import InvalidArgument
 
-_NAME = re.compile(r"/?[a-zA-Z0-9][a-zA-Z0-9_.-]+", re.ASCII)
+_NAME_PATTERN = re.compile(r"/?[a-zA-Z0-9][a-zA-Z0-9_.-]+", re.ASCII)
 
 
 def _split(text: str) -> list[str]:
@@ -45,7 +45,7 @@ class InvalidName(InvalidArgument):
 
 def check_name(name: str) -> str:
     """Return the name without its leading slash. Errors: InvalidName."""
-    if len(name) > 255 or _NAME.fullmatch(name) is None:
+    if len(name) > 255 or _NAME_PATTERN.fullmatch(name) is None:
         raise InvalidName(name)
     return name.removeprefix("/")
 

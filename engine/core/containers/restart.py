@@ -12,12 +12,12 @@ from api.types.containers import RestartPolicy
 _INITIAL_DELAY_S = 0.1
 _MAX_DELAY_S = 60.0
 _RESET_AFTER_NS = 10_000_000_000
-_NAMES = frozenset({"", "no", "always", "unless-stopped", "on-failure"})
+_POLICY_NAMES = frozenset({"", "no", "always", "unless-stopped", "on-failure"})
 
 
 def check(policy: RestartPolicy, *, auto_remove: bool) -> None:
     """Reject an invalid policy. Errors: InvalidArgument."""
-    if policy.Name not in _NAMES:
+    if policy.Name not in _POLICY_NAMES:
         raise InvalidArgument(
             f"invalid restart policy: unknown policy '{policy.Name}'; use one of 'no', 'always', "
             "'on-failure', or 'unless-stopped'"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from api.frames import Stream
-from engine.containers.stdio import StreamConfig, StreamEnd, copy_streams, read_output
+from engine.containers.stdio import StreamConfig, StreamEndReason, copy_streams, read_output
 from tests.fakes.client import FakeClient
 from tests.fakes.monitor_stream import FakeMonitorStream
 from tests.frame_decoder import FrameDecoder
@@ -16,7 +16,7 @@ TERMINAL = StreamConfig(stdin=True, stdout=True, stderr=True, raw=True, detach_k
 
 def start_copying(
     client: FakeClient, process: FakeMonitorStream, streams: StreamConfig
-) -> asyncio.Task[StreamEnd]:
+) -> asyncio.Task[StreamEndReason]:
     """Copy the streams in the background."""
     return asyncio.create_task(
         copy_streams(client, read_output(process, streams), process, streams)
@@ -30,7 +30,7 @@ async def test_output_is_framed_by_stream_until_it_ends() -> None:
     process.output(2, b"err")
     process.end()
 
-    assert await start_copying(client, process, ALL_STREAMS) is StreamEnd.OUTPUT_ENDED
+    assert await start_copying(client, process, ALL_STREAMS) is StreamEndReason.OUTPUT_ENDED
     assert list(FrameDecoder().feed(bytes(client.received))) == [
         (Stream.STDOUT, b"out"),
         (Stream.STDERR, b"err"),
@@ -48,7 +48,7 @@ async def test_half_close_closes_stdin_but_not_output() -> None:
     process.output(1, b"x")
     process.end()
 
-    assert await copying is StreamEnd.OUTPUT_ENDED
+    assert await copying is StreamEndReason.OUTPUT_ENDED
     assert process.typed == b"x"
     assert client.received.endswith(b"x")
 
@@ -90,7 +90,7 @@ async def test_client_disconnect_stops_copying() -> None:
 
     client.disconnect()
 
-    assert await copying is StreamEnd.CLIENT_GONE
+    assert await copying is StreamEndReason.CLIENT_GONE
 
 
 async def test_input_is_dropped_without_stdin() -> None:
@@ -115,7 +115,7 @@ async def test_detach_keys_do_not_reach_the_process() -> None:
     for key in (b"ls\n", b"\x10", b"\x11"):
         client.send(key)
 
-    assert await copying is StreamEnd.DETACHED
+    assert await copying is StreamEndReason.DETACHED
     assert process.typed == b"ls\n"
     assert not process.stdin_closed
 
