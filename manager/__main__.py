@@ -80,8 +80,8 @@ def _report_ready(notice: ReadyNotice) -> None:
     log.info("manager.ready", node_id=notice.node_id, locked=notice.is_locked)
 
 
-def _print_json(line: dict[str, object]) -> None:
-    sys.stdout.buffer.write(msgspec.json.encode(line) + b"\n")
+def _print_json(payload: dict[str, object]) -> None:
+    sys.stdout.buffer.write(msgspec.json.encode(payload) + b"\n")
     sys.stdout.buffer.flush()
 
 

@@ -30,8 +30,8 @@ def main() -> int:
     return 0
 
 
-def _summarize(file: Path, key: str) -> dict[str, object]:
-    view = View(decode_snapshot(tuple(BackupFiles().open(file, key)), FieldReader()))
+def _summarize(path: Path, key: str) -> dict[str, object]:
+    view = View(decode_snapshot(tuple(BackupFiles().open(path, key)), FieldReader()))
     cluster = next(iter(view.clusters), None)
     if cluster is None:
         raise BadBackup("it holds no cluster")
@@ -42,8 +42,8 @@ def _summarize(file: Path, key: str) -> dict[str, object]:
     return {"cluster": cluster.id, **counts}
 
 
-def _print_json(line: dict[str, object]) -> None:
-    sys.stdout.buffer.write(msgspec.json.encode(line) + b"\n")
+def _print_json(payload: dict[str, object]) -> None:
+    sys.stdout.buffer.write(msgspec.json.encode(payload) + b"\n")
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.times import to_api_time
 
-_TIMEOUT_S = 10.0
+_ALLOCATION_TIMEOUT_S = 10.0
 
 AttachmentKey = tuple[str, str]
 """A container id and a network id."""
@@ -59,7 +59,7 @@ async def attach(
     """Attach a container; return the network and the container's addresses, in CIDR form.
 
     Errors:  NoSuchNetwork, AmbiguousRef, NotAttachable, AddressOutside; FailedPrecondition with the
-             reason why no address is available.
+             reason that no address is available.
     """
     task_id = new_object_id()
 
@@ -82,7 +82,7 @@ async def attach(
 
     with store.watch(WatchFilter(TASKS)) as changes:
         attachment_id = await store.update(change)
-        deadline_s = clock.now_s() + _TIMEOUT_S
+        deadline_s = clock.now_s() + _ALLOCATION_TIMEOUT_S
         while True:
             view = store.view()
             task = view.tasks.get(attachment_id)
@@ -117,8 +117,8 @@ async def prune_attachments(
 
 def _check_addresses(network: Network, addresses: Sequence[str]) -> None:
     """Reject addresses outside the network's subnets. Errors: AddressOutside, InvalidArgument."""
-    configs = network.ipam.Configs if network.ipam is not None else []
-    subnets = [Subnet(pool.Subnet) for pool in configs]
+    pools = network.ipam.Configs if network.ipam is not None else []
+    subnets = [Subnet(pool.Subnet) for pool in pools]
     for address in addresses:
         same_family = [subnet for subnet in subnets if get_ip_version(address) == subnet.version]
         if not any(subnet.is_assignable(address) for subnet in same_family):

@@ -28,7 +28,7 @@ def _to_api(config: Config) -> ApiConfig:
 CONFIG = SecretOrConfigKind(
     table=CONFIGS,
     spec=ConfigSpec,
-    make=lambda object_id, spec: Config(id=object_id, spec=spec),
+    factory=lambda object_id, spec: Config(id=object_id, spec=spec),
     check=check_config_spec,
     to_api=_to_api,
     is_hidden=lambda _config: False,

@@ -37,8 +37,8 @@ async def stream_events(env: ManagerEnv) -> AsyncIterator[bytes]:
         yield b"\n" + _encode(env, [e for e in backlog if e.object.meta.updated_ns >= started_ns])
         while True:
             batch = await anext(changes)
-            while more := changes.poll():
-                batch += more
+            while pending := changes.poll():
+                batch += pending
             yield _encode(env, batch)
             await env.clock.sleep(_BATCH_DELAY_S)
 

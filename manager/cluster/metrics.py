@@ -21,10 +21,10 @@ _LABELS = ("service",)
 
 async def render_metrics(env: ManagerEnv, monitor: RolloutMonitor | None) -> bytes:
     """Return all metrics as text. Counts tasks in a thread, since there may be many."""
-    services = await asyncio.to_thread(build_service_gauges, env.store.view())
-    expiries = await asyncio.to_thread(build_certificate_gauge, env.store.view())
+    service_gauges = await asyncio.to_thread(build_service_gauges, env.store.view())
+    expiry_gauge = await asyncio.to_thread(build_certificate_gauge, env.store.view())
     return env.metrics.render(
-        [*services, expiries, *build_rollout_gauges(env.store.view(), monitor)]
+        [*service_gauges, expiry_gauge, *build_rollout_gauges(env.store.view(), monitor)]
     )
 
 
@@ -65,9 +65,9 @@ def build_service_gauges(view: View) -> list[Gauge]:
 def _count_restarts(tasks: Iterable[Task]) -> int:
     """Sum the restart counts of all replica slots, for tasks of the newest spec version only."""
     attempts: dict[int | str, int] = {}
-    newest = max((task.spec_version for task in tasks), default=0)
+    newest_version = max((task.spec_version for task in tasks), default=0)
     for task in tasks:
-        if task.spec_version == newest:
+        if task.spec_version == newest_version:
             slot = task.slot or task.node_id
             attempts[slot] = max(attempts.get(slot, 0), task.attempt)
     return sum(attempts.values())

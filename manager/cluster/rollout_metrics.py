@@ -42,7 +42,7 @@ _GAUGES: Final[dict[str, tuple[str, tuple[str, ...]]]] = {
 
 def build_rollout_gauges(view: View, monitor: RolloutMonitor | None) -> list[Gauge]:
     """Return the gauges that have values."""
-    values = defaultdict(list)
+    samples_by_gauge = defaultdict(list)
     for rollout in view.rollouts:
         service = view.services.get(rollout.id)
         if service is None or service.is_removed:
@@ -51,11 +51,13 @@ def build_rollout_gauges(view: View, monitor: RolloutMonitor | None) -> list[Gau
             rollout, get_rollout_metrics(view, rollout, monitor)
         ):
             if value is not None:
-                values[name].append(((service.spec.Name, *labels), round(float(value), 6)))
+                samples_by_gauge[name].append(
+                    ((service.spec.Name, *labels), round(float(value), 6))
+                )
     return [
-        Gauge(f"skep_rollout_{name}", help_text, values[name], ("service", *labels))
+        Gauge(f"skep_rollout_{name}", help_text, samples_by_gauge[name], ("service", *labels))
         for name, (help_text, labels) in _GAUGES.items()
-        if name in values
+        if name in samples_by_gauge
     ]
 
 

@@ -61,8 +61,8 @@ async def rotate_secret_or_config(
         if is_new and isinstance(newest, Secret):
             check_new_version(tx, newest)
             service_names = set(find_label_referrers(tx, newest))
-        https_users, warnings = check_gateway_tls_use(tx, newest)
-        service_names.update(https_users)
+        tls_services, warnings = check_gateway_tls_use(tx, newest)
+        service_names.update(tls_services)
         new_ids = dict.fromkeys(find_older_version_ids(tx, kind, newest.spec.Name), newest.id)
         services = [service for service in tx.services if _uses_old_version(tx, service, new_ids)]
         for service in services:
@@ -103,7 +103,7 @@ def _store_version(
             current.spec, Name=format_old_version_name(name, current.id), Labels=old_labels
         )
         rows.update(replace(current, spec=renamed))
-    return rows.create(kind.make(new_object_id(), spec)), True
+    return rows.create(kind.factory(new_object_id(), spec)), True
 
 
 def _uses_old_version(tx: Transaction, service: Service, new_ids: Mapping[str, str]) -> bool:
@@ -144,16 +144,16 @@ def _keep_rollback_target(
     """Make a rollback undo the unfinished update, and not the rotation that interrupted it."""
     if original.previous_spec is None:
         return updated
-    previous, version = (
+    previous_spec, previous_version = (
         _with_new_ids(original.previous_spec, new_ids),
-        _derive_extra_version(updated.spec_version),
+        _secondary_spec_version(updated.spec_version),
     )
-    if previous == updated.spec:  # the unfinished update is a rotation too
-        previous, version = original.previous_spec, original.previous_spec_version
+    if previous_spec == updated.spec:  # the unfinished update is a rotation too
+        previous_spec, previous_version = original.previous_spec, original.previous_spec_version
     return replace(
         updated,
-        previous_spec=previous,
-        previous_spec_version=version,
+        previous_spec=previous_spec,
+        previous_spec_version=previous_version,
         previous_registry_auth=original.previous_registry_auth,
     )
 
@@ -167,21 +167,21 @@ def _rotate_both_sides(
     then replaces the tasks of both sides.
     """
     version = next_spec_version(service)
-    versions = {rollout.canary: version, rollout.stable: _derive_extra_version(version)}
+    spec_versions = {rollout.canary: version, rollout.stable: _secondary_spec_version(version)}
     updated = replace(service, spec=_with_new_ids(service.spec, new_ids), spec_version=version)
-    previous = service.previous_spec
+    previous_spec = service.previous_spec
     for revision in revisions_of(tx, service.id):
-        if revision.number not in versions:
+        if revision.number not in spec_versions:
             continue
-        spec, spec_version = _with_new_ids(revision.spec, new_ids), versions[revision.number]
+        spec, spec_version = _with_new_ids(revision.spec, new_ids), spec_versions[revision.number]
         tx.revisions.update(replace(revision, spec=spec, spec_version=spec_version))
-        if previous is not None and _has_same_tasks(previous, revision.spec):
-            rotated = _with_new_ids(previous, new_ids)
+        if previous_spec is not None and _has_same_tasks(previous_spec, revision.spec):
+            rotated = _with_new_ids(previous_spec, new_ids)
             updated = replace(updated, previous_spec=rotated, previous_spec_version=spec_version)
     tx.services.update(updated)
 
 
-def _derive_extra_version(spec_version: int) -> int:
+def _secondary_spec_version(spec_version: int) -> int:
     """Return a spec version for a second spec that is written in the same transaction.
 
     It is negative, so that it cannot collide with ordinary versions, which are log indexes.

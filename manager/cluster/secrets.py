@@ -30,7 +30,7 @@ def _to_api(secret: Secret) -> ApiSecret:
 SECRET = SecretOrConfigKind(
     table=SECRETS,
     spec=SecretSpec,
-    make=lambda object_id, spec: Secret(id=object_id, spec=spec),
+    factory=lambda object_id, spec: Secret(id=object_id, spec=spec),
     check=check_secret_spec,
     to_api=_to_api,
     is_hidden=lambda secret: secret.is_internal,

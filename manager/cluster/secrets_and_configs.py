@@ -46,7 +46,7 @@ Spec: TypeAlias = SecretSpec | ConfigSpec
 class SecretOrConfigKind(Generic[T]):
     """The differences between secrets and configs.
 
-    make:      returns a new object with an id and a spec.
+    factory:   returns a new object with an id and a spec.
     check:     refuses an invalid spec. Errors: InvalidSpec.
     to_api:    returns an object in the API's form.
     is_hidden: returns whether an object is internal, and left out of listings.
@@ -54,7 +54,7 @@ class SecretOrConfigKind(Generic[T]):
 
     table: Table[T]
     spec: type[Spec]
-    make: Callable[[str, Any], T]
+    factory: Callable[[str, Any], T]
     check: Callable[[Any], None]
     to_api: Callable[[T], ClusterObject]
     is_hidden: Callable[[T], bool]
@@ -63,7 +63,7 @@ class SecretOrConfigKind(Generic[T]):
 async def create_object(env: ClusterEnv, kind: SecretOrConfigKind[T], spec: Spec) -> IDResponse:
     """Create a secret or config. Errors: InvalidSpec, a NameConflict subclass."""
     kind.check(spec)
-    created = kind.make(new_object_id(), spec)
+    created = kind.factory(new_object_id(), spec)
     await env.store.update(
         lambda tx: check_gateway_tls_use(tx, tx.rows(kind.table).create(created))
     )
@@ -115,9 +115,9 @@ async def update_object(
         labels = dict(spec.Labels)
         if VERSION_OF in current.spec.Labels:  # services find an older version by this label
             labels[VERSION_OF] = current.spec.Labels[VERSION_OF]
-        updated = replace(current.spec, Labels=labels)
-        kind.check(updated)
-        rows.update(replace(current, spec=updated), version=version)
+        new_spec = replace(current.spec, Labels=labels)
+        kind.check(new_spec)
+        rows.update(replace(current, spec=new_spec), version=version)
 
     await env.store.update(change)
 
@@ -134,10 +134,10 @@ async def remove_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) 
         rows = tx.rows(kind.table)
         stored: T = resolve(kind.table, rows, ref)
         ids = {stored.id, *find_older_version_ids(tx, kind, stored.spec.Name)}
-        names = [service.spec.Name for service in tx.services if _is_needed_by(tx, service, ids)]
-        names += sorted(_find_label_references(tx, stored).difference(names))
-        if names:
-            raise UsedByServices(kind.table.kind, stored.spec.Name, names)
+        referrers = [service.spec.Name for service in tx.services if _uses_any(tx, service, ids)]
+        referrers += sorted(_find_referrer_names(tx, stored).difference(referrers))
+        if referrers:
+            raise UsedByServices(kind.table.kind, stored.spec.Name, referrers)
         rows.remove(stored.id)
         check_acme_ca(tx, stored.spec.Name)
 
@@ -149,14 +149,14 @@ def find_older_version_ids(tx: Transaction, kind: SecretOrConfigKind[T], name: s
     return [version.id for version in tx.rows(kind.table).by(label=f"{VERSION_OF}={name}")]
 
 
-def _find_label_references(tx: Transaction, stored: Secret | Config) -> set[str]:
+def _find_referrer_names(tx: Transaction, stored: Secret | Config) -> set[str]:
     """Return the names of the objects that refer to a secret in a label."""
     if isinstance(stored, Config):
         return set()
     return {*find_label_referrers(tx, stored), *list_services_using_certificate(tx, stored)}
 
 
-def _is_needed_by(tx: Transaction, service: Service, ids: set[str]) -> bool:
+def _uses_any(tx: Transaction, service: Service, ids: set[str]) -> bool:
     return any(
         not ids.isdisjoint(secret_and_config_ids(spec)) for spec in task_specs_in_use(tx, service)
     )

@@ -17,7 +17,7 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
     """The status of one manager. If it is unreachable, the numbers are 0 and `Error` says why.
 
     Lag:     the highest commit index of all managers, minus this manager's applied index.
-    Schema:  the newest schema of the cluster's state that it can read.
+    Schema:  the newest schema of the cluster's state that this manager can read.
     """
 
     NodeID: str
@@ -60,7 +60,7 @@ async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
         (status.commit_index for status in statuses if isinstance(status, LocalStatus)), default=0
     )
     leader_id = next((member.node_id for member in members if member.raft_id == local.leader), "")
-    voter_is_reachable = [
+    voter_reachability = [
         isinstance(status, LocalStatus)
         for member, status in zip(members, statuses, strict=True)
         if not member.is_learner
@@ -70,7 +70,7 @@ async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
         NodeID=local.node_id,
         LeaderID=leader_id,
         Term=local.term,
-        HasQuorum=bool(leader_id) and sum(voter_is_reachable) > len(voter_is_reachable) // 2,
+        HasQuorum=bool(leader_id) and sum(voter_reachability) > len(voter_reachability) // 2,
         Schema=env.store.view().schema,
         Members=[
             _build_report(env, member, status, max_commit_index, leader_id)

@@ -41,7 +41,7 @@ class Applier:
         on_member_table:    called with the members' node ids and addresses after that change.
         on_applied:         called with the applied index and the total size of applied commands.
         """
-        self._machine = machine
+        self._state_machine = machine
         self._proposals = proposals
         self._barriers = barriers
         self._apply_conf_change = apply_conf_change
@@ -93,7 +93,7 @@ class Applier:
             self.member_table = self.member_table.apply(change)
             self._on_member_table(self.member_table)
         elif entry.data:
-            self._machine.apply(entry.index, entry.data)
+            self._state_machine.apply(entry.index, entry.data)
         self.last_applied = SnapshotMeta(index=entry.index, term=entry.term, conf=conf)
         self._applied_bytes += len(entry.data)
         self._proposals.on_applied(entry)

@@ -11,10 +11,10 @@ from api.http.bodies import JsonResponse
 from api.http.query import Query
 from manager.cluster.services.rollout import (
     control_rollout,
-    list_results,
+    inspect_rollout,
+    list_rollout_results,
     list_rollouts,
     retry_rollout,
-    show_rollout,
 )
 from manager.core.rollout.machine import RolloutCommand
 from manager.routes.envs import Cluster
@@ -34,13 +34,13 @@ async def get_rollouts(env: Cluster) -> JsonResponse:
 async def get_rollout(request: Request, ref: str, env: Cluster) -> JsonResponse:
     """Show a service's last rollout."""
     is_stale = request.scope["state"].get(IS_STALE, False)
-    return JsonResponse(replace(show_rollout(env, ref), IsStale=is_stale))
+    return JsonResponse(replace(inspect_rollout(env, ref), IsStale=is_stale))
 
 
 @router.get("/services/{ref}/rollouts")
 async def get_results(ref: str, env: Cluster) -> JsonResponse:
     """List the results of a service's past rollouts."""
-    return JsonResponse(list_results(env, ref))
+    return JsonResponse(list_rollout_results(env, ref))
 
 
 @router.post("/services/{ref}/rollout/{verb}")

@@ -12,8 +12,8 @@ from api.swarm_errors import SwarmNotLocked
 from api.types.swarm import SwarmSpec
 from manager.cluster.swarm.inspect import describe_swarm, inspect_swarm
 from manager.cluster.swarm.leave import leave
-from manager.cluster.swarm.unlock_key import show_unlock_key
-from manager.cluster.swarm.update import Rotations, update_swarm
+from manager.cluster.swarm.unlock_key import reveal_unlock_key
+from manager.cluster.swarm.update import RotationFlags, update_swarm
 from manager.routes.envs import Cluster, LocalApi
 from manager.routes.object_version import parse_object_version
 
@@ -31,7 +31,7 @@ async def post_swarm(
     env: Cluster, query: Query, spec: Annotated[SwarmSpec, body(SwarmSpec)]
 ) -> EmptyResponse:
     """Update the swarm's spec, and rotate join tokens or the unlock key."""
-    rotations = Rotations(
+    rotations = RotationFlags(
         worker_token=query.strict_boolean("rotateWorkerToken"),
         manager_token=query.strict_boolean("rotateManagerToken"),
         unlock_key=query.strict_boolean("rotateManagerUnlockKey"),
@@ -43,7 +43,7 @@ async def post_swarm(
 @router.get("/swarm/unlockkey")
 async def get_unlock_key(env: Cluster) -> JsonResponse:
     """Show the key that unlocks managers."""
-    return JsonResponse(await show_unlock_key(env))
+    return JsonResponse(await reveal_unlock_key(env))
 
 
 @router.post("/swarm/leave")

@@ -84,7 +84,7 @@ class CAService(CAServicer):
             role=status.issued.role,
             chain=status.issued.chain,
             roots=status.issued.roots,
-            renewal_wanted=status.is_renewal_wanted,
+            renewal_wanted=status.needs_renewal,
         )
 
     async def GetUnlockKey(

@@ -16,7 +16,7 @@ from api.types.services import ServiceSpec
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
-from manager.cluster.swarm.update import Rotations, update_swarm
+from manager.cluster.swarm.update import RotationFlags, update_swarm
 from manager.core.objects.certificate import Certificate, certificate_id
 from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
@@ -139,7 +139,7 @@ class HttpsCluster:
         """Add labels to the swarm."""
         [cluster] = self.services.store.view().clusters
         new_spec = replace(cluster.spec, Labels={**cluster.spec.Labels, **labels})
-        await update_swarm(self.env, cluster.meta.version_index, new_spec, Rotations())
+        await update_swarm(self.env, cluster.meta.version_index, new_spec, RotationFlags())
 
     def route(self, service: str = "web") -> HttpRoute:
         """Return a service's route on the ingress network."""

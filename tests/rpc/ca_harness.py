@@ -23,7 +23,7 @@ from api.types.swarm import CAConfig
 from manager.adapters.leader_ca import GrpcLeaderCA
 from manager.adapters.tls import ServerTLS
 from manager.cluster.ca.sign import sign
-from manager.cluster.swarm.update import Rotations, update_swarm
+from manager.cluster.swarm.update import RotationFlags, update_swarm
 from manager.core.ca.signer import trusted_roots
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node
@@ -100,12 +100,12 @@ class CaCluster:
         current = self.record
         forced = replace(current.spec.CAConfig, ForceRotate=current.spec.CAConfig.ForceRotate + 1)
         spec = replace(current.spec, CAConfig=config or forced)
-        await update_swarm(self.env, current.meta.version_index, spec, Rotations())
+        await update_swarm(self.env, current.meta.version_index, spec, RotationFlags())
 
     async def rotate_tokens(self) -> None:
         """Rotate both tokens, like `docker swarm join-token --rotate`."""
         current = self.record
-        both = Rotations(worker_token=True, manager_token=True)
+        both = RotationFlags(worker_token=True, manager_token=True)
         await update_swarm(self.env, current.meta.version_index, current.spec, both)
 
 

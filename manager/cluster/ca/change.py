@@ -32,11 +32,11 @@ def create_root_ca(issuer: Issuer, config: CAConfig) -> RootCA:
     config = normalise_ca_config(issuer, config)
     external_roots = [ca.CACert for ca in config.ExternalCAs if ca.CACert]
     certificate = config.SigningCACert or (external_roots[0] if external_roots else "")
-    root = RootKeyPair(certificate, config.SigningCAKey) if certificate else issuer.new_root()
+    key_pair = RootKeyPair(certificate, config.SigningCAKey) if certificate else issuer.new_root()
     root_ca = RootCA(
-        certificate=root.certificate,
-        key=root.key,
-        digest=issuer.digest(root.certificate),
+        certificate=key_pair.certificate,
+        key=key_pair.key,
+        digest=issuer.digest(key_pair.certificate),
         last_forced=config.ForceRotate,
     )
     plan(root_ca, without_signing_key(config))  # only to validate the configuration
@@ -67,9 +67,12 @@ def normalise_ca_config(issuer: Issuer, config: CAConfig) -> CAConfig:
     ]
     if not config.SigningCACert.strip():
         return replace(config, ExternalCAs=external_cas, SigningCACert="", SigningCAKey="")
-    root = issuer.validate_root(config.SigningCACert, config.SigningCAKey)
+    key_pair = issuer.validate_root(config.SigningCACert, config.SigningCAKey)
     return replace(
-        config, ExternalCAs=external_cas, SigningCACert=root.certificate, SigningCAKey=root.key
+        config,
+        ExternalCAs=external_cas,
+        SigningCACert=key_pair.certificate,
+        SigningCAKey=key_pair.key,
     )
 
 
@@ -123,5 +126,5 @@ async def _cross_sign(
     """Return the new root certificate, cross-signed by the current root."""
     if root.key:
         return issuer.cross_sign(new_certificate, RootKeyPair(root.certificate, root.key))
-    cas = find_external_cas(root.certificate, config.ExternalCAs, root.certificate)
-    return await external_issuer.cross_sign(cas, new_certificate, root)
+    external_cas = find_external_cas(root.certificate, config.ExternalCAs, root.certificate)
+    return await external_issuer.cross_sign(external_cas, new_certificate, root)

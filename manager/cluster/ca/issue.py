@@ -88,23 +88,23 @@ async def renew_certificate(env: ClusterEnv, csr: bytes, node_id: str) -> NodeCe
     """
     view = env.store.view()
     cluster = get_cluster(view.clusters)
-    member = view.nodes.get(node_id)
-    if member is None:
+    existing = view.nodes.get(node_id)
+    if existing is None:
         raise NotAMember(node_id)
-    chain = await _sign_for_node(env, cluster, csr, node_id, member.role)
+    chain = await _sign_for_node(env, cluster, csr, node_id, existing.role)
 
     def change(tx: Transaction) -> Cluster:
         node = tx.nodes.get(node_id)
         if node is None:
             raise NotAMember(node_id)
         tx.nodes.update(
-            replace(node, certificate=_build_certificate_record(member.role, csr, chain))
+            replace(node, certificate=_build_certificate_record(existing.role, csr, chain))
         )
         return get_cluster(tx.clusters)
 
     current = await env.store.update(change)
     return NodeCertificateChain(
-        node_id, CERTIFICATE_ROLES[member.role], chain, roots_pem(current.root)
+        node_id, CERTIFICATE_ROLES[existing.role], chain, roots_pem(current.root)
     )
 
 

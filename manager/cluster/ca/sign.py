@@ -24,9 +24,9 @@ async def sign(
     Errors:  BadSigningRequest; ExternalIssuerFailed.
     """
     signer = get_signer(root)
-    cas = find_external_cas(signer.certificate, config.ExternalCAs, root.certificate)
-    if cas or not signer.key:
-        chain = await external_issuer.issue(cas, signer.certificate, csr, identity)
+    external_cas = find_external_cas(signer.certificate, config.ExternalCAs, root.certificate)
+    if external_cas or not signer.key:
+        chain = await external_issuer.issue(external_cas, signer.certificate, csr, identity)
         return chain + signer.cross_signed.encode()
     validity_ns = config.NodeCertExpiry or DEFAULT_CERTIFICATE_LIFE_NS
     return issuer.issue(signer, csr, identity, validity_ns)

@@ -25,7 +25,7 @@ class CertificateStatus:
     """The last certificate issued, and whether the node should renew it now."""
 
     issued: NodeCertificateChain
-    is_renewal_wanted: bool
+    needs_renewal: bool
 
 
 def get_certificate_status(

@@ -29,14 +29,14 @@ async def remove_network(env: ClusterEnv, ref: str) -> None:
                 if any(attachment.Target == network.id for attachment in attachments):
                     raise NetworkUsed(network.id, "service", service.id)
         for task in tx.tasks.by(network=network.id):
-            if _is_needed(task, tx):
+            if _needs_network(task, tx):
                 raise NetworkUsed(network.id, "task", task.id)
         tx.networks.remove(network.id)
 
     await env.store.update(change)
 
 
-def _is_needed(task: Task, tx: Transaction) -> bool:
+def _needs_network(task: Task, tx: Transaction) -> bool:
     """Return whether a task still needs the network; tasks of removed services do not."""
     if task.status.State > TaskState.RUNNING or task.desired_state > TaskState.COMPLETE:
         return False

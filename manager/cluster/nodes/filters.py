@@ -39,7 +39,7 @@ class NodeFilters:
 
 
 def _validate_values(key: str, values: tuple[str, ...], allowed: frozenset[str]) -> tuple[str, ...]:
-    """Return the values in lower case. Errors: InvalidArgument for an unknown one."""
+    """Return the values in lower case. Errors: InvalidArgument for an unknown value."""
     for value in values:
         if value.lower() not in allowed:
             raise InvalidArgument(f"invalid {key} filter: '{value}'")

@@ -39,11 +39,11 @@ async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -
         if spec.Availability != NodeAvailability.DRAIN and not has_engine(node.description):
             raise NodeWithoutEngine
         current_version = node.meta.version_index
-        allows_stale_version = 0 < version < current_version and _changes_only_role(node.spec, spec)
+        allow_stale_version = 0 < version < current_version and _changes_only_role(node.spec, spec)
         base_version = effective_version(env.store, NODES, node, version, attrgetter("spec"))
         updated = tx.nodes.update(
             replace(node, spec=spec),
-            version=current_version if allows_stale_version else base_version,
+            version=current_version if allow_stale_version else base_version,
         )
         if _is_demotion(node, updated):
             _check_demotion(node, tx, members)

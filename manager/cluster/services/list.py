@@ -30,12 +30,12 @@ async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool)
         for service in view.services
         if not service.is_removed
         and name_filters.matches(service.id, service.spec.Name, service.spec.Labels)
-        and (not modes or mode_name(service.spec.Mode) in modes)
+        and (not modes or get_mode_name(service.spec.Mode) in modes)
         and (service.spec.TaskTemplate.Runtime or RuntimeType.CONTAINER) in runtimes
     ]
 
 
-def mode_name(mode: ServiceMode) -> str:
+def get_mode_name(mode: ServiceMode) -> str:
     """Return the name of a service mode, as used in the `mode` filter."""
     if mode.Global is not None:
         return "global"

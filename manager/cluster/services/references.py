@@ -44,11 +44,11 @@ def resolve_networks(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
 
     Errors:  NoSuchNetwork, AmbiguousRef, LocalNetwork, IngressAttachment.
     """
-    task = spec.TaskTemplate
+    template = spec.TaskTemplate
     return replace(
         spec,
         Networks=_resolve_attachments(tx, spec.Networks),
-        TaskTemplate=replace(task, Networks=_resolve_attachments(tx, task.Networks)),
+        TaskTemplate=replace(template, Networks=_resolve_attachments(tx, template.Networks)),
     )
 
 

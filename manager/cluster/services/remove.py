@@ -13,7 +13,7 @@ from manager.core.store.transaction import Transaction
 async def remove_service(env: ClusterEnv, ref: str) -> None:
     """Remove a service. Users no longer see it, and its name and ports are released immediately.
 
-    The orchestrator stops its tasks; the object is deleted after the last one.
+    The orchestrator stops its tasks; the object is deleted after the last task.
     Errors:  NoSuchService, AmbiguousRef.
     """
 

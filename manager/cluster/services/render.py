@@ -80,7 +80,7 @@ def compute_service_status(
     job = service.job
     current_tasks = [task for task in tasks if job is None or task.job_iteration == job.iteration]
     running = sum(_is_running(task, nodes.get(task.node_id)) for task in current_tasks)
-    complete = sum(task.status.State is TaskState.COMPLETE for task in current_tasks)
+    completed = sum(task.status.State is TaskState.COMPLETE for task in current_tasks)
     if mode.Replicated is not None:
         desired = mode.Replicated.Replicas or 0
     elif mode.ReplicatedJob is not None:
@@ -90,5 +90,5 @@ def compute_service_status(
             _is_desired(task) and is_up(nodes.get(task.node_id)) for task in current_tasks
         )
     return ServiceStatus(
-        RunningTasks=running, DesiredTasks=desired, CompletedTasks=0 if job is None else complete
+        RunningTasks=running, DesiredTasks=desired, CompletedTasks=0 if job is None else completed
     )

@@ -39,10 +39,10 @@ async def list_revisions(env: ClusterEnv, ref: str) -> list[ServiceRevision]:
     service = resolve_service(view.services, ref)
     revisions = revisions_of(view, service.id)
     if not revisions:  # stored by release 0.1.0; its next change records this spec as revision 1
-        created = to_api_time(service.meta.updated_ns)
+        created_at = to_api_time(service.meta.updated_ns)
         return [
             ServiceRevision(
-                Number=1, CreatedAt=created, Author="", IsCurrent=True, Spec=service.spec
+                Number=1, CreatedAt=created_at, Author="", IsCurrent=True, Spec=service.spec
             )
         ]
     return [
@@ -84,18 +84,18 @@ async def roll_back_to_revision(
 
 
 def with_revision(
-    tx: Transaction, service: Service, number: int, *, keeps_rotations: bool = False
+    tx: Transaction, service: Service, number: int, *, use_latest_secrets: bool = False
 ) -> Service:
     """Return the service with the task template and endpoint spec of a revision.
 
-    keeps_rotations: use the newest versions of the revision's secrets and configs.
+    use_latest_secrets: use the newest versions of the revision's secrets and configs.
     Errors:  NoSuchRevision, ReferencesMissing, PublishedPortTaken.
     """
     revision = next((r for r in revisions_of(tx, service.id) if r.number == number), None)
     if revision is None:
         raise NoSuchRevision(service.spec.Name, number)
     template = revision.spec.TaskTemplate
-    if keeps_rotations:
+    if use_latest_secrets:
         newest = find_newest_versions(tx, template)
         template = with_versions(template, {old_id: new.id for old_id, new in newest.items()})
     spec = replace(

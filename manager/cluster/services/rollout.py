@@ -43,7 +43,7 @@ class NoRollout(NotFound):
         )
 
 
-def show_rollout(env: ClusterEnv, ref: str) -> RolloutStatus:
+def inspect_rollout(env: ClusterEnv, ref: str) -> RolloutStatus:
     """Return the status of a service's last rollout. Errors: NoSuchService, NoRollout."""
     view = env.store.view()
     return _to_api(env, view, _resolve_rollout(view, ref))
@@ -55,7 +55,7 @@ def list_rollouts(env: ClusterEnv) -> list[RolloutStatus]:
     return [_to_api(env, view, rollout) for rollout in view.rollouts if not rollout.is_over]
 
 
-def list_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
+def list_rollout_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
     """Return the results of a service's past rollouts, newest first. Errors: NoSuchService."""
     view = env.store.view()
     rollout = view.rollouts.get(resolve_service(view.services, ref).id)
@@ -74,7 +74,7 @@ async def control_rollout(
 
     revision, step: the expected current values, 0 for any. If two users promote concurrently,
     only one of them succeeds.
-    Errors:  NoSuchService, NoRollout, NoSuchMove, StaleRollout, SmokeTestIncomplete.
+    Errors:  NoSuchService, NoRollout, InvalidTransition, StaleRollout, SmokeTestIncomplete.
     """
 
     def change(tx: Transaction) -> None:
@@ -89,7 +89,7 @@ async def control_rollout(
         store_rollout(tx, updated)
 
     await env.store.update(change)
-    return show_rollout(env, ref)
+    return inspect_rollout(env, ref)
 
 
 async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus:
@@ -103,14 +103,14 @@ async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus
         if rollout.state is not RolloutState.ABORTED:
             raise NothingToRetry(rollout.state)
         service = tx.services.require(rollout.id)
-        updated = with_revision(tx, service, rollout.canary, keeps_rotations=True)
+        updated = with_revision(tx, service, rollout.canary, use_latest_secrets=True)
         stored = tx.services.update(updated)
         record_service_change(tx, service, stored, author)
         # The service may since have gained a port or a network that the old revision lacks.
         admit_rollout(tx, stored, rollout)
 
     await env.store.update(change)
-    return show_rollout(env, ref)
+    return inspect_rollout(env, ref)
 
 
 class NothingToRetry(Conflict):

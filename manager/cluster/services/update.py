@@ -70,7 +70,7 @@ async def update_service(
     def change(tx: Transaction) -> list[str]:
         service = resolve_service(tx.services, ref)
         new_spec = resolve_networks(tx, spec)
-        _check_change(service.spec, new_spec)
+        _check_immutable_fields(service.spec, new_spec)
         check_references(tx, new_spec)
         check_ports(tx, new_spec, service.id)
         certificate_warnings = check_certificate(tx, new_spec, service)
@@ -181,7 +181,7 @@ def _select_registry_auth(service: Service, auth: str | AuthSource) -> str:
             return auth
 
 
-def _check_change(old_spec: ServiceSpec, new_spec: ServiceSpec) -> None:
+def _check_immutable_fields(old_spec: ServiceSpec, new_spec: ServiceSpec) -> None:
     if old_spec.Name != new_spec.Name:
         raise ServiceRename
     if _mode_flags(old_spec.Mode) != _mode_flags(new_spec.Mode):

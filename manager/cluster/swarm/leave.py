@@ -25,9 +25,9 @@ log = structlog.get_logger(__name__)
 
 CallApi = Callable[[ApiRequest], Awaitable[ApiResponse]]
 
-# How long a leaving manager waits for its removal by the others.
+# How long a leaving manager waits for its removal by the other managers.
 DEMOTION_TIMEOUT_S = 6.0
-_POLL_S = 0.05
+_POLL_INTERVAL_S = 0.05
 _JSON_HEADERS = ((b"content-type", b"application/json"),)
 _HTTP_OK = 200
 
@@ -47,7 +47,7 @@ async def leave(env: ClusterEnv, call_api: CallApi, *, force: bool) -> None:
             if await _demote(env, call_api):
                 # A removed member receives no more Raft messages, so it must poll.
                 while _is_member(env.node_id, await env.members.list_from_leader()):  # noqa: ASYNC110
-                    await asyncio.sleep(_POLL_S)
+                    await asyncio.sleep(_POLL_INTERVAL_S)
     except (SkepError, TimeoutError) as error:
         log.warning("leave.without_farewell", reason=str(error))
 
@@ -93,4 +93,4 @@ async def _demote(env: ClusterEnv, call_api: CallApi) -> bool:
         if b"out of sequence" not in response.body:
             log.warning("leave.refused", answer=response.body.decode(errors="replace"))
             return False
-        await asyncio.sleep(_POLL_S)
+        await asyncio.sleep(_POLL_INTERVAL_S)

@@ -8,7 +8,7 @@ from manager.cluster.swarm.cluster_object import get_cluster
 from pki.tokens import format_unlock_key
 
 
-async def show_unlock_key(env: ClusterEnv) -> UnlockKeyResponse:
+async def reveal_unlock_key(env: ClusterEnv) -> UnlockKeyResponse:
     """Return the unlock key; "" if autolock is off."""
     key = get_cluster(env.store.view().clusters).unlock_key
     env.on_unlock_key_shown()

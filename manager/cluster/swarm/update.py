@@ -28,7 +28,7 @@ from manager.notifications.core import labels as notify_labels
 from pki.tokens import new_unlock_key
 
 
-class Rotations(Struct, frozen=True, kw_only=True):
+class RotationFlags(Struct, frozen=True, kw_only=True):
     """Selects which of the cluster's tokens and keys to rotate."""
 
     worker_token: bool = False
@@ -37,7 +37,7 @@ class Rotations(Struct, frozen=True, kw_only=True):
 
 
 async def update_swarm(
-    env: ClusterEnv, version: int, spec: SwarmSpec, rotations: Rotations
+    env: ClusterEnv, version: int, spec: SwarmSpec, rotations: RotationFlags
 ) -> None:
     """Update the swarm's spec, and rotate the selected tokens. May start a root CA rotation.
 
@@ -50,11 +50,11 @@ async def update_swarm(
     check_swarm_spec(new_spec)
     check_and_log_labels(new_spec.Labels, LabelScope.SWARM, [cluster.spec.Labels])
     check_acme_labels(env.store.view(), new_spec.Labels)
-    config = normalise_ca_config(env.issuer, new_spec.CAConfig)
-    root = await apply_ca_config(env.issuer, env.external_issuer, cluster.root, config)
+    ca_config = normalise_ca_config(env.issuer, new_spec.CAConfig)
+    root = await apply_ca_config(env.issuer, env.external_issuer, cluster.root, ca_config)
     updated = replace(
         cluster,
-        spec=replace(new_spec, CAConfig=without_signing_key(config)),
+        spec=replace(new_spec, CAConfig=without_signing_key(ca_config)),
         root=with_new_tokens(
             env.issuer, root, worker=rotations.worker_token, manager=rotations.manager_token
         ),
@@ -68,18 +68,18 @@ async def update_swarm(
     await env.store.update(change)
 
 
-def _check_notifications(tx: Transaction, new_spec: SwarmSpec, stored: SwarmSpec) -> None:
+def _check_notifications(tx: Transaction, new_spec: SwarmSpec, old_spec: SwarmSpec) -> None:
     """Reject changed notification labels if they are invalid, or if a manager is too old."""
     values = [new_spec.Labels.get(label) for label in notify_labels.LABELS]
-    if values == [stored.Labels.get(label) for label in notify_labels.LABELS]:
+    if values == [old_spec.Labels.get(label) for label in notify_labels.LABELS]:
         return
     if any(values) and tx.schema < NOTIFICATIONS.schema:
         raise FeatureUnavailable(NOTIFICATIONS)
     notify_labels.check_notify_labels(new_spec.Labels)
-    check_named_secrets(tx, new_spec.Labels, stored.Labels)
+    check_named_secrets(tx, new_spec.Labels, old_spec.Labels)
 
 
-def _choose_unlock_key(cluster: Cluster, new_spec: SwarmSpec, rotations: Rotations) -> bytes:
+def _choose_unlock_key(cluster: Cluster, new_spec: SwarmSpec, rotations: RotationFlags) -> bytes:
     """Return the unlock key after the update; b"" if autolock is off."""
     if not new_spec.EncryptionConfig.AutoLockManagers:
         return b""

@@ -46,10 +46,10 @@ class TaskFilters:
         self._ids = filters.get("id", ())
         self._names = filters.get("name", ())
         self._labels = parse_label_filters(filters.get("label", ()))
-        self._services = [
+        self._service_ids = [
             resolve_service(view.services, ref).id for ref in filters.get("service", ())
         ]
-        self._nodes = [resolve(NODES, view.nodes, ref).id for ref in filters.get("node", ())]
+        self._node_ids = [resolve(NODES, view.nodes, ref).id for ref in filters.get("node", ())]
         self._states = _parse_states(filters.get("desired-state", ()))
         self._runtimes = filters.get("runtime", ()) or (RuntimeType.CONTAINER.value,)
         self._only_up_to_date = bool(filters.get("_up-to-date"))
@@ -57,15 +57,15 @@ class TaskFilters:
     def tasks(self) -> Iterable[Task]:
         """Return the matching tasks, using the most selective index."""
         candidates: Iterable[Task]
-        if self._services:
+        if self._service_ids:
             candidates = (
                 task
-                for service_id in self._services
+                for service_id in self._service_ids
                 for task in self._view.tasks.by(service=service_id)
             )
-        elif self._nodes:
+        elif self._node_ids:
             candidates = (
-                task for node_id in self._nodes for task in self._view.tasks.by(node=node_id)
+                task for node_id in self._node_ids for task in self._view.tasks.by(node=node_id)
             )
         else:
             candidates = self._view.tasks
@@ -80,22 +80,22 @@ class TaskFilters:
         replicated service. For a global service the CLI treats whichever tasks it sees as the
         complete set, so omit all of them.
         """
-        counts: Counter[str] = Counter()
+        running_counts: Counter[str] = Counter()
         for task in tasks:
             rollout = active_rollout(self._view, task.service_id)
             if rollout is not None and rollout.is_global:
                 continue
             if rollout is not None and _is_running(task):
-                counts[task.service_id] += 1
+                running_counts[task.service_id] += 1
                 replicas = get_replicas(self._view.services.require(task.service_id).spec)
-                if counts[task.service_id] >= replicas:
+                if running_counts[task.service_id] >= replicas:
                     continue
             yield task
 
     def _matches(self, task: Task) -> bool:
         return (
-            (not self._services or task.service_id in self._services)
-            and (not self._nodes or task.node_id in self._nodes)
+            (not self._service_ids or task.service_id in self._service_ids)
+            and (not self._node_ids or task.node_id in self._node_ids)
             and (not self._states or task.desired_state.value in self._states)
             and has_prefix(task.id, self._ids)
             and has_prefix(task.name, self._names)

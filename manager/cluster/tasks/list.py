@@ -22,8 +22,10 @@ async def list_tasks(
     tasks = list(TaskFilters(filters, view).tasks())
     if only_serving:
         services = filter(None, map(view.services.get, {task.service_id for task in tasks}))
-        serving = {task.id for service in services for task in list_serving_tasks(view, service)}
-        tasks = [task for task in tasks if task.id in serving]
+        serving_ids = {
+            task.id for service in services for task in list_serving_tasks(view, service)
+        }
+        tasks = [task for task in tasks if task.id in serving_ids]
     return [to_api(task, view) for task in tasks]
 
 

@@ -11,9 +11,9 @@ from manager.cluster.rollout_metrics import build_rollout_gauges
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.rollout import (
     control_rollout,
-    list_results,
+    inspect_rollout,
+    list_rollout_results,
     retry_rollout,
-    show_rollout,
 )
 from manager.cluster.services.update import roll_back_service
 from manager.core.objects.rollout import RolloutState
@@ -27,12 +27,12 @@ from tests.unit.manager.loops.test_rollouts import rollout
 
 
 def status(cluster: ServiceCluster) -> RolloutStatus:
-    return show_rollout(cluster.cluster.env, "web")
+    return inspect_rollout(cluster.cluster.env, "web")
 
 
 def stored_results(cluster: ServiceCluster) -> list[RolloutResult]:
     """Return the history as a follower sees it, without the leader's counters."""
-    return list_results(
+    return list_rollout_results(
         dataclasses.replace(cluster.cluster.env, rollout_monitor=lambda: None), "web"
     )
 

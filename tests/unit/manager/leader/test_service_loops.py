@@ -10,7 +10,7 @@ from api.types.services import ReplicatedService, ServiceMode, ServiceSpec, Upda
 from api.types.tasks import Placement, RestartPolicy, TaskState
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.services.remove import remove_service
-from manager.cluster.swarm.update import Rotations, update_swarm
+from manager.cluster.swarm.update import RotationFlags, update_swarm
 from manager.core.allocator.allocation import IngressMissing
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task, TaskNetwork
@@ -347,7 +347,7 @@ async def set_availability(cluster: ServiceCluster, node_id: str, availability: 
 async def label_swarm(cluster: ServiceCluster, labels: dict[str, str]) -> None:
     (swarm,) = cluster.store.view().clusters
     service_spec = replace(swarm.spec, Labels=labels)
-    await update_swarm(cluster.cluster.env, swarm.meta.version_index, service_spec, Rotations())
+    await update_swarm(cluster.cluster.env, swarm.meta.version_index, service_spec, RotationFlags())
 
 
 def nodes_of(cluster: ServiceCluster, service_id: str) -> list[str]:

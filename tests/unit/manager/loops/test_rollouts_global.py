@@ -13,7 +13,7 @@ from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import Placement, RestartPolicy, TaskState
 from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
-from manager.cluster.services.rollout import retry_rollout, show_rollout
+from manager.cluster.services.rollout import inspect_rollout, retry_rollout
 from manager.cluster.services.update import update_service
 from manager.cluster.tasks.filters import TaskFilters
 from manager.core.objects.rollout import RolloutState
@@ -203,7 +203,7 @@ async def test_abort_during_bake_restores_one_node_at_a_time() -> None:
         for node_id in cluster.agents:
             await let_run(cluster, node_id)
         await wait_for_layout(cluster, service_id, "old old old")
-        status = show_rollout(cluster.cluster.env, service_id)
+        status = inspect_rollout(cluster.cluster.env, service_id)
         assert (status.State, status.IsOutdated, status.StableTasks) == ("aborted", False, 3)
 
 

@@ -11,7 +11,7 @@ from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.services import ServiceSpec
 from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, TaskState, TaskStatus
 from manager.cluster.services.revisions import roll_back_to_revision
-from manager.cluster.services.rollout import retry_rollout, show_rollout
+from manager.cluster.services.rollout import inspect_rollout, retry_rollout
 from manager.cluster.services.update import roll_back_service, update_service
 from manager.cluster.tasks.filters import TaskFilters
 from manager.core.objects.rollout import RolloutState
@@ -86,7 +86,7 @@ async def test_failure_that_pauses_a_rollout_is_an_error_for_clients() -> None:
         await wait_for_state(cluster, service_id, R.PAUSED)
 
         assert update_state(cluster, service_id) == "paused"
-        assert show_rollout(cluster.cluster.env, service_id).IsHalted
+        assert inspect_rollout(cluster.cluster.env, service_id).IsHalted
 
 
 async def test_requested_rollback_is_a_success_for_the_docker_command() -> None:
@@ -107,12 +107,12 @@ async def test_status_after_an_abort_counts_old_tasks_until_another_update_outda
         service_id = await start_rollout(cluster, **GATED)
         await wait_for_state(cluster, service_id, R.PAUSED)
         await send_command(cluster, service_id, RolloutCommand.ABORT)
-        status = show_rollout(env, service_id)
+        status = inspect_rollout(env, service_id)
         assert (status.StableTasks, status.NewTasks, status.IsOutdated) == (4, 0, False)
 
         await cluster.change(service_id, rollout_spec("old", **GATED))
 
-        assert show_rollout(env, service_id).IsOutdated
+        assert inspect_rollout(env, service_id).IsOutdated
 
 
 async def test_abort_lets_an_interrupted_rolling_update_finish() -> None:
@@ -291,7 +291,7 @@ async def test_gate_shows_that_its_checks_have_no_data_until_they_have() -> None
         cluster.metrics_provider.is_down = True
         service_id = await start_rollout(cluster, **{**ANALYSED, "steps": "25:pause"})
         await cluster.settle(lambda: "connection refused" in rollout(cluster, service_id).reason)
-        assert not show_rollout(cluster.cluster.env, service_id).IsHalted
+        assert not inspect_rollout(cluster.cluster.env, service_id).IsHalted
 
         cluster.metrics_provider.values["errors"] = 0.0
         cluster.metrics_provider.is_down = False
@@ -331,7 +331,7 @@ async def test_control_characters_of_a_server_do_not_reach_the_status() -> None:
         service_id = await start_rollout(cluster, **GATED, webhook="http://hook")
         await wait_for_state(cluster, service_id, R.ABORTED)
 
-        message = show_rollout(cluster.cluster.env, service_id).Message
+        message = inspect_rollout(cluster.cluster.env, service_id).Message
         assert message.isprintable()
         assert len(message) < 600
 

@@ -10,8 +10,8 @@ from api.cluster_errors import InvalidSpec, UsedByServices
 from api.errors import InvalidArgument, Unavailable
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object
-from manager.cluster.services.rollout import retry_rollout, show_rollout
-from manager.cluster.swarm.update import Rotations, update_swarm
+from manager.cluster.services.rollout import inspect_rollout, retry_rollout
+from manager.cluster.swarm.update import RotationFlags, update_swarm
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import RolloutCommand
 from manager.notifications.core.queue import MAX_QUEUED
@@ -45,7 +45,7 @@ async def drain(cluster: ServiceCluster, service_id: str) -> None:
 async def label_swarm(cluster: ServiceCluster, **labels: str) -> None:
     [swarm] = cluster.store.view().clusters
     spec = replace(swarm.spec, Labels={f"skep.rollout.{k}": value for k, value in labels.items()})
-    await update_swarm(cluster.cluster.env, swarm.meta.version_index, spec, Rotations())
+    await update_swarm(cluster.cluster.env, swarm.meta.version_index, spec, RotationFlags())
 
 
 async def test_each_state_and_step_is_sent_in_order() -> None:
@@ -77,7 +77,7 @@ async def test_final_notification_has_the_statistics(form: str) -> None:
         await cluster.settle(lambda: not rollout(cluster, service_id).notifications)
 
         _, body = cluster.metrics_provider.notifications[-1]
-        stable, canary = show_rollout(cluster.cluster.env, service_id).Sides
+        stable, canary = inspect_rollout(cluster.cluster.env, service_id).Sides
         if form == "json":
             assert body["Sides"] == to_builtins([stable, canary])
         else:
@@ -121,7 +121,7 @@ async def test_retries_are_bounded_and_a_loss_is_shown(errors: list, is_lost: bo
         await drain(cluster, service_id)
 
         assert received(cluster, "State") == [("starting",), ("paused",)][is_lost:]
-        assert show_rollout(cluster.cluster.env, service_id).NotificationError == (
+        assert inspect_rollout(cluster.cluster.env, service_id).NotificationError == (
             "rollout_starting of revision 2 was not delivered: down" if is_lost else ""
         )
 
