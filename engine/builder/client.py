@@ -45,7 +45,6 @@ class LocalFilesRequest:
     `follow` lists the paths to send, including their symlink targets (BuildKit's `followpaths`).
     If it is empty, all files are sent. `exclude` holds `.dockerignore` patterns.
 
-    Symlinks in `follow` are followed.
     """
 
     name: str
@@ -54,7 +53,7 @@ class LocalFilesRequest:
 
 
 class BuildClient(Protocol):
-    """Implemented by a BuildKit session, and by a context that was uploaded as a tar."""
+    """The client of a build: a BuildKit session, or a context that was uploaded as a tar."""
 
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
         """Return small files of a local context by path, omitting missing ones."""

@@ -26,7 +26,7 @@ log = structlog.get_logger(__name__)
 
 router = APIRouter()
 
-_UPLOAD_PREFIX = f"{ContextSource.OTHER_REQUEST.value}:"
+_UPLOAD_PREFIX = f"{ContextSource.UPLOAD_REQUEST.value}:"
 
 
 @router.post("/build")

@@ -90,7 +90,7 @@ def _check_builder_parameters(query: Query) -> None:
     source = parse_context_source(query)
     if source is ContextSource.SESSION and not query.text("session"):
         raise InvalidArgument("could not access local files without session")
-    if source is ContextSource.OTHER_REQUEST and not query.text("buildid"):
+    if source is ContextSource.UPLOAD_REQUEST and not query.text("buildid"):
         raise InvalidArgument("remote=upload-request needs a buildid")
 
 

@@ -77,7 +77,7 @@ class FakeSessions:
     def __init__(self, root: Path) -> None:
         self.root = root
 
-    async def find_client(self, session_id: str) -> BuildClient:
+    async def get_client(self, session_id: str) -> BuildClient:
         assert "s1" == session_id
         folders = dict.fromkeys(["context", "dockerfile"], self.root)
         return FakeBuildClient(folders=folders, secrets={"s": b"secret"})

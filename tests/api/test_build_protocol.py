@@ -104,7 +104,7 @@ async def test_solve_waits_for_a_late_session(harness: ProtocolHarness) -> None:
 async def test_missing_session_is_reported_by_id(
     harness: ProtocolHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("engine.builder.buildkit.sessions._FIND_TIMEOUT_S", 0)
+    monkeypatch.setattr("engine.builder.buildkit.sessions._OPEN_TIMEOUT_S", 0)
 
     with pytest.raises(NotFound, match="no active session for s"):
         await harness.build()

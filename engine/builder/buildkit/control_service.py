@@ -16,7 +16,7 @@ from engine.builder.buildkit.http2.server import Handler
 from engine.builder.buildkit.http2.status import CANCELLED
 from engine.builder.buildkit.progress import to_status_responses
 from engine.builder.buildkit.solver import BuildKitSolver, parse_exporters
-from engine.builder.buildkit.tunnel import Tunnel
+from engine.builder.buildkit.tunnel import SessionTunnel
 from engine.builder.buildkit.usage import parse_filters, to_prune_rule, to_usage_record
 from engine.builder.buildkit.worker import describe_worker, get_builder_version
 from engine.builder.cache.core.usage import matches_filters
@@ -123,7 +123,7 @@ class ControlService:
 
     async def _session(self, call: Call) -> None:
         """Serve a session tunneled through this call, until the client closes it."""
-        await self._solver.sessions.serve(Tunnel(call), call.headers)
+        await self._solver.sessions.serve(SessionTunnel(call), call.headers)
 
     async def _disk_usage(self, request: wire.DiskUsageRequest, _: Call) -> wire.DiskUsageResponse:
         filters = parse_filters(request.filter)

@@ -38,9 +38,9 @@ class LazyBuildServer:
         """
         await (await self._load_server()).serve_session(client, headers)
 
-    async def find_client(self, session_id: str) -> BuildClient:
-        """Implement `BuildSessions.find_client`."""
-        return await (await self._load_server()).find_client(session_id)
+    async def get_client(self, session_id: str) -> BuildClient:
+        """Implement `BuildSessions.get_client`."""
+        return await (await self._load_server()).get_client(session_id)
 
     async def get_trace_encoder(self) -> TraceEncoder:
         """Implement `BuildSessions.get_trace_encoder`."""

@@ -20,7 +20,7 @@ from protos.buildkit.operations_pb2 import Definition, FileActionCopy, Op, Sourc
 
 _SCRATCH = -1  # LLB's input index for an empty file system
 _MAX_DEPTH = 4
-_GIT = "git://"
+_GIT_SCHEME = "git://"
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ def _parse_source_op(source: SourceOp) -> RemoteSource:
     if is_http_url(source.identifier):
         name = source.attrs.get("http.filename", "") or posixpath.basename(source.identifier)
         return RemoteSource(source.identifier, name, source.attrs.get("http.checksum", ""))
-    if source.identifier.startswith(_GIT):
+    if source.identifier.startswith(_GIT_SCHEME):
         short_url, _, fragment = source.identifier.partition("#")
         remote = source.attrs.get("git.fullurl", "") or short_url
         query = "?keep-git-dir=true" if source.attrs.get("git.keepgitdir") == "true" else ""

@@ -34,12 +34,12 @@ class ReadableRef:
         """Return a file's metadata. Errors: NotFound."""
 
         def to_stat(fd: int) -> Stat:
-            stats = os.fstat(fd)
+            file_stat = os.fstat(fd)
             return Stat(
                 path=os.fsencode(os.path.basename(path)),
-                mode=to_go_mode(stats.st_mode),
-                size=stats.st_size,
-                modTime=stats.st_mtime_ns,
+                mode=to_go_mode(file_stat.st_mode),
+                size=file_stat.st_size,
+                modTime=file_stat.st_mtime_ns,
             )
 
         return self._with_open_file(path, os.O_PATH, to_stat)
@@ -51,10 +51,10 @@ class ReadableRef:
         """
 
         def read(fd: int) -> bytes:
-            stats = os.fstat(fd)
-            if not stat.S_ISREG(stats.st_mode):
+            file_stat = os.fstat(fd)
+            if not stat.S_ISREG(file_stat.st_mode):
                 raise InvalidArgument(f"{path[:200]} is not a regular file")
-            remaining = max(stats.st_size - offset, 0)
+            remaining = max(file_stat.st_size - offset, 0)
             if (size := min(length or remaining, remaining)) > _MAX_READ_BYTES:
                 raise InvalidArgument(f"{path[:200]} is larger than {_MAX_READ_BYTES} bytes")
             return os.pread(fd, size, offset)

@@ -15,7 +15,7 @@ from engine.builder.buildkit.http2.call import Call
 from engine.core.errors import NoSpaceLeft
 from process.tasks import finish_in_thread
 
-Result = TypeVar("Result")
+T = TypeVar("T")
 
 # In a long transfer, a thread switch for every few packets costs more than processing them.
 _BATCH_AFTER_PACKETS = 500
@@ -47,7 +47,7 @@ async def receive_directory(call: Call, root: Path, progress: Callable[[int], No
         raise Unavailable("the client ended the transfer of the build context too early")
 
 
-async def _run_in_thread(work: Callable[[], Result]) -> Result:
+async def _run_in_thread(work: Callable[[], T]) -> T:
     """Run blocking work in a thread. Cancellation waits until it has closed its files."""
     try:
         return await finish_in_thread(work)

@@ -51,17 +51,17 @@ async def send_directory(call: Call, root: Path, subdirectory: str = "") -> None
 
 
 async def _send(call: Call, sender: DirectorySender, wakeup: Notifier) -> None:
-    entries = sender.iter_stat_packets()
-    while batch := await finish_in_thread(_next_batch, entries):
+    stat_packets = sender.iter_stat_packets()
+    while batch := await finish_in_thread(_next_batch, stat_packets):
         await call.send(*batch)
     await call.send(Packet(type=Packet.PACKET_STAT).SerializeToString())
-    contents = sender.iter_data_packets()
+    data_packets = sender.iter_data_packets()
     while not sender.is_finished or sender.requested:
         if not sender.requested:
             await wakeup.wait()
-        while batch := await finish_in_thread(_next_batch, contents):
+        while batch := await finish_in_thread(_next_batch, data_packets):
             await call.send(*batch)
-        contents = sender.iter_data_packets()
+        data_packets = sender.iter_data_packets()
     call.send_nowait(Packet(type=Packet.PACKET_FIN).SerializeToString())
     call.finish()
 
@@ -128,26 +128,29 @@ class DirectorySender:
 
     def _stat_entry(self, path: bytes) -> Stat:
         full_path = os.path.join(self._root, path)
-        stats = os.lstat(full_path)
+        file_stat = os.lstat(full_path)
         name = b"/".join(filter(None, (self._subdirectory, path)))
         entry = Stat(
             path=name,
-            mode=to_go_mode(stats.st_mode),
-            uid=stats.st_uid,
-            gid=stats.st_gid,
-            modTime=stats.st_mtime_ns,
+            mode=to_go_mode(file_stat.st_mode),
+            uid=file_stat.st_uid,
+            gid=file_stat.st_gid,
+            modTime=file_stat.st_mtime_ns,
         )
         content_path = b""
-        if stat.S_ISLNK(stats.st_mode):
+        if stat.S_ISLNK(file_stat.st_mode):
             entry.linkname = os.readlink(full_path)
-        elif stat.S_ISREG(stats.st_mode):
-            first_path = self._path_by_inode.setdefault((stats.st_dev, stats.st_ino), name)
+        elif stat.S_ISREG(file_stat.st_mode):
+            first_path = self._path_by_inode.setdefault((file_stat.st_dev, file_stat.st_ino), name)
             if first_path == name:
-                entry.size, content_path = stats.st_size, full_path
+                entry.size, content_path = file_stat.st_size, full_path
             else:
                 entry.linkname = first_path
-        elif not stat.S_ISDIR(stats.st_mode):
-            entry.devmajor, entry.devminor = os.major(stats.st_rdev), os.minor(stats.st_rdev)
+        elif not stat.S_ISDIR(file_stat.st_mode):
+            entry.devmajor, entry.devminor = (
+                os.major(file_stat.st_rdev),
+                os.minor(file_stat.st_rdev),
+            )
         self._files.append(content_path)
         return entry
 

@@ -43,9 +43,9 @@ class BuildKitServer:
         with self._builds.track_connection():
             await GrpcServer(client, self._handlers, to_trailers).serve()
 
-    async def find_client(self, session_id: str) -> BuildClient:
-        """Implement `BuildSessions.find_client`."""
-        session = await self._sessions.find(session_id)
+    async def get_client(self, session_id: str) -> BuildClient:
+        """Implement `BuildSessions.get_client`."""
+        session = await self._sessions.get(session_id)
         return SessionClient(session=session, cache_dirs=self._cache_dirs)
 
     async def get_trace_encoder(self) -> TraceEncoder:

@@ -26,8 +26,8 @@ from protos.buildkit import session_pb2 as wire
 _SERVICE = "/moby.filesync.v1.Auth"
 _CREDENTIALS = f"{_SERVICE}/Credentials"
 _FETCH_TOKEN = f"{_SERVICE}/FetchToken"
-_AUTHORITY = f"{_SERVICE}/GetTokenAuthority"
-_VERIFY = f"{_SERVICE}/VerifyTokenAuthority"
+_GET_TOKEN_AUTHORITY = f"{_SERVICE}/GetTokenAuthority"
+_VERIFY_TOKEN_AUTHORITY = f"{_SERVICE}/VerifyTokenAuthority"
 _CLIENT_ID = "buildkit-client"  # BuildKit's OAuth client ID
 _SIGNATURE_BYTES = 64
 # The salt makes keys differ per daemon, so a daemon cannot impersonate a client elsewhere.
@@ -36,19 +36,19 @@ _SALT = secrets.token_bytes(32)
 
 async def find_credentials(session: Session, host: str) -> RegistryCredentials | None:
     """Return the client's credentials for a registry, or None if it has none."""
-    if all(map(session.supports, (_FETCH_TOKEN, _AUTHORITY, _VERIFY))):
+    if all(map(session.supports, (_FETCH_TOKEN, _GET_TOKEN_AUTHORITY, _VERIFY_TOKEN_AUTHORITY))):
         try:
             authority = await _verify_token_authority(session, host)
         except (Unavailable, Unsupported):  # the user disabled client-side tokens
             pass
         else:
-            return RegistryCredentials("", "", ClientTokens(session, host), authority)
+            return RegistryCredentials("", "", SessionAuthProvider(session, host), authority)
     return await _request_credentials(session, host)
 
 
 @dataclass(frozen=True, slots=True)
-class ClientTokens:
-    """Implements `AuthProvider`."""
+class SessionAuthProvider:
+    """Implements `AuthProvider` by requesting tokens through the client's session."""
 
     session: Session
     host: str
@@ -81,10 +81,16 @@ async def _request_credentials(session: Session, host: str) -> RegistryCredentia
 async def _verify_token_authority(session: Session, host: str) -> str:
     """Return the verified public key. Errors: Forbidden if the client lacks the private key."""
     request = wire.GetTokenAuthorityRequest(Host=host, Salt=_SALT)
-    key = (await session.call_unary(_AUTHORITY, request, wire.GetTokenAuthorityResponse)).PublicKey
+    key = (
+        await session.call_unary(_GET_TOKEN_AUTHORITY, request, wire.GetTokenAuthorityResponse)
+    ).PublicKey
     payload = secrets.token_bytes(32)
-    proof = wire.VerifyTokenAuthorityRequest(Host=host, Payload=payload, Salt=_SALT)
-    signed = (await session.call_unary(_VERIFY, proof, wire.VerifyTokenAuthorityResponse)).Signed
+    challenge = wire.VerifyTokenAuthorityRequest(Host=host, Payload=payload, Salt=_SALT)
+    signed = (
+        await session.call_unary(
+            _VERIFY_TOKEN_AUTHORITY, challenge, wire.VerifyTokenAuthorityResponse
+        )
+    ).Signed
     try:
         Ed25519PublicKey.from_public_bytes(key).verify(signed[:_SIGNATURE_BYTES], payload)
     except (InvalidSignature, ValueError) as error:

@@ -26,7 +26,7 @@ _SERVICE = "/containerd.services.content.v1.Content"
 _INFO, _READ, _WRITE, _ABORT = (f"{_SERVICE}/{name}" for name in ("Info", "Read", "Write", "Abort"))
 _STORE_HEADER = "buildkit-attachable-store-id"
 _CHUNK_BYTES = 1 << 20
-_ONLY_BLOBS = "the client's content store has only blobs, no image names"
+_BLOBS_ONLY_MESSAGE = "the client's content store has only blobs, no image names"
 
 
 class SessionContentStore:
@@ -72,7 +72,7 @@ class SessionContentStore:
 
     async def tags(self, reference: Reference, auth: AuthConfig | None) -> list[str]:
         """Implement `Registry.tags`."""
-        raise Unsupported(_ONLY_BLOBS)
+        raise Unsupported(_BLOBS_ONLY_MESSAGE)
 
     async def blob_size(
         self, reference: Reference, digest: str, auth: AuthConfig | None
@@ -103,11 +103,11 @@ class SessionContentStore:
 
     async def search(self, domain: str, query: str, auth: AuthConfig | None) -> list[SearchResult]:
         """Implement `Registry.search`."""
-        raise Unsupported(_ONLY_BLOBS)
+        raise Unsupported(_BLOBS_ONLY_MESSAGE)
 
     async def login(self, auth: AuthConfig) -> str:
         """Implement `Registry.login`."""
-        raise Unsupported(_ONLY_BLOBS)
+        raise Unsupported(_BLOBS_ONLY_MESSAGE)
 
     async def close(self) -> None:
         """Implement `Registry.close`: the session is closed by its client."""
@@ -133,13 +133,13 @@ class SessionContentStore:
         return response.info.size
 
     async def _put(
-        self, chunks: AsyncIterator[bytes], descriptor: Callable[[], tuple[str, int]]
+        self, chunks: AsyncIterator[bytes], get_descriptor: Callable[[], tuple[str, int]]
     ) -> None:
         """Write a blob whose digest is known only after its last chunk. A failure aborts it."""
         ref = f"skep-{new_id()}"
         try:
             async with self._session.call(_WRITE, self._headers) as call:
-                await _send(call, ref, chunks, descriptor)
+                await _write_and_commit(call, ref, chunks, get_descriptor)
         except Conflict:
             return  # the blob already exists
         except BaseException:
@@ -150,8 +150,11 @@ class SessionContentStore:
             raise
 
 
-async def _send(
-    call: Call, ref: str, chunks: AsyncIterator[bytes], descriptor: Callable[[], tuple[str, int]]
+async def _write_and_commit(
+    call: Call,
+    ref: str,
+    chunks: AsyncIterator[bytes],
+    get_descriptor: Callable[[], tuple[str, int]],
 ) -> None:
     offset = 0
     async for chunk in chunks:
@@ -159,7 +162,7 @@ async def _send(
             data = chunk[start : start + _CHUNK_BYTES]
             await _send_write_request(call, action=wire.WRITE, ref=ref, offset=offset, data=data)
             offset += len(data)
-    digest, size = descriptor()
+    digest, size = get_descriptor()
     await _send_write_request(
         call, action=wire.COMMIT, ref=ref, offset=offset, total=size, expected=digest
     )

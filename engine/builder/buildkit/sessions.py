@@ -19,12 +19,12 @@ from protos.buildkit.health_pb2 import HealthCheckRequest
 
 log = structlog.get_logger(__name__)
 
-_PREFIX = "x-docker-expose-session-"
-_METHOD = f"{_PREFIX}grpc-method"
-_HEALTH = "/grpc.health.v1.Health/Check"
+_HEADER_PREFIX = "x-docker-expose-session-"
+_METHOD_HEADER = f"{_HEADER_PREFIX}grpc-method"
+_HEALTH_CHECK_METHOD = "/grpc.health.v1.Health/Check"
 _HEALTH_INTERVAL_S = 5.0
 _HEALTH_TIMEOUT_S = 30.0
-_FIND_TIMEOUT_S = 5.0
+_OPEN_TIMEOUT_S = 5.0
 _RESPONSE_TIMEOUT_S = 60.0
 
 ResponseT = TypeVar("ResponseT", bound=Message)
@@ -35,11 +35,15 @@ class Session:
 
     def __init__(self, connection: GrpcClient, headers: Headers) -> None:
         """Create a session from the HTTP headers of the request that opened it."""
-        session_headers = [(name, value) for name, value in headers if name.startswith(_PREFIX)]
-        values = {name.removeprefix(_PREFIX): value for name, value in session_headers}
+        session_headers = [
+            (name, value) for name, value in headers if name.startswith(_HEADER_PREFIX)
+        ]
+        values = {name.removeprefix(_HEADER_PREFIX): value for name, value in session_headers}
         self.id = values.get("uuid", "")
         self.shared_key = values.get("sharedkey", "")
-        self._methods = frozenset(value for name, value in session_headers if name == _METHOD)
+        self._methods = frozenset(
+            value for name, value in session_headers if name == _METHOD_HEADER
+        )
         self._connection = connection
 
     def supports(self, method: str) -> bool:
@@ -77,7 +81,7 @@ class Session:
             with suppress(TimeoutError, SkepError):  # an error also shows that the client is alive
                 async with (
                     asyncio.timeout(_HEALTH_TIMEOUT_S),
-                    self._connection.call(_HEALTH) as call,
+                    self._connection.call(_HEALTH_CHECK_METHOD) as call,
                 ):
                     call.send_nowait(HealthCheckRequest().SerializeToString())
                     call.finish()
@@ -106,13 +110,13 @@ class SessionManager:
             if self._sessions.get(session.id) is session:
                 del self._sessions[session.id]
 
-    async def find(self, session_id: str) -> Session:
+    async def get(self, session_id: str) -> Session:
         """Return a session, waiting briefly: it may open after the request that refers to it.
 
         Errors:  NotFound after 5 seconds.
         """
         with suppress(TimeoutError):
-            async with asyncio.timeout(_FIND_TIMEOUT_S):
+            async with asyncio.timeout(_OPEN_TIMEOUT_S):
                 while session_id not in self._sessions:
                     await self._changed.wait()
         if session_id not in self._sessions:

@@ -35,7 +35,7 @@ async def read_files(call: Call, paths: Sequence[str]) -> dict[str, bytes]:
         contents: dict[int, list[bytes]] = {file_id: [] for file_id in file_ids.values()}
         for file_id in contents:
             call.send_nowait(Packet(type=Packet.PACKET_REQ, ID=file_id).SerializeToString())
-        await _receive(packets, contents)
+        await _receive_contents(packets, contents)
         call.send_nowait(Packet(type=Packet.PACKET_FIN).SerializeToString())
         async for _ in packets:
             pass
@@ -52,16 +52,16 @@ class _FileList:
 
     def add(self, entry: Stat) -> None:
         """Add the next entry of the list."""
-        path, mode = _decode(entry.path), from_go_mode(entry.mode)
+        path, mode = _decode_path(entry.path), from_go_mode(entry.mode)
         if stat.S_ISLNK(mode):
-            self._links[path] = _decode(entry.linkname)
+            self._links[path] = _decode_path(entry.linkname)
         elif stat.S_ISREG(mode):
-            self._files[path] = self._files.get(_decode(entry.linkname), self._count)
+            self._files[path] = self._files.get(_decode_path(entry.linkname), self._count)
         self._count += 1
 
     def find(self, path: str) -> int | None:
         """Return the file ID that a path resolves to. Symlinks cannot leave the directory."""
-        path = _clean(path)
+        path = _clean_path(path)
         for _ in range(_MAX_SYMLINKS):
             if path in self._files:
                 return self._files[path]
@@ -69,11 +69,13 @@ class _FileList:
             if link is None:
                 return None
             target = posixpath.join("/", posixpath.dirname(link), self._links[link])
-            path = _clean(target + path[len(link) :])
+            path = _clean_path(target + path[len(link) :])
         return None
 
 
-async def _receive(packets: AsyncGenerator[Packet, None], contents: dict[int, list[bytes]]) -> None:
+async def _receive_contents(
+    packets: AsyncGenerator[Packet, None], contents: dict[int, list[bytes]]
+) -> None:
     remaining_files, size = len(contents), 0
     while remaining_files:
         packet = await anext(packets, None)
@@ -106,9 +108,9 @@ def _list_prefixes(path: str) -> list[str]:
     return ["/".join(parts[:end]) for end in range(1, len(parts) + 1)]
 
 
-def _clean(path: str) -> str:
+def _clean_path(path: str) -> str:
     return posixpath.normpath(f"/{path}").lstrip("/")
 
 
-def _decode(name: bytes) -> str:
+def _decode_path(name: bytes) -> str:
     return name.decode(errors="surrogateescape")

@@ -61,8 +61,8 @@ class BuildKitSolver:
         result_ids = {key: parse_result_id(definition) for key, definition in inputs.items()}
         remote_sources = {
             key: parse_remote_source(inputs[key])
-            for key, result in result_ids.items()
-            if not result
+            for key, result_id in result_ids.items()
+            if not result_id
         }
         frontend_request = parse_frontend_request(
             build.ref,
@@ -72,7 +72,9 @@ class BuildKitSolver:
             self.env.images.platform,
         )
         images = {
-            key: self.builds.get_result(result)[1] for key, result in result_ids.items() if result
+            key: self.builds.get_result(result_id)[1]
+            for key, result_id in result_ids.items()
+            if result_id
         }
         request = replace(
             frontend_request.request,
@@ -98,17 +100,17 @@ class BuildKitSolver:
     async def fetch(self, build: ClientBuild, source: RemoteSource) -> Result:
         """Fetch a remote source for the client to read. Errors: those of `SourceFetcher`."""
         async with self._open_client(build) as client:
-            sources = SourceFetcher(self.env, client, build.journal)
-            build.cleanup.callback(sources.close)
+            fetcher = SourceFetcher(self.env, client, build.journal)
+            build.cleanup.callback(fetcher.close)
             coroutine = (
-                sources.fetch_source(RemoteFile(source.address, source.checksum))
+                fetcher.fetch_source(RemoteFile(source.address, source.checksum))
                 if source.name
-                else sources.fetch_context(source.address, source.name)
+                else fetcher.fetch_context(source.address, source.name)
             )
             tree = await build.run_task(coroutine)
-        name = f"{build.ref}/files/{len(build.readable_refs)}"
-        build.readable_refs[name] = ReadableRef(tree.root, source.name)
-        return Result(ref=to_reference(name))
+        ref_id = f"{build.ref}/files/{len(build.readable_refs)}"
+        build.readable_refs[ref_id] = ReadableRef(tree.root, source.name)
+        return Result(ref=to_reference(ref_id))
 
     async def export(self, build: ClientBuild, result: Result) -> dict[str, str]:
         """Run the request's exporters on a result, and return the exporter response.
@@ -148,12 +150,13 @@ class BuildKitSolver:
             async with self.env.uploads.receive(None, {}) as empty_client:
                 yield empty_client
             return
-        sessions = frontend_request.sessions if frontend_request else {}
+        session_ids = frontend_request.sessions if frontend_request else {}
         client = SessionClient(
-            session=await self.sessions.find(build.request.Session),
+            session=await self.sessions.get(build.request.Session),
             cache_dirs=self.env.cache_dirs,
             other_sessions={
-                name: await self.sessions.find(session_id) for name, session_id in sessions.items()
+                name: await self.sessions.get(session_id)
+                for name, session_id in session_ids.items()
             },
             shared_key_hints=frontend_request.shared_key_hints if frontend_request else {},
         )

@@ -8,7 +8,7 @@ from protos.buildkit.control_pb2 import BytesMessage
 _CHUNK_BYTES = 1 << 20
 
 
-class Tunnel:
+class SessionTunnel:
     """Implements `ByteTransport` on a call whose messages are the bytes of another connection."""
 
     def __init__(self, call: Call) -> None:

@@ -46,8 +46,8 @@ def parse_filters(texts: Iterable[str]) -> Mapping[str, list[str]]:
     """Parse filters such as `type==regular,inuse` into values by name. Errors: InvalidArgument."""
     filters: dict[str, list[str]] = {}
     for text in filter(None, ",".join(texts).split(",")):
-        parts = _FILTER.fullmatch(text)
-        if parts is None:
+        match = _FILTER.fullmatch(text)
+        if match is None:
             raise InvalidArgument(f"invalid filter '{text}'")
-        filters.setdefault(parts[1], []).extend([parts[3]] if parts[2] else [])
+        filters.setdefault(match[1], []).extend([match[3]] if match[2] else [])
     return filters

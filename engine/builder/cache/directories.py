@@ -72,7 +72,7 @@ class CacheDirectories:
                 await self._write(replace(record, size=size))
         return self.all()
 
-    def is_used(self, name: str) -> bool:
+    def is_in_use(self, name: str) -> bool:
         """Return whether a directory is leased."""
         return self._ref_counts[name] > 0
 
@@ -104,11 +104,11 @@ class CacheDirectories:
         """Hide the directories of a cache ID from new users, and delete each after its last use."""
         names = [record.name for record in self._find_by_id(cache_id)]
         self._invalidated.update(names)
-        await self.drop([name for name in names if not self.is_used(name)])
+        await self.drop([name for name in names if not self.is_in_use(name)])
 
     async def drop(self, names: Sequence[str]) -> None:
         """Delete directories and their records, skipping directories that are in use."""
-        names = [name for name in names if not self.is_used(name)]
+        names = [name for name in names if not self.is_in_use(name)]
         self._invalidated.update(names)  # so that none is leased while it is being deleted
         await self._records.apply([RecordChange("build folder", name, None) for name in names])
         for name in names:
@@ -144,7 +144,7 @@ class CacheDirectories:
         return [name for name in names if self._is_free(name, sharing)]
 
     def _is_free(self, name: str, sharing: str) -> bool:
-        return name not in self._exclusive and (sharing == "shared" or not self.is_used(name))
+        return name not in self._exclusive and (sharing == "shared" or not self.is_in_use(name))
 
     def _find_by_id(self, cache_id: str) -> list[CacheDirRecord]:
         return [
@@ -162,9 +162,9 @@ class CacheDirectories:
             path = await self._disk.create_cache_dir(name, permissions)
             if populate is not None:
                 await populate(path)
-            now = self._clock.now_ns()
+            now_ns = self._clock.now_ns()
             await self._write(
-                CacheDirRecord(name=name, cache_id=cache_id, created_ns=now, used_ns=now)
+                CacheDirRecord(name=name, cache_id=cache_id, created_ns=now_ns, used_ns=now_ns)
             )
         except BaseException:
             del self._ref_counts[name]
@@ -175,12 +175,12 @@ class CacheDirectories:
     async def _release(self, name: str) -> None:
         self._ref_counts[name] -= 1
         self._exclusive.discard(name)
-        if name in self._invalidated and not self.is_used(name):
+        if name in self._invalidated and not self.is_in_use(name):
             await self.drop([name])
         elif (record := self._dirs.get(name)) is not None:
             self._unmeasured.add(name)
-            now = self._clock.now_ns()
-            await self._write(replace(record, used_ns=now, uses=record.uses + 1))
+            now_ns = self._clock.now_ns()
+            await self._write(replace(record, used_ns=now_ns, uses=record.uses + 1))
         async with self._released:
             self._released.notify_all()
 

@@ -16,7 +16,7 @@ from engine.images.store import ImageStore
 from engine.ports.records import RecordChange, Records
 
 # A layer's last-used time is written to disk at most this often.
-_USE_WRITE_INTERVAL_NS = 60 * 10**9
+_LAST_USED_WRITE_INTERVAL_NS = 60 * 10**9
 
 
 class LayerCache:
@@ -32,11 +32,11 @@ class LayerCache:
         self._records = records
         self._images = images
         self._records_by_id: dict[str, StepRecord] = {}
-        self._by_key: dict[str, str] = {}
+        self._id_by_key: dict[str, str] = {}
         self._ref_counts: Counter[str] = Counter()
-        self._stored_use_ns: dict[str, int] = {}
+        self._persisted_used_ns: dict[str, int] = {}
         self._unwritten: dict[str, None] = {}
-        self._synced: dict[str, str] = {}  # maps each fsynced layer to its blob digest
+        self._synced_blobs: dict[str, str] = {}  # maps each fsynced layer to its blob digest
         self._write_lock = asyncio.Lock()  # serializes writes, so that they stay in order
         self.duplicates: set[str] = set()
         self.bases: list[ImageRecord] = []
@@ -48,8 +48,8 @@ class LayerCache:
         for document in documents.values():
             record = msgspec.json.decode(document, type=StepRecord)
             self._set(record)
-            self._stored_use_ns[record.id] = record.used_ns
-            self._synced[record.id] = record.blob
+            self._persisted_used_ns[record.id] = record.used_ns
+            self._synced_blobs[record.id] = record.blob
 
     def all(self) -> list[StepRecord]:
         """Return all records, in no particular order."""
@@ -61,7 +61,7 @@ class LayerCache:
 
     def find(self, key: str) -> StepRecord | None:
         """Return the record with this cache key, or None."""
-        return self._records_by_id.get(self._by_key.get(key, ""))
+        return self._records_by_id.get(self._id_by_key.get(key, ""))
 
     def disk_names(self, chain: Sequence[str]) -> list[str]:
         """Return the on-disk names of a chain's layers. They are valid until the next await."""
@@ -75,7 +75,7 @@ class LayerCache:
 
         The next `write` persists it.
         """
-        for other_id in {self._by_key.get(key, "") for key in record.keys} - {record.id, ""}:
+        for other_id in {self._id_by_key.get(key, "") for key in record.keys} - {record.id, ""}:
             other = self._records_by_id[other_id]
             remaining_keys = [key for key in other.keys if key not in record.keys]
             self._set(replace(other, keys=remaining_keys))
@@ -125,7 +125,7 @@ class LayerCache:
                 continue
             record = replace(record, used_ns=now_ns, uses=record.uses + 1)
             self._records_by_id[layer_id] = record
-            if now_ns - self._stored_use_ns.get(layer_id, 0) >= _USE_WRITE_INTERVAL_NS:
+            if now_ns - self._persisted_used_ns.get(layer_id, 0) >= _LAST_USED_WRITE_INTERVAL_NS:
                 stale_ids.append(layer_id)
         if stale_ids:
             async with self._write_lock:
@@ -150,19 +150,19 @@ class LayerCache:
         dropped = [
             self._records_by_id.pop(layer_id)
             for layer_id in existing_ids
-            if not self.is_used(layer_id)
+            if not self.is_in_use(layer_id)
         ]
         for record in dropped:
-            self._stored_use_ns.pop(record.id, None)
+            self._persisted_used_ns.pop(record.id, None)
             self._images.unhold(_list_references(record))
             released_layers += [record.disk_name, *record.parents]
             for key in record.keys:
-                if self._by_key.get(key) == record.id:
-                    del self._by_key[key]
+                if self._id_by_key.get(key) == record.id:
+                    del self._id_by_key[key]
         if dropped:
             async with self._write_lock:
                 for record in dropped:
-                    self._synced.pop(record.id, None)
+                    self._synced_blobs.pop(record.id, None)
                 await self._records.apply(
                     [RecordChange("build step", record.id, None) for record in dropped]
                 )
@@ -201,7 +201,7 @@ class LayerCache:
         self.bases.remove(image)
         self._images.unhold([*image.blobs, *image.chain_ids, image.id])
 
-    def is_used(self, layer_id: str) -> bool:
+    def is_in_use(self, layer_id: str) -> bool:
         """Return whether a build uses a layer."""
         return self._ref_counts[layer_id] > 0
 
@@ -211,10 +211,10 @@ class LayerCache:
         if previous is not None:
             self._images.unhold(_list_references(previous))
             for key in previous.keys:
-                if self._by_key.get(key) == record.id:
-                    del self._by_key[key]
+                if self._id_by_key.get(key) == record.id:
+                    del self._id_by_key[key]
         self._records_by_id[record.id] = record
-        self._by_key.update(dict.fromkeys(record.keys, record.id))
+        self._id_by_key.update(dict.fromkeys(record.keys, record.id))
 
     async def _write(self, records: Sequence[StepRecord]) -> None:
         if not records:
@@ -223,11 +223,11 @@ class LayerCache:
             RecordChange("build step", record.id, msgspec.json.encode(record)) for record in records
         ]
         # Sync the files first: otherwise a power failure could leave a record with empty files.
-        if any(self._synced.get(record.id) != record.blob for record in records):
+        if any(self._synced_blobs.get(record.id) != record.blob for record in records):
             await self._records.sync_files()
-            self._synced.update({record.id: record.blob for record in records})
+            self._synced_blobs.update({record.id: record.blob for record in records})
         await self._records.apply(changes)
-        self._stored_use_ns.update({record.id: record.used_ns for record in records})
+        self._persisted_used_ns.update({record.id: record.used_ns for record in records})
 
 
 def _list_references(record: StepRecord) -> list[str]:

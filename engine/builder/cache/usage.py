@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.builder.cache.core.usage import CACHE_MOUNT, LOCAL_FILES, CacheUsage
+from engine.builder.cache.core.usage import CACHE_MOUNT, LOCAL_SOURCE, CacheUsage
 from engine.builder.cache.record import LOCAL_COPY_PREFIX
 from engine.builder.env import BuildEnv
 
@@ -26,7 +26,7 @@ async def list_cache_usage(env: BuildEnv, max_age_ns: int = 0) -> list[CacheUsag
             used_ns=step.used_ns,
             uses=step.uses,
             parents=tuple(layer for layer in step.parents if layer in step_ids),
-            is_in_use=env.cache.is_used(step.id),
+            is_in_use=env.cache.is_in_use(step.id),
             is_shared=step.disk_name in image_layers,
         )
         for step in steps
@@ -34,13 +34,13 @@ async def list_cache_usage(env: BuildEnv, max_age_ns: int = 0) -> list[CacheUsag
     directories = [
         CacheUsage(
             id=directory.name,
-            kind=LOCAL_FILES if directory.cache_id.startswith(LOCAL_COPY_PREFIX) else CACHE_MOUNT,
+            kind=LOCAL_SOURCE if directory.cache_id.startswith(LOCAL_COPY_PREFIX) else CACHE_MOUNT,
             description=_describe_cache_dir(directory.cache_id),
             size=directory.size,
             created_ns=directory.created_ns,
             used_ns=directory.used_ns,
             uses=directory.uses,
-            is_in_use=env.cache_dirs.is_used(directory.name),
+            is_in_use=env.cache_dirs.is_in_use(directory.name),
         )
         for directory in await env.cache_dirs.measure(max_age_ns)
     ]

@@ -25,8 +25,8 @@ class _Upload:
     """A build context that is uploaded in a separate HTTP request from the build that reads it."""
 
     content: asyncio.Future[AsyncIterator[bytes]]
-    is_taken: asyncio.Event = field(default_factory=asyncio.Event)
-    is_read: asyncio.Event = field(default_factory=asyncio.Event)
+    claimed: asyncio.Event = field(default_factory=asyncio.Event)
+    consumed: asyncio.Event = field(default_factory=asyncio.Event)
 
 
 class ActiveBuilds:
@@ -76,8 +76,8 @@ class ActiveBuilds:
         upload.content.set_result(content)
         try:
             async with asyncio.timeout(_UPLOAD_TIMEOUT_S):
-                await upload.is_taken.wait()
-            await upload.is_read.wait()
+                await upload.claimed.wait()
+            await upload.consumed.wait()
         except TimeoutError:
             raise NotFound(f"no such build: {build_id[:64]}") from None
         finally:
@@ -87,11 +87,11 @@ class ActiveBuilds:
     async def take_context(self, build_id: str) -> AsyncIterator[AsyncIterator[bytes]]:
         """Yield the context that another request uploads. Errors: Unavailable after a minute."""
         upload = self._ensure_upload(build_id)
-        upload.is_taken.set()
+        upload.claimed.set()
         try:
             yield await _wait_for_context(upload.content, build_id)
         finally:
-            upload.is_read.set()
+            upload.consumed.set()
             self._uploads.pop(build_id, None)
 
     def _ensure_upload(self, build_id: str) -> _Upload:

@@ -23,16 +23,16 @@ from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, Export
 from engine.builder.sources.read_dockerfile import list_dockerfile_candidates, parse_in_thread
 
-_COMMAND = re.compile(r'process "(.*)" did not complete successfully', re.DOTALL)
+_FAILED_COMMAND = re.compile(r'process "(.*)" did not complete successfully', re.DOTALL)
 _EVENTS_PER_BATCH = 500  # yield to the event loop after each batch
 
 
 class ContextSource(Enum):
-    """Where a build's context comes from. Each value is a value of the `remote` parameter."""
+    """The source of a build's context, as the `remote` query parameter selects it."""
 
     BODY = ""
     SESSION = "client-session"
-    OTHER_REQUEST = "upload-request"
+    UPLOAD_REQUEST = "upload-request"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,7 +70,7 @@ async def build_classic(
             dockerfile = None if trace_encoder else await _read_dockerfile(client, spec.request)
             spec = replace(spec, request=replace(spec.request, parsed=dockerfile))
             options = spec.request.options
-            output = ClassicOutput(dockerfile, options.target, uses_cache=options.no_cache is None)
+            output = ClassicOutput(dockerfile, options.target, use_cache=options.no_cache is None)
             encoder = create_encoder(writer, output, trace_encoder, is_quiet=spec.is_quiet)
             try:
                 async with _stream_progress(encoder) as journal:
@@ -89,17 +89,17 @@ async def _open_client(
 ) -> AsyncIterator[BuildClient]:
     """Receive the context and yield the client. Errors: InvalidArgument, NotFound (session)."""
     async with AsyncExitStack() as stack:
-        session = await sessions.find_client(spec.session) if spec.session else None
-        if session is not None and spec.context_source is ContextSource.SESSION:
-            yield session
+        session_client = await sessions.get_client(spec.session) if spec.session else None
+        if session_client is not None and spec.context_source is ContextSource.SESSION:
+            yield session_client
             return
         content: AsyncIterator[bytes] | None = None if spec.request.context else chunks
-        if spec.context_source is ContextSource.OTHER_REQUEST:
+        if spec.context_source is ContextSource.UPLOAD_REQUEST:
             content = await stack.enter_async_context(env.active_builds.take_context(spec.build_id))
         files = await stack.enter_async_context(
             env.uploads.receive(content, spec.credentials, is_classic=not spec.wants_trace)
         )
-        yield UploadWithSession(files, session) if session else files
+        yield UploadWithSession(files, session_client) if session_client else files
 
 
 async def _read_dockerfile(client: BuildClient, request: BuildRequest) -> Dockerfile | None:
@@ -148,7 +148,7 @@ async def _stream_progress(encoder: ProgressEncoder) -> AsyncIterator[ProgressJo
 
 def _to_classic_error(error: StepFailed) -> StepFailed:
     """Return a failed command's error in the classic builder's wording, which tools match."""
-    match = _COMMAND.search(error.message)
+    match = _FAILED_COMMAND.search(error.message)
     command = match[1] if match else ""
     return StepFailed(
         f"The command '{command}' returned a non-zero code: {error.exit_code}",

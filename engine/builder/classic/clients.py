@@ -16,7 +16,7 @@ from engine.ports.registry import Registry
 class BuildSessions(Protocol):
     """Gives `POST /build` access to BuildKit sessions and BuildKit's progress format."""
 
-    async def find_client(self, session_id: str) -> BuildClient:
+    async def get_client(self, session_id: str) -> BuildClient:
         """Return a session's client, waiting briefly for a late session. Errors: NotFound."""
 
     async def get_trace_encoder(self) -> TraceEncoder:

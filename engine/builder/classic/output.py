@@ -20,7 +20,7 @@ from engine.builder.progress.events import (
     VertexWarning,
 )
 
-_CACHED = " ---> Using cache\n"
+_USING_CACHE_LINE = " ---> Using cache\n"
 _STDERR = 2
 
 
@@ -76,11 +76,11 @@ class ClassicOutput:
     """
 
     def __init__(
-        self, dockerfile: Dockerfile | None, target: str = "", *, uses_cache: bool = True
+        self, dockerfile: Dockerfile | None, target: str = "", *, use_cache: bool = True
     ) -> None:
         self._dockerfile = dockerfile
         self._target = target
-        self._uses_cache = uses_cache
+        self._use_cache = use_cache
         self._steps: dict[str, _StepState] = {}
         self._by_line: dict[int, list[_StepState]] = {}
         self._entries: list[_InstructionEntry] = []
@@ -175,7 +175,7 @@ class ClassicOutput:
                 if not (is_finished or entry.is_complete):
                     return
                 if self._is_cached(entry):
-                    yield _CACHED
+                    yield _USING_CACHE_LINE
             self._current += 1
             if self._current < len(self._entries):
                 yield self._format_heading()
@@ -183,7 +183,7 @@ class ClassicOutput:
     def _is_cached(self, entry: _InstructionEntry) -> bool:
         if steps := entry.steps or entry.next_layer_steps:
             return all(step.vertex.is_cached for step in steps)
-        return entry.next_layer_steps is not None and self._image_exists and self._uses_cache
+        return entry.next_layer_steps is not None and self._image_exists and self._use_cache
 
     def _format_heading(self) -> str:
         text = redact_credentials(self._entries[self._current].text)

@@ -12,8 +12,8 @@ from engine.builder.classic.output import ClassicOutput
 from engine.builder.progress.events import ProgressEvent, VertexStatus
 from engine.builder.requests import STAGE_IDS
 
-_TRACE = "moby.buildkit.trace"
-_IMAGE_ID = "moby.image.id"
+_TRACE_AUX_ID = "moby.buildkit.trace"
+_IMAGE_AUX_ID = "moby.image.id"
 _SHORT_ID = slice(len("sha256:"), len("sha256:") + 12)
 
 
@@ -49,15 +49,15 @@ class ProgressEncoder(Protocol):
 def create_encoder(
     writer: ProgressWriter,
     output: ClassicOutput,
-    trace: TraceEncoder | None,
+    trace_encoder: TraceEncoder | None,
     *,
     is_quiet: bool,
 ) -> ProgressEncoder:
     """Return the encoder for the format that the client requested."""
     if is_quiet:
         return _QuietEncoder(writer, output)
-    if trace is not None:
-        return _TraceEncoder(writer, trace)
+    if trace_encoder is not None:
+        return _TraceEncoder(writer, trace_encoder)
     return _ClassicEncoder(writer, output)
 
 
@@ -126,17 +126,17 @@ class _QuietEncoder:
 class _TraceEncoder:
     """Writes BuildKit's `StatusResponse` messages."""
 
-    def __init__(self, writer: ProgressWriter, trace: TraceEncoder) -> None:
+    def __init__(self, writer: ProgressWriter, trace_encoder: TraceEncoder) -> None:
         self._writer = writer
-        self._trace = trace
+        self._trace_encoder = trace_encoder
 
     def feed(self, events: Sequence[ProgressEvent]) -> None:
-        for message in self._trace(events):
-            self._writer.report_build_aux(base64.b64encode(message).decode(), _TRACE)
+        for message in self._trace_encoder(events):
+            self._writer.report_build_aux(base64.b64encode(message).decode(), _TRACE_AUX_ID)
 
     def fail(self) -> None:
         """Write nothing: the traces already contain the error."""
 
     def succeed(self, response: Mapping[str, str]) -> None:
         if image_id := _get_image_id(response):
-            self._writer.report_build_aux({"ID": image_id}, _IMAGE_ID)
+            self._writer.report_build_aux({"ID": image_id}, _IMAGE_AUX_ID)

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from api.errors import InvalidArgument
 
 LIMIT_BYTES = 40 << 20
-ITEM_BYTES = 64
+ITEM_OVERHEAD_BYTES = 64
 """The approximate overhead of a string, or of an entry of a dictionary."""
 
 
@@ -40,4 +40,4 @@ class ExpansionBudget:
         """Charge the size of a copy of each string. Errors: BudgetExceeded."""
         for text in texts:
             # One wide character makes Python store four bytes for each character.
-            self.charge(ITEM_BYTES + len(text) * (1 if text.isascii() else 4))
+            self.charge(ITEM_OVERHEAD_BYTES + len(text) * (1 if text.isascii() else 4))

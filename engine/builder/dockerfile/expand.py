@@ -16,7 +16,7 @@ from engine.builder.dockerfile.words import BACKSLASH
 
 _NAME = re.compile(r"[0-9]+|[@*#?$!-]|\w+")
 _PATTERN_OVERHEAD_CHARS = 8  # the fixed cost of a compiled pattern, in characters
-_MAX_GROWTH = 1 << 20  # the number of characters that variables may add to one word
+_MAX_GROWTH_CHARS = 1 << 20  # the number of characters that variables may add to one word
 _PATTERN_BYTES = 512  # estimated memory per character of a compiled pattern
 
 
@@ -25,7 +25,7 @@ def expand(
     variables: Mapping[str, str],
     escape: str = BACKSLASH,
     *,
-    keeps_quotes: bool = False,
+    keep_quotes: bool = False,
     undefined: set[str] | None = None,
     budget: ExpansionBudget | None = None,
 ) -> str:
@@ -33,7 +33,7 @@ def expand(
 
     Syntax:  `$name`, `${name}`, and the shell's `${name:-other}`, also with + and ?, with or
              without the colon; `${name#start}`, `##`, `%end`, `%%`, `/old/new`, `//old/new`.
-    Characters in single quotes and after the escape character are literal. With `keeps_quotes`
+    Characters in single quotes and after the escape character are literal. With `keep_quotes`
     quotes are ordinary characters, as in here-documents. Each value is charged to `budget`.
     Errors:  InvalidArgument.
     """
@@ -41,7 +41,7 @@ def expand(
         word,
         variables,
         escape,
-        keeps_quotes,
+        keep_quotes,
         set() if undefined is None else undefined,
         budget or ExpansionBudget(),
     )
@@ -59,23 +59,23 @@ class _Expander:
         text: str,
         variables: Mapping[str, str],
         escape: str,
-        keeps_quotes: bool,
+        keep_quotes: bool,
         undefined: set[str],
         budget: ExpansionBudget,
     ) -> None:
         self._text = text
         self._variables = variables
         self._escape = escape
-        self._quotes = "" if keeps_quotes else "\"'"
+        self._quotes = "" if keep_quotes else "\"'"
         self._undefined = undefined
         self._budget = budget
         self._growth = 0
         self._position = 0
 
-    def read(self, end: str, *, keeps_escapes: bool = False) -> str:
+    def read(self, end: str, *, keep_escapes: bool = False) -> str:
         """Expand the text up to the character `end` ("" for all of it), and consume `end`.
 
-        `keeps_escapes` preserves escape characters, for callers that use the result as a pattern.
+        `keep_escapes` preserves escape characters, for callers that use the result as a pattern.
         """
         plain = _compile_plain_text_pattern(self._escape + self._quotes + end)
         parts: list[str] = []
@@ -89,11 +89,11 @@ class _Expander:
             if char == "'":
                 parts.append(self._read_single_quoted())
             elif char == '"':
-                parts.append(self._read_double_quoted(keeps_escapes))
+                parts.append(self._read_double_quoted(keep_escapes))
             elif char == "$":
                 parts.append(self._read_variable())
             else:
-                parts.append((char if keeps_escapes else "") + self._next_char())
+                parts.append((char if keep_escapes else "") + self._next_char())
 
     def _consume(self, pattern: re.Pattern[str]) -> str:
         match = pattern.match(self._text, self._position)
@@ -112,7 +112,7 @@ class _Expander:
             raise self._error("unexpected end of statement while looking for matching single-quote")
         return text
 
-    def _read_double_quoted(self, keeps_escapes: bool) -> str:
+    def _read_double_quoted(self, keep_escapes: bool) -> str:
         """Expand a double-quoted string, in which only `"`, `$` and the escape can be escaped."""
         plain = _compile_plain_text_pattern(self._escape + '"')
         parts: list[str] = []
@@ -129,7 +129,7 @@ class _Expander:
                 parts.append(self._read_variable())
             else:
                 escaped = self._next_char()
-                is_escaped = escaped in {'"', "$", self._escape} and not keeps_escapes
+                is_escaped = escaped in {'"', "$", self._escape} and not keep_escapes
                 parts.append(escaped if is_escaped else char + escaped)
 
     def _read_variable(self) -> str:
@@ -146,8 +146,10 @@ class _Expander:
         self._budget.charge_strings([value or ""])
         expanded = self._apply_modifier(name[0], value) if is_braced else value or ""
         self._growth += len(expanded)
-        if self._growth > _MAX_GROWTH + len(self._text):
-            raise self._error(f"the result is too long: variables may add {_MAX_GROWTH >> 20} MiB")
+        if self._growth > _MAX_GROWTH_CHARS + len(self._text):
+            raise self._error(
+                f"the result is too long: variables may add {_MAX_GROWTH_CHARS >> 20} MiB"
+            )
         return expanded
 
     def _apply_modifier(self, name: str, value: str | None) -> str:
@@ -158,18 +160,18 @@ class _Expander:
                 return value or ""
             case "#" | "%":
                 trim = trim_prefix if modifier == "#" else trim_suffix
-                pattern = self.read("}", keeps_escapes=True)
-                is_longest = pattern.startswith(modifier)
+                pattern = self.read("}", keep_escapes=True)
+                greedy = pattern.startswith(modifier)
                 self._budget.charge(_PATTERN_BYTES * (len(pattern) + _PATTERN_OVERHEAD_CHARS))
-                return trim(value or "", pattern[is_longest:], is_longest=is_longest)
+                return trim(value or "", pattern[greedy:], greedy=greedy)
             case "/":
-                if replaces_all := self._text.startswith("/", self._position):
+                if replace_all := self._text.startswith("/", self._position):
                     self._position += 1
-                pattern = self.read("/", keeps_escapes=True)
-                replacement = self.read("}", keeps_escapes=True)
+                pattern = self.read("/", keep_escapes=True)
+                replacement = self.read("}", keep_escapes=True)
                 self._budget.charge(_PATTERN_BYTES * (len(pattern) + _PATTERN_OVERHEAD_CHARS))
                 return replace_glob(
-                    value or "", pattern, replacement, self._budget, replaces_all=replaces_all
+                    value or "", pattern, replacement, self._budget, replace_all=replace_all
                 )
             case ":" if self._text[self._position : self._position + 1] in {"-", "+", "?"}:
                 return self._apply_conditional(name, value or None, self._next_char(), "empty")

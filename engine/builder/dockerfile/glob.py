@@ -14,21 +14,21 @@ from api.errors import InvalidArgument
 from engine.builder.dockerfile.budget import ExpansionBudget
 
 
-def trim_prefix(value: str, pattern: str, *, is_longest: bool) -> str:
+def trim_prefix(value: str, pattern: str, *, greedy: bool) -> str:
     """Return a value without the shortest or longest prefix that matches the pattern."""
-    match = _compile(_tokenize(pattern), is_longest=is_longest).match(value)
+    match = _compile(_tokenize(pattern), greedy=greedy).match(value)
     return value[match.end() :] if match else value
 
 
-def trim_suffix(value: str, pattern: str, *, is_longest: bool) -> str:
+def trim_suffix(value: str, pattern: str, *, greedy: bool) -> str:
     """Return a value without the shortest or longest suffix that matches the pattern."""
     tokens = _tokenize(pattern)[::-1]
-    match = _compile(tokens, is_longest=is_longest).match(value[::-1])
+    match = _compile(tokens, greedy=greedy).match(value[::-1])
     return value[: len(value) - match.end()] if match else value
 
 
 def replace_glob(
-    value: str, pattern: str, replacement: str, budget: ExpansionBudget, *, replaces_all: bool
+    value: str, pattern: str, replacement: str, budget: ExpansionBudget, *, replace_all: bool
 ) -> str:
     """Return a value with the first match of a pattern replaced, or all matches.
 
@@ -40,8 +40,8 @@ def replace_glob(
         budget.charge_strings([replacement, "", "", ""])
         return replacement
 
-    compiled = _compile(_tokenize(pattern), is_longest=True)
-    return str(compiled.sub(substitute, value, 0 if replaces_all else 1))
+    compiled = _compile(_tokenize(pattern), greedy=True)
+    return str(compiled.sub(substitute, value, 0 if replace_all else 1))
 
 
 def _tokenize(pattern: str) -> list[str]:
@@ -50,8 +50,8 @@ def _tokenize(pattern: str) -> list[str]:
     return [char + next(chars, "") if char == "\\" else char for char in chars]
 
 
-def _compile(tokens: list[str], *, is_longest: bool) -> re2._Regexp:
-    wildcards = {"*": ".*" if is_longest else ".*?", "?": "."}
+def _compile(tokens: list[str], *, greedy: bool) -> re2._Regexp:
+    wildcards = {"*": ".*" if greedy else ".*?", "?": "."}
     text = "".join(wildcards.get(token) or re2.escape(token[-1]) for token in tokens)
     options = re2.Options()
     options.log_errors = False

@@ -11,14 +11,14 @@ from engine.builder.dockerfile.flags import FlagSpec, parse_flags
 from engine.builder.dockerfile.words import BACKSLASH, parse_json_array, split_flags
 from process.durations import parse_duration_ns
 
-_FIELDS = {
+_FIELD_BY_FLAG = {
     "retries": "Retries",
     "interval": "Interval",
     "timeout": "Timeout",
     "start-period": "StartPeriod",
     "start-interval": "StartInterval",
 }
-_FLAGS = FlagSpec(strings=_FIELDS)
+_FLAGS = FlagSpec(strings=_FIELD_BY_FLAG)
 _MIN_DURATION_NS = 1_000_000
 
 
@@ -41,7 +41,9 @@ def parse_healthcheck(text: str, escape: str = BACKSLASH) -> HealthConfig:
             test = ["CMD-SHELL", command] if arguments is None else ["CMD", *arguments]
             if not command or arguments == []:
                 raise InvalidArgument("Missing command after HEALTHCHECK CMD")
-            options = {_FIELDS[name]: _parse_option(name, flags.get(name)) for name in flags.values}
+            options = {
+                _FIELD_BY_FLAG[name]: _parse_option(name, flags.get(name)) for name in flags.values
+            }
             return HealthConfig(test, **options)
     raise InvalidArgument(f'Unknown type "{kind[:64].upper()}" in HEALTHCHECK (try CMD)')
 

@@ -25,11 +25,11 @@ _MARKER = re.compile(r"""[0-9]*<<(-?)((?:"[^"]*"|'[^']*'|\\.|[^\s;&|<>()"'\\]|(?
 class HeredocMarker:
     """A `<<NAME` marker.
 
-    `strips_tabs` is true for `<<-NAME`. `expand` is false if the name is quoted.
+    `strip_tabs` is true for `<<-NAME`. `expand` is false if the name is quoted.
     """
 
     name: str
-    strips_tabs: bool
+    strip_tabs: bool
     expand: bool
 
 

@@ -26,7 +26,7 @@ _WORD = re.compile(r"[^\s,]+")
 
 _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
 _WINDOWS_LINE = re.compile(rb"[^\n]*+(?<=\r)")
-_UTF_16 = (b"\xff\xfe", b"\xfe\xff")
+_UTF_16_BYTE_ORDER_MARKS = (b"\xff\xfe", b"\xfe\xff")
 _DIRECTIVE = re.compile(r"#\s*([a-zA-Z][a-zA-Z0-9]*)\s*=\s*(\S.*)")
 _DIRECTIVES = frozenset({"syntax", "escape", "check"})
 
@@ -70,7 +70,7 @@ def decode_source(source: bytes) -> SourceLines:
         raise DockerfileError(
             f"Dockerfile exceeds maximum allowed size ({_MAX_BYTES >> 20} MiB, {_MAX_LINES} lines)"
         )
-    if source.startswith(_UTF_16) or b"\0" in source:
+    if source.startswith(_UTF_16_BYTE_ORDER_MARKS) or b"\0" in source:
         raise DockerfileError("the Dockerfile is not UTF-8 text")
     # One wide character makes Python store four bytes for each character of its text.
     if len(source) > _MAX_BYTES // 4 and not source.removeprefix(_BYTE_ORDER_MARK).isascii():
@@ -112,7 +112,7 @@ def _parse_directives(lines: list[str]) -> SourceLines:
 
 
 def read_statements(source: SourceLines) -> Iterator[Statement]:
-    """Yield the statements in order. Errors: DockerfileError, also for too many of them."""
+    """Yield the statements in order. Errors: DockerfileError (malformed, or too many)."""
     return _Lexer(source).read()
 
 
@@ -175,16 +175,18 @@ class _Lexer:
             if not stripped:
                 empty_lines.append(self._position)
             elif not stripped.startswith("#"):
-                end = line.rstrip(" \t")
-                is_continued = end.endswith(self._escape) and not end.endswith(self._escape * 2)
-                yield end[:-1] if is_continued else line
+                trimmed = line.rstrip(" \t")
+                is_continued = trimmed.endswith(self._escape) and not trimmed.endswith(
+                    self._escape * 2
+                )
+                yield trimmed[:-1] if is_continued else line
 
     def _read_heredoc(self, marker: HeredocMarker) -> Heredoc:
         content: list[str] = []
         while self._position < len(self._lines):
             line = self._lines[self._position]
             self._position += 1
-            if marker.strips_tabs:
+            if marker.strip_tabs:
                 line = line.lstrip("\t")
             if line.removesuffix("\r") == marker.name:
                 return Heredoc(marker.name, "\n".join([*content, ""]), marker.expand)

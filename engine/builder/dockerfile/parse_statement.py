@@ -32,7 +32,7 @@ from engine.builder.dockerfile.instructions import (
 )
 from engine.builder.dockerfile.lexer import Statement
 from engine.builder.dockerfile.suggest import suggest
-from engine.builder.dockerfile.unset_flags import check_unset, parse_reset
+from engine.builder.dockerfile.unset_flags import parse_reset, parse_unset
 from engine.builder.dockerfile.words import (
     parse_json_array,
     parse_key_values,
@@ -58,8 +58,8 @@ _FLAGS = {
     "RUN": FlagSpec(strings=["network", "security"], lists=["mount", "device"]),
     "VOLUME": FlagSpec(booleans=["unset"]),
 }
-_NETWORKS = frozenset({"", "default", "none", "host"})
-_SECURITY = frozenset({"", "sandbox", "insecure"})
+_NETWORK_MODES = frozenset({"", "default", "none", "host"})
+_SECURITY_MODES = frozenset({"", "sandbox", "insecure"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,9 +143,9 @@ def _parse_command(parts: _StatementParts) -> CommandSpec:
 def _parse_run(parts: _StatementParts) -> Run:
     flags = parts.flags
     network, security = flags.get("network"), flags.get("security")
-    if network not in _NETWORKS:
+    if network not in _NETWORK_MODES:
         raise InvalidArgument(f'invalid network mode: "{network[:64]}"')
-    if security not in _SECURITY:
+    if security not in _SECURITY_MODES:
         raise InvalidArgument(f'security "{security[:64]}" is not valid')
     return Run(
         lines=parts.lines,
@@ -243,7 +243,7 @@ def _parse_arg(parts: _StatementParts) -> Arg:
 
 def _parse_key_values(parts: _StatementParts) -> KeyValueInstruction | Unset:
     if parts.flags.get_bool("unset"):
-        return _to_unset(parts, check_unset(parts.name, split_words(parts.arguments, parts.escape)))
+        return _to_unset(parts, parse_unset(parts.name, split_words(parts.arguments, parts.escape)))
     pairs, is_legacy = parse_key_values(parts.name, parts.arguments, parts.escape)
     return KeyValueInstruction(
         lines=parts.lines,

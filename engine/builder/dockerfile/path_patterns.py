@@ -22,7 +22,7 @@ _MAX_WILDCARDS = 30_000  # RE2 needs up to a kilobyte for each
 # This prefix matches the empty string, but makes the regex ambiguous.
 # That keeps RE2 from building one-pass tables, which are very large.
 _AMBIGUOUS_PREFIX = r"(?:\x00*\x00)?"
-_MAX_LENGTH = 4096  # PATH_MAX
+_MAX_PATTERN_CHARS = 4096  # PATH_MAX
 _PATTERNS_PER_REGEX = 200  # keeps each RE2 program within a few megabytes
 
 
@@ -36,8 +36,8 @@ class PathPatterns:
         )
         if len(paths) > _MAX_PATTERNS:
             raise InvalidArgument(f"more than {_MAX_PATTERNS} path patterns")
-        if any(len(path) > _MAX_LENGTH for _, path in paths):
-            raise InvalidArgument(f"a path pattern is longer than {_MAX_LENGTH} characters")
+        if any(len(path) > _MAX_PATTERN_CHARS for _, path in paths):
+            raise InvalidArgument(f"a path pattern is longer than {_MAX_PATTERN_CHARS} characters")
         if sum(not is_positive for is_positive, _ in paths) > _MAX_EXCEPTIONS:
             raise InvalidArgument(f"more than {_MAX_EXCEPTIONS} path patterns start with !")
         if sum(path.count(char) for _, path in paths for char in "*?[-") > _MAX_WILDCARDS:
@@ -93,7 +93,7 @@ def _to_regex(path: str) -> str:
     suffix = path.removeprefix("**")
     if suffix != path and not suffix.startswith("/") and not set("*?[\\") & set(suffix):
         return f".*{re2.escape(suffix)}"
-    return translate_to_regex(path, allows_double_star=True)
+    return translate_to_regex(path, allow_double_star=True)
 
 
 def _parse_pattern(pattern: str) -> tuple[bool, str]:

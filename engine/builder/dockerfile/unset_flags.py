@@ -28,7 +28,7 @@ def parse_reset(texts: Sequence[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(fields))
 
 
-def check_unset(instruction: str, names: Sequence[str]) -> tuple[str, ...]:
+def parse_unset(instruction: str, names: Sequence[str]) -> tuple[str, ...]:
     """Validate and return the names after `--unset` in ENV or LABEL. Errors: InvalidArgument."""
     if not names:
         raise InvalidArgument(f"{instruction} --unset requires at least one argument")

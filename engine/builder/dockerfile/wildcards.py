@@ -56,17 +56,17 @@ def escape_wildcards(name: str) -> str:
     return "".join(f"\\{char}" if char in "*?[\\" else char for char in name)
 
 
-def translate_to_regex(pattern: str, *, allows_double_star: bool = False) -> str:
+def translate_to_regex(pattern: str, *, allow_double_star: bool = False) -> str:
     """Translate a pattern to a regular expression.
 
-    With `allows_double_star`, `**` matches zero or more directories.
+    With `allow_double_star`, `**` matches zero or more directories.
     Errors:  BadPattern.
     """
     scanner = _Scanner(pattern)
     parts = []
     for char in scanner:
         if char == "*":
-            parts.append(_translate_star(scanner, allows_double_star=allows_double_star))
+            parts.append(_translate_star(scanner, allow_double_star=allow_double_star))
         elif char == "?":
             parts.append("[^/]")
         elif char == "[":
@@ -105,8 +105,8 @@ class _Scanner:
         return self.pattern[self._position - 1]
 
 
-def _translate_star(scanner: _Scanner, *, allows_double_star: bool) -> str:
-    if not (allows_double_star and scanner.skip("*")):
+def _translate_star(scanner: _Scanner, *, allow_double_star: bool) -> str:
+    if not (allow_double_star and scanner.skip("*")):
         return "[^/]*"
     scanner.skip("/")
     return ".*" if scanner.is_at_end() else "(?:.*/)?"

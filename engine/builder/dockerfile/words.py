@@ -19,7 +19,7 @@ _WHITESPACE = re.compile(r"[\t\v\f\r ]+")
 _MAX_FLAGS = 1000
 _SPACE = re.compile(r"\s*")
 _SURROGATES = re.compile("[\ud800-\udfff]")
-_JSON = json.JSONDecoder()
+_JSON_DECODER = json.JSONDecoder()
 
 
 def split_words(text: str, escape: str = BACKSLASH) -> list[str]:
@@ -67,7 +67,7 @@ def parse_json_array(text: str) -> list[str] | None:
     if not text.startswith("["):
         return None
     try:
-        elements, _ = _JSON.raw_decode(text)
+        elements, _ = _JSON_DECODER.raw_decode(text)
     except (ValueError, RecursionError):
         return None
     if not all(isinstance(word, str) for word in elements):

@@ -101,8 +101,8 @@ async def _find_binary(
     env: ContainersEnv, root: Path, name: str, variables: Sequence[str]
 ) -> tuple[str, bytes]:
     """Look up a binary in a rootfs; return its path and header, or empty values."""
-    path = next((variable[5:] for variable in variables if variable.startswith("PATH=")), "")
-    directories = [""] if "/" in name else path.split(":")
+    search_path = next((variable[5:] for variable in variables if variable.startswith("PATH=")), "")
+    directories = [""] if "/" in name else search_path.split(":")
     for directory in directories:
         candidate = posixpath.join("/", directory, name)
         if header := await env.rootfs.read(root, candidate, HEADER_BYTES):

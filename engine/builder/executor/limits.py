@@ -34,13 +34,13 @@ async def limit_resources(env: BuildEnv, host_config: HostConfig) -> AsyncIterat
 @asynccontextmanager
 async def limit_duration(env: BuildEnv) -> AsyncIterator[None]:
     """Cancel the block when the build timeout expires. Errors: Expired."""
-    limit_s = env.settings.current.builder.build_timeout_s or None
+    timeout_s = env.settings.current.builder.build_timeout_s or None
     try:
-        async with asyncio.timeout(limit_s) as timeout:
+        async with asyncio.timeout(timeout_s) as timeout:
             yield
     except TimeoutError as error:
         if not timeout.expired():
             raise
         raise Expired(
-            f"the build ran longer than the daemon's limit of {limit_s} seconds"
+            f"the build ran longer than the daemon's limit of {timeout_s} seconds"
         ) from error

@@ -114,12 +114,12 @@ class _MountPreparer:
             return await self._env.snapshotter.create_snapshot(
                 self._new_snapshot_id(), self._env.cache.disk_names(chain)
             )
-        view = await self._pinned_paths.create_mount_point(
+        mount_point = await self._pinned_paths.create_mount_point(
             self._command_id, self._next_mount_index()
         )
-        layers = self._env.snapshotter.open_layers(self._env.cache.disk_names(chain), view)
+        layers = self._env.snapshotter.open_layers(self._env.cache.disk_names(chain), mount_point)
         await self._cleanup.enter_async_context(layers)
-        return view
+        return mount_point
 
     async def _add_cache(self, mount: Mount) -> None:
         cache_id = mount.id or mount.target

@@ -50,7 +50,7 @@ async def run_command(
 ) -> None:
     """Run a command in the new snapshot `snapshot_id`, which then holds its changes.
 
-    Its mounts and its sandbox are released, also on cancellation. The caller commits or discards
+    Its mounts and its sandbox are released, even on cancellation. The caller commits or discards
     the snapshot.
 
     Errors:  StepFailed (a non-zero exit code), RuntimeFailed (no such binary),
@@ -128,12 +128,12 @@ async def _run_container(
     )
     try:
         await env.containers.bundles.write(container.id, spec)
-        limit_s = env.settings.current.builder.step_timeout_s or None
-        async with asyncio.timeout(limit_s):
+        timeout_s = env.settings.current.builder.step_timeout_s or None
+        async with asyncio.timeout(timeout_s):
             return await env.runner.run(request, output)
     except TimeoutError as error:
         raise Expired(
-            f"the command ran longer than the daemon's limit of {limit_s} seconds"
+            f"the command ran longer than the daemon's limit of {timeout_s} seconds"
         ) from error
     finally:
         await run_to_completion(_remove_container(executor, request))

@@ -133,7 +133,7 @@ def _create_heredoc_part(state: StageState, heredoc: Heredoc) -> CopyPart:
     content = heredoc.content
     state.scope.budget.charge(len(content))
     if heredoc.expand:
-        content = expand(content, state.variables, keeps_quotes=True, budget=state.scope.budget)
+        content = expand(content, state.variables, keep_quotes=True, budget=state.scope.budget)
     return CopyPart(source=InlineFiles(((heredoc.name, content.encode()),)), paths=(heredoc.name,))
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from api.errors import InvalidArgument
-from engine.builder.dockerfile.budget import ITEM_BYTES
+from engine.builder.dockerfile.budget import ITEM_OVERHEAD_BYTES
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Copy, Instruction, LineRange, OnBuild, Run
 from engine.builder.dockerfile.parse import parse_trigger
@@ -88,7 +88,7 @@ def parse_triggers(
             texts = scope.images[request].config.config.OnBuild or ()
         case _:
             return ()
-    scope.budget.charge(sum(map(len, texts)) * ITEM_BYTES)  # each stage parses them again
+    scope.budget.charge(sum(map(len, texts)) * ITEM_OVERHEAD_BYTES)  # each stage parses them again
     return tuple(parse_trigger(text, resolved.stage.lines) for text in texts)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 
 from api.errors import InvalidArgument
-from engine.builder.dockerfile.budget import ITEM_BYTES, ExpansionBudget
+from engine.builder.dockerfile.budget import ITEM_OVERHEAD_BYTES, ExpansionBudget
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.instructions import Dockerfile
@@ -95,7 +95,7 @@ def _compute_global_args(
                     value = expand(value, values, dockerfile.escape, budget=budget)
                 except InvalidArgument as error:
                     raise DockerfileError(error.message, lines=[argument.lines]) from None
-            budget.charge(ITEM_BYTES)
+            budget.charge(ITEM_OVERHEAD_BYTES)
             values[name] = value
     return values
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from msgspec import structs
 
 from api.types.containers import ContainerConfig
-from engine.builder.dockerfile.budget import ITEM_BYTES
+from engine.builder.dockerfile.budget import ITEM_OVERHEAD_BYTES
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.image_config import with_variables
 from engine.builder.dockerfile.instructions import Instruction, LineRange
@@ -121,7 +121,7 @@ class StageState:
             self.arguments,
         ]
         self.scope.budget.charge(
-            ITEM_BYTES * sum(len(items or ()) for items in entries)
+            ITEM_OVERHEAD_BYTES * sum(len(items or ()) for items in entries)
             + _POINTER_BYTES * history_length
         )
 

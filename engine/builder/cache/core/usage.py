@@ -11,8 +11,8 @@ from api.errors import InvalidArgument
 
 REGULAR = "regular"  # a step's layer
 CACHE_MOUNT = "exec.cachemount"
-LOCAL_FILES = "source.local"  # the copy of a client's local directory
-DIRECTORY_KINDS = frozenset({CACHE_MOUNT, LOCAL_FILES})
+LOCAL_SOURCE = "source.local"  # the copy of a client's local directory
+DIRECTORY_KINDS = frozenset({CACHE_MOUNT, LOCAL_SOURCE})
 
 _FLAG_FILTERS = ("inuse", "shared", "private", "mutable", "immutable")
 _TEXT_FILTERS = ("id", "parent", "parents", "type", "description")
@@ -89,19 +89,19 @@ def plan_prune(
     entries: Sequence[CacheUsage], rule: PruneRule, now_ns: int, free_bytes: int
 ) -> list[CacheUsage]:
     """Return the entries to prune, in order: least recently used first, children before parents."""
-    total = sum(entry.size for entry in entries if not entry.is_shared)
-    target_bytes = _compute_target_bytes(rule, total, free_bytes)
+    used_bytes = sum(entry.size for entry in entries if not entry.is_shared)
+    target_bytes = _compute_target_bytes(rule, used_bytes, free_bytes)
     by_id = {entry.id: entry for entry in entries}
     child_counts = Counter(parent for entry in entries for parent in entry.parents)
     leaves = [(entry.used_ns, entry.id) for entry in entries if not child_counts[entry.id]]
     heapify(leaves)
     pruned: list[CacheUsage] = []
-    while leaves and (target_bytes is None or total > target_bytes):
+    while leaves and (target_bytes is None or used_bytes > target_bytes):
         entry = by_id[heappop(leaves)[1]]
         if not _may_prune(entry, rule, now_ns):
             continue
         pruned.append(entry)
-        total -= 0 if entry.is_shared else entry.size
+        used_bytes -= 0 if entry.is_shared else entry.size
         for parent in entry.parents:
             child_counts[parent] -= 1
             if not child_counts[parent] and parent in by_id:
@@ -114,15 +114,15 @@ def sum_reclaimed_bytes(entries: Iterable[CacheUsage]) -> int:
     return sum(entry.size for entry in entries if not entry.is_shared)
 
 
-def _compute_target_bytes(rule: PruneRule, total: int, free_bytes: int) -> int | None:
+def _compute_target_bytes(rule: PruneRule, used_bytes: int, free_bytes: int) -> int | None:
     """Return how many bytes the cache may keep, or None to prune all matching entries."""
     if not (rule.reserved_bytes or rule.max_used_bytes or rule.min_free_bytes):
         return None
     limits = [rule.max_used_bytes] if rule.max_used_bytes else []
     if rule.min_free_bytes > free_bytes:
-        limits.append(total - (rule.min_free_bytes - free_bytes))
+        limits.append(used_bytes - (rule.min_free_bytes - free_bytes))
     if not limits and rule.min_free_bytes:
-        return total  # enough of the disk is free
+        return used_bytes  # enough of the disk is free
     return max(rule.reserved_bytes, min(limits, default=0))
 
 

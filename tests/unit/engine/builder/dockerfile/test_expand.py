@@ -80,7 +80,7 @@ def test_backtick_can_be_the_escape_character() -> None:
 def test_here_documents_keep_their_quotes() -> None:
     text = 'it\'s "$FOO" \\$FOO \\\\\n'
 
-    assert 'it\'s "xxyy" $FOO \\\n' == expand(text, VARIABLES, keeps_quotes=True)
+    assert 'it\'s "xxyy" $FOO \\\n' == expand(text, VARIABLES, keep_quotes=True)
 
 
 def test_undefined_variables_are_collected() -> None:
