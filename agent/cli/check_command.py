@@ -40,8 +40,8 @@ def run(parsed: argparse.Namespace) -> int:
     conflicts = find_shadowed_packages(Path(__file__).parents[2]) + find_legacy_distribution()
     for requirement in (*missing_programs, *missing_features):
         sys.stdout.write(f"{_format_missing(requirement)}\n")
-    if problem := _check_haproxy():
-        sys.stdout.write(f"{'not found':<10} haproxy: {problem}\n")
+    if error_message := _check_haproxy():
+        sys.stdout.write(f"{'not found':<10} haproxy: {error_message}\n")
         missing_programs.append(HAPROXY)
     for line in conflicts:
         sys.stdout.write(f"{line}\n")
@@ -59,7 +59,7 @@ def run(parsed: argparse.Namespace) -> int:
 
 def find_shadowed_packages(root: Path) -> list[str]:
     """Return a message for each Skep package that another Python distribution shadows."""
-    lines = []
+    messages = []
     for name in _SKEP_PACKAGES:
         spec = importlib.util.find_spec(name)
         locations = (
@@ -67,11 +67,11 @@ def find_shadowed_packages(root: Path) -> list[str]:
         )
         if root / name not in locations:
             origin = locations[0] if locations else "nowhere"
-            lines.append(
+            messages.append(
                 f"wrong      module {name} is {origin}, not Skep's: install Skep in an environment "
                 "of its own"
             )
-    return lines
+    return messages
 
 
 def find_legacy_distribution() -> list[str]:

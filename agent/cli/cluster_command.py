@@ -101,11 +101,11 @@ def _print_status(parsed: argparse.Namespace, socket: Path) -> None:
     status = msgspec.json.decode(body)
     quorum = "has a quorum" if status["HasQuorum"] else "HAS NO QUORUM"
     sys.stdout.write(f"Cluster {status['ClusterID']}: {quorum}, term {status['Term']}\n")
-    for line in format_table([_HEADINGS, *map(_format_row, status["Members"])]):
+    for line in format_table([_STATUS_HEADINGS, *map(_format_row, status["Members"])]):
         sys.stdout.write(f"{line}\n")
 
 
-_HEADINGS = ("NODE", "HOSTNAME", "ADDRESS", "STATE", "COMMIT", "APPLIED", "LAG", "VERSION")
+_STATUS_HEADINGS = ("NODE", "HOSTNAME", "ADDRESS", "STATE", "COMMIT", "APPLIED", "LAG", "VERSION")
 
 
 def _format_row(member: dict[str, Any]) -> Sequence[str]:
@@ -131,12 +131,12 @@ def _create_backup(parsed: argparse.Namespace, socket: Path) -> None:
     if key_file is not None and key_file.resolve() == target.resolve():
         raise InvalidArgument("the backup and its key must be different files")
     existing_key = "" if key_file is None else read_existing_key(key_file)
-    temporary = target.with_name(f".{target.name}.part")
+    temporary_path = target.with_name(f".{target.name}.part")
     try:
-        key = _download(socket, temporary, existing_key)
+        key = _download(socket, temporary_path, existing_key)
         if key_file is not None and not existing_key:
             save_key(key_file, key)
-        temporary.replace(target)
+        temporary_path.replace(target)
         fsync_paths(target.parent)
     except OSError as error:
         raise Unavailable(
@@ -144,7 +144,7 @@ def _create_backup(parsed: argparse.Namespace, socket: Path) -> None:
         ) from error
     finally:
         with suppress(OSError):
-            temporary.unlink(missing_ok=True)
+            temporary_path.unlink(missing_ok=True)
     sys.stdout.write(f"Wrote {target}. It has every secret of the cluster, encrypted.\n")
     if key_file is not None:
         sys.stdout.write(f"Its key is in {key_file}: keep it elsewhere.\n")
@@ -223,10 +223,10 @@ def _restore(parsed: argparse.Namespace, socket: Path) -> None:
 
 def _set_labels(parsed: argparse.Namespace, socket: Path) -> None:
     """Add labels to the cluster's spec, replacing existing labels with the same keys."""
-    if invalid := [
+    if invalid_labels := [
         label for label in parsed.labels if not label.partition("=")[0] or "=" not in label
     ]:
-        raise InvalidArgument(f"{invalid[0]} is not KEY=VALUE")
+        raise InvalidArgument(f"{invalid_labels[0]} is not KEY=VALUE")
     with send_request(socket, "GET", "/swarm") as response:
         swarm = msgspec.json.decode(response.read())
     spec = swarm["Spec"]

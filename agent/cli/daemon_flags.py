@@ -41,9 +41,9 @@ FILE_ONLY_KEYS = frozenset({"builder", "proxies", "host-gateway-ips"})
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add a flag for every key. dockerd flags that Skep does not support are parsed, but hidden."""
-    options = type_info(DaemonOptions)
-    assert isinstance(options, StructType)
-    for field in options.fields:
+    options_type = type_info(DaemonOptions)
+    assert isinstance(options_type, StructType)
+    for field in options_type.fields:
         key = field.encode_name
         if key in FILE_ONLY_KEYS:
             continue
@@ -95,13 +95,13 @@ def flags_to_config(parsed: argparse.Namespace) -> dict[str, Any]:
 
     Errors:  ValueError with the flag's name.
     """
-    keys = {key: value for key, value in vars(parsed).items() if key in _KEYS}
+    options = {key: value for key, value in vars(parsed).items() if key in _KEYS}
     for key, parse in _PARSERS.items():
-        if key in keys:
-            keys[key] = parse(keys[key])
+        if key in options:
+            options[key] = parse(options[key])
     if proxies := {key: value for key, value in vars(parsed).items() if key in _PROXY_KEYS}:
-        keys["proxies"] = proxies
-    return keys
+        options["proxies"] = proxies
+    return options
 
 
 _KEYS = frozenset({*DaemonOptions.__struct_encode_fields__, *UNSUPPORTED_KEYS})

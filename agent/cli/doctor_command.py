@@ -14,8 +14,8 @@ import msgspec
 from agent.adapters.unix_http import ErrorResponse, send_request
 from agent.cli.host_flag import add_host_flag, parse_socket_path
 from agent.core.diagnosis import (
-    ReportedCluster,
-    ReportedInfo,
+    ClusterStatusView,
+    SystemInfoView,
     diagnose_certificate,
     diagnose_disk,
     diagnose_managers,
@@ -46,24 +46,24 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 def _diagnose(socket: Path) -> list[str]:
-    info = _get(socket, "/info", ReportedInfo)
+    info = _get_json(socket, "/info", SystemInfoView)
     disk = os.statvfs(info.DockerRootDir)
     problems = diagnose_disk(info.DockerRootDir, disk.f_bavail * disk.f_frsize) + diagnose_node(
         info.Swarm
     )
     problems += _diagnose_certificate_file(Path(info.DockerRootDir) / "swarm/certificates/node.crt")
     if info.Swarm.ControlAvailable:
-        cluster = _get(socket, "/cluster/status", ReportedCluster)
+        cluster = _get_json(socket, "/cluster/status", ClusterStatusView)
         problems += diagnose_managers(cluster) + (
             _diagnose_gateway(socket) if cluster.HasQuorum else []
         )
-    differences = _get(socket, "/skep/networks/differences", list[str])
+    differences = _get_json(socket, "/skep/networks/differences", list[str])
     return problems + [f"network: {difference}" for difference in differences]
 
 
 def _diagnose_gateway(socket: Path) -> list[str]:
     try:
-        problems = _get(socket, "/cluster/gateway", GatewayStatus).Problems
+        problems = _get_json(socket, "/cluster/gateway", GatewayStatus).Problems
     except ErrorResponse as error:
         # A leader of an older version has no gateway.
         problems = [] if error.http_status == 404 else [error.message]
@@ -85,6 +85,6 @@ def _diagnose_certificate_file(file: Path) -> list[str]:
     )
 
 
-def _get(socket: Path, target: str, response_type: type[T]) -> T:
+def _get_json(socket: Path, target: str, response_type: type[T]) -> T:
     with send_request(socket, "GET", target) as response:
         return msgspec.json.decode(response.read(), type=response_type)

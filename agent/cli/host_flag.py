@@ -11,7 +11,7 @@ from api.errors import InvalidArgument
 
 
 def add_host_flag(parser: argparse.ArgumentParser, owner: str) -> None:
-    """Add the flag. `owner` starts its help text, as in "the daemon's" socket."""
+    """Add the flag. `owner` says whose socket it is in the help text, such as "the daemon's"."""
     parser.add_argument(
         "-H",
         "--host",

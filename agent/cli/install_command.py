@@ -13,11 +13,11 @@ from pathlib import Path
 from agent.cli.confirmation import confirm
 from agent.core.daemon_json import decode
 from agent.core.installation import (
-    CONFIGURATION,
-    DOCKER_CONFIGURATION,
-    DOCKER_SOCKET,
+    CONFIG_PATH,
+    DOCKER_CONFIG_PATH,
+    DOCKER_SOCKET_PATH,
     DOCKER_UNITS,
-    PACKAGED_UNITS,
+    PACKAGED_UNIT_PATHS,
     CreateSymlink,
     InstallState,
     InstallStep,
@@ -27,7 +27,7 @@ from agent.core.installation import (
     describe_step,
     list_skipped_settings,
     plan_install,
-    plan_restore,
+    plan_restore_docker,
     render_unit,
 )
 from agent.startup.config import read_config
@@ -62,11 +62,11 @@ def run(parsed: argparse.Namespace) -> int:
         return 1
     try:
         state = _inspect_system(root, replace_docker=parsed.replace_docker)
-        unit = "" if state.has_packaged_unit else _build_unit()
+        unit_content = "" if state.has_packaged_unit else _build_unit()
         steps = (
-            plan_restore(state)
+            plan_restore_docker(state)
             if parsed.restore_docker
-            else plan_install(state, unit, replace_docker=parsed.replace_docker)
+            else plan_install(state, unit_content, replace_docker=parsed.replace_docker)
         )
         sys.stdout.writelines(f"{describe_step(step)}\n" for step in steps)
         sys.stdout.writelines(f"note: {line}\n" for line in list_skipped_settings(state))
@@ -94,11 +94,11 @@ def _inspect_system(root: Path, *, replace_docker: bool) -> InstallState:
         if any((root / prefix / "systemd/system" / unit).exists() for prefix in _UNIT_PREFIXES)
     ]
     return InstallState(
-        has_packaged_unit=any((root / path).exists() for path in PACKAGED_UNITS),
+        has_packaged_unit=any((root / path).exists() for path in PACKAGED_UNIT_PATHS),
         docker_units=units,
-        is_docker_socket_linked=(root / DOCKER_SOCKET).is_symlink(),
-        configuration=_read_valid_config(root / CONFIGURATION) if replace_docker else None,
-        docker_configuration=_read_valid_config(root / DOCKER_CONFIGURATION)
+        is_docker_socket_linked=(root / DOCKER_SOCKET_PATH).is_symlink(),
+        configuration=_read_valid_config(root / CONFIG_PATH) if replace_docker else None,
+        docker_configuration=_read_valid_config(root / DOCKER_CONFIG_PATH)
         if replace_docker
         else None,
     )

@@ -39,7 +39,7 @@ _EXTERNAL_COMMANDS = {
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command line; return its exit code: 0 success, 1 failure, 2 invalid usage.
 
-    Each sub-command is a module with `add_arguments(parser)` and `run(parsed) -> int`, imported
+    Each subcommand is a module with `add_arguments(parser)` and `run(parsed) -> int`, imported
     only when used, so that help appears immediately.
     """
     argv = list(sys.argv[1:] if arguments is None else arguments)
@@ -48,17 +48,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     add_version_flag(parser)
     commands = parser.add_subparsers(dest="command", metavar="COMMAND", required=True)
-    requested = argv[0] if argv else ""
+    command_name = argv[0] if argv else ""
     for name, (module, summary) in _EXTERNAL_COMMANDS.items():
         commands.add_parser(name, help=summary, add_help=False)
-        if name == requested:
-            delegated_code: int = importlib.import_module(module).exec_program(argv[1:])
-            return delegated_code
+        if name == command_name:
+            external_exit_code: int = importlib.import_module(module).exec_program(argv[1:])
+            return external_exit_code
     for name, (module, summary) in COMMANDS.items():
         subparser = commands.add_parser(
             name, help=summary, description=f"{summary[0].upper()}{summary[1:]}."
         )
-        if name == requested:
+        if name == command_name:
             importlib.import_module(module).add_arguments(subparser)
     parsed = parser.parse_args(argv)
     exit_code: int = importlib.import_module(COMMANDS[parsed.command][0]).run(parsed)

@@ -84,10 +84,10 @@ def run(parsed: argparse.Namespace) -> int:
         skep_api = DaemonClient(parse_socket_path(parsed.host), "the new daemon")
         if parsed.load_swarm is not None:
             return _load_swarm(skep_api, parsed)
-        docker_id, info = docker_api.get("/info")["ID"], skep_api.get("/info")
-        if docker_id == info["ID"]:
+        docker_id, skep_info = docker_api.get("/info")["ID"], skep_api.get("/info")
+        if docker_id == skep_info["ID"]:
             raise InvalidArgument("both addresses belong to the same daemon")
-        with open_journal(Path(info["DockerRootDir"]), docker_id) as journal:
+        with open_journal(Path(skep_info["DockerRootDir"]), docker_id) as journal:
             return _migrate(MigrationEnv(docker_api, skep_api, journal, ProgressPrinter()), parsed)
     except (SkepError, OSError) as error:
         sys.stderr.write(f"skep migrate: {error}\n")
@@ -98,8 +98,8 @@ def run(parsed: argparse.Namespace) -> int:
 
 def _migrate(env: MigrationEnv, parsed: argparse.Namespace) -> int:
     kinds, print_line = _parse_kinds(parsed.only), env.progress.print_line
-    if switch := env.journal.current.switch:
-        names = ", ".join(member.name for member in switch.members)
+    if switchover := env.journal.current.switch:
+        names = ", ".join(member.name for member in switchover.members)
         print_line(f"The move of {names} was interrupted, and is completed or rolled back first.")
         if not parsed.dry_run:
             finish_switchover(env)
@@ -113,8 +113,8 @@ def _migrate(env: MigrationEnv, parsed: argparse.Namespace) -> int:
         return 0
     if not parsed.yes and not confirm("Continue?"):
         return 1
-    if failures := execute_plan(env, docker_inventory, migration_plan):
-        print_line(f"{failures} could not be moved. Run the command again for the rest.")
+    if failure_count := execute_plan(env, docker_inventory, migration_plan):
+        print_line(f"{failure_count} could not be moved. Run the command again for the rest.")
         return 1
     print_line("Done.")
     return 0
@@ -137,7 +137,7 @@ def _summarize(migration_plan: MigrationPlan) -> Iterator[str]:
             else "Everything has been transferred already."
         )
         return
-    megabytes = sum(image.size for image in migration_plan.images) / 1e6
+    megabytes = sum(image.size_bytes for image in migration_plan.images) / 1e6
     yield f"images       {len(migration_plan.images)}, at most {megabytes:.0f} MB"
     yield f"networks     {_join_names(migration_plan.networks)}"
     yield f"volumes      {_join_names(migration_plan.volumes)}"
@@ -147,8 +147,8 @@ def _summarize(migration_plan: MigrationPlan) -> Iterator[str]:
     for group in migration_plan.groups:
         if running := list(filter(is_running, group)):
             yield f"Stopped while their data is copied: {_join_names(running)}"
-    if restarting := list(filter(get_restart_policy, migration_plan.containers)):
-        yield f'On Docker the restart policy becomes "no" for: {_join_names(restarting)}'
+    if with_restart_policy := list(filter(get_restart_policy, migration_plan.containers)):
+        yield f'On Docker the restart policy becomes "no" for: {_join_names(with_restart_policy)}'
 
 
 def _join_names(resources: Iterable[Json]) -> str:
@@ -171,10 +171,10 @@ def _load_swarm(skep_api: DaemonClient, parsed: argparse.Namespace) -> int:
     if parsed.dry_run:
         raise InvalidArgument("--load-swarm has no --dry-run; it only adds missing objects")
     print_line = ProgressPrinter().print_line
-    if failures := load_swarm(
+    if failure_count := load_swarm(
         skep_api, parsed.load_swarm, print_line, rerun_jobs=parsed.rerun_jobs
     ):
-        print_line(f"{failures} could not be created. Run the command again for the rest.")
+        print_line(f"{failure_count} could not be created. Run the command again for the rest.")
         return 1
     print_line("Done.")
     return 0

@@ -13,7 +13,7 @@ import msgspec
 from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, parse_socket_path
 from agent.cli.rollout_format import format_metrics, format_result, format_summary
-from agent.cli.rollout_watch import EXIT_CODES, NO_LEADER, RolloutWatch
+from agent.cli.rollout_watch import EXIT_CODES_HELP, NO_LEADER_MESSAGE, RolloutWatch
 from agent.cli.service_command import show_history
 from agent.cli.table import format_table
 from api.errors import SkepError
@@ -38,7 +38,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_host_flag(
         subcommands.add_parser("ls", help="list the rollouts in progress"), "the daemon's"
     )
-    status = subcommands.add_parser("status", help="show the state of a rollout", epilog=EXIT_CODES)
+    status = subcommands.add_parser(
+        "status", help="show the state of a rollout", epilog=EXIT_CODES_HELP
+    )
     status.add_argument("-w", "--watch", action="store_true", help="wait until the rollout ends")
     status.add_argument(
         "--until-paused", action="store_true", help="watch, and also succeed at a planned pause"
@@ -99,12 +101,12 @@ def _show_status(socket: Path, parsed: argparse.Namespace) -> int:
     """Print a rollout's status, or watch it."""
     if parsed.watch or parsed.until_paused or parsed.timeout is not None:
         watch = RolloutWatch(
-            socket, parsed.service, is_json=parsed.json, until_paused=parsed.until_paused
+            socket, parsed.service, as_json=parsed.json, until_paused=parsed.until_paused
         )
         return watch.run(parsed.timeout)
     status = _request_status(socket, "GET", _rollout_path(parsed.service))
     if status.IsStale:
-        sys.stderr.write(f"Warning: {NO_LEADER}; this is the last known state\n")
+        sys.stderr.write(f"Warning: {NO_LEADER_MESSAGE}; this is the last known state\n")
     if parsed.json:
         _print_lines([msgspec.json.encode(status).decode()])
     else:

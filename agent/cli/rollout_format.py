@@ -56,11 +56,15 @@ def _format_side_rows(sides: Sequence[RolloutSide]) -> list[tuple[str, ...]]:
     )
     rows: list[tuple[str, ...]] = [("SIDE", "WANTED", "MEASURED", *headings)]
     for side in sides:
-        leading_cells = side.Side, f"{side.WantedShare} %", _format_amount(side.MeasuredShare, "%")
+        leading_cells = (
+            side.Side,
+            f"{side.WantedShare} %",
+            _format_quantity(side.MeasuredShare, "%"),
+        )
         if has_request_metrics:
             # "Chosen" requests selected their side explicitly, rather than by weight.
             chosen_suffix = f" ({side.ChosenRequests} chosen)" if side.ChosenRequests else ""
-            latencies = _format_amount(side.P50Ms, "ms"), _format_amount(side.P99Ms, "ms")
+            latencies = _format_quantity(side.P50Ms, "ms"), _format_quantity(side.P99Ms, "ms")
             rows.append(
                 (*leading_cells, f"{side.Requests}{chosen_suffix}", str(side.Errors), *latencies)
             )
@@ -69,5 +73,5 @@ def _format_side_rows(sides: Sequence[RolloutSide]) -> list[tuple[str, ...]]:
     return rows
 
 
-def _format_amount(value: float | None, unit: str) -> str:
+def _format_quantity(value: float | None, unit: str) -> str:
     return "-" if value is None else f"{round(value, 1):g} {unit}"

@@ -22,16 +22,16 @@ from api.types.tasks import Task, TaskState
 
 T = TypeVar("T")
 
-EXIT_CODES = (
+EXIT_CODES_HELP = (
     "Exit codes of a watch: 0: completed; 1: aborted or replaced; 3: paused by a failure or by "
     "missing data; 4: timed out; 5: no such service, or no response from the daemon."
 )
-NO_LEADER = "the swarm does not have a leader"
+NO_LEADER_MESSAGE = "the swarm does not have a leader"
 _POLL_S = 0.5
 _REQUEST_TIMEOUT_S = 10.0
 _MAX_OUTAGE_S = 120.0
 """How long a watch without a timeout waits for a daemon that does not respond."""
-_IN_PROGRESS = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
+_IN_PROGRESS_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 
 
 class ExitCode(IntEnum):
@@ -50,10 +50,10 @@ class RolloutWatch:
     The watch follows the revision that it sees first, and exits if an update replaces it.
     """
 
-    def __init__(self, socket: Path, service: str, *, is_json: bool, until_paused: bool) -> None:
+    def __init__(self, socket: Path, service: str, *, as_json: bool, until_paused: bool) -> None:
         self._socket = socket
         self._path = f"/services/{quote(service, safe='')}"
-        self._is_json = is_json
+        self._as_json = as_json
         self._until_paused = until_paused
         self._revision: int | None = None
         self._last_line = ""
@@ -64,8 +64,8 @@ class RolloutWatch:
         while True:
             is_unreachable = False
             try:
-                if (result := self._poll()) is not None:
-                    return result
+                if (exit_code := self._poll()) is not None:
+                    return exit_code
                 last_response_s = time.monotonic()
             except Unavailable as error:
                 is_unreachable = True
@@ -89,7 +89,7 @@ class RolloutWatch:
                 raise
             return self._poll_service(error)
         if status.IsStale:
-            raise Unavailable(NO_LEADER)
+            raise Unavailable(NO_LEADER_MESSAGE)
         if self._revision is None and status.IsOutdated:
             return self._poll_service(SkepError("the last update started no rollout"))
         self._revision = self._revision or status.NewRevision
@@ -97,16 +97,16 @@ class RolloutWatch:
             self._warn(f"an update to revision {status.NewRevision} replaced the rollout")
             was_promoted = status.StableRevision == self._revision
             return ExitCode.COMPLETED if was_promoted else ExitCode.ABORTED
-        result = self._get_exit_code(status)
-        self._show(status, is_last=result is not None)
-        return result
+        exit_code = self._get_exit_code(status)
+        self._print_status(status, is_last=exit_code is not None)
+        return exit_code
 
-    def _show(self, status: RolloutStatus, *, is_last: bool) -> None:
+    def _print_status(self, status: RolloutStatus, *, is_last: bool) -> None:
         """Print the status if the state has changed; add the metrics only to the last status."""
         summary = format_summary(status)
         if summary != self._last_line:
-            self._print(msgspec.json.encode(status).decode() if self._is_json else summary)
-        if is_last and not self._is_json:
+            self._print(msgspec.json.encode(status).decode() if self._as_json else summary)
+        if is_last and not self._as_json:
             for line in format_metrics(status.Sides, status.Checks):
                 self._print(line)
         self._last_line = summary
@@ -134,12 +134,12 @@ class RolloutWatch:
         summary = f"{running} of {mode.Replicas} tasks are up to date"
         message = "; ".join(filter(None, ("no rollout", update.Message, summary)))
         fields = {"Service": service.Spec.Name, "Message": message}
-        self._print(json.dumps(fields) if self._is_json else message)
+        self._print(json.dumps(fields) if self._as_json else message)
         if update.State == UpdateState.PAUSED:
             return ExitCode.HALTED
         if update.State in (UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED):
             return ExitCode.ABORTED
-        is_done = update.State not in _IN_PROGRESS and running >= (mode.Replicas or 0)
+        is_done = update.State not in _IN_PROGRESS_STATES and running >= (mode.Replicas or 0)
         return ExitCode.COMPLETED if is_done else None
 
     def _get(self, target: str, response_type: type[T]) -> T:

@@ -15,7 +15,7 @@ from agent.cli.host_flag import add_host_flag, parse_socket_path
 from api.errors import InvalidArgument, SkepError
 from api.types.contents import RotateResponse
 
-_LIMIT_BYTES = 1000 * 1024
+_MAX_DATA_BYTES = 1000 * 1024
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -33,7 +33,7 @@ def run(parsed: argparse.Namespace) -> int:
     """Create the new version, and print the services that will be updated to use it."""
     kind = parsed.command
     try:
-        data = _read(parsed.file)
+        data = _read_data(parsed.file)
         target = f"/{kind}s/{quote(parsed.name, safe='')}/rotate"
         body = {"Data": base64.b64encode(data).decode()}
         with send_request(parse_socket_path(parsed.host), "POST", target, body) as response:
@@ -51,12 +51,12 @@ def run(parsed: argparse.Namespace) -> int:
     return 0
 
 
-def _read(name: str) -> bytes:
+def _read_data(name: str) -> bytes:
     try:
         with sys.stdin.buffer if name == "-" else Path(name).open("rb") as file:
-            data = file.read(_LIMIT_BYTES + 1)
+            data = file.read(_MAX_DATA_BYTES + 1)
     except OSError as error:
         raise InvalidArgument(f"cannot read {name}: {error.strerror}") from error
-    if len(data) > _LIMIT_BYTES:
-        raise InvalidArgument(f"{name} is larger than {_LIMIT_BYTES} bytes")
+    if len(data) > _MAX_DATA_BYTES:
+        raise InvalidArgument(f"{name} is larger than {_MAX_DATA_BYTES} bytes")
     return data

@@ -55,25 +55,26 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 def _run_history(parsed: argparse.Namespace, socket: Path) -> None:
-    show_history(socket, parsed.service, is_json=parsed.json)
+    show_history(socket, parsed.service, as_json=parsed.json)
 
 
-def show_history(socket: Path, service: str, *, is_json: bool = False) -> None:
+def show_history(socket: Path, service: str, *, as_json: bool = False) -> None:
     """Print the revisions of a service, newest first."""
     with send_request(socket, "GET", f"/services/{quote(service, safe='')}/revisions") as response:
         body = response.read()
-    if is_json:
+    if as_json:
         sys.stdout.write(body.decode())
         return
     revisions = msgspec.json.decode(body, type=list[ServiceRevision])
     rows = [
-        _format_row(revision, older) for revision, older in zip_longest(revisions, revisions[1:])
+        _format_row(revision, previous)
+        for revision, previous in zip_longest(revisions, revisions[1:])
     ]
     for line in format_table([_HEADINGS, *rows]):
         sys.stdout.write(f"{line}\n")
 
 
-def _format_row(revision: ServiceRevision, older: ServiceRevision | None) -> tuple[str, ...]:
+def _format_row(revision: ServiceRevision, previous: ServiceRevision | None) -> tuple[str, ...]:
     container = revision.Spec.TaskTemplate.ContainerSpec
     created = datetime.fromisoformat(revision.CreatedAt).astimezone(UTC)
     return (
@@ -81,7 +82,7 @@ def _format_row(revision: ServiceRevision, older: ServiceRevision | None) -> tup
         created.strftime("%Y-%m-%d %H:%M:%S UTC"),
         revision.Author or "-",
         "" if container is None else container.Image.partition("@")[0],
-        "-" if older is None else ", ".join(describe_changes(older.Spec, revision.Spec)),
+        "-" if previous is None else ", ".join(describe_changes(previous.Spec, revision.Spec)),
     )
 
 

@@ -27,14 +27,14 @@ def main() -> int:
         return 0
     sys.stdout.write(f"Stopping the daemon that was started by hand, process {pid}.\n")
     with suppress(ProcessLookupError):
-        descriptor = os.pidfd_open(pid)
+        pidfd = os.pidfd_open(pid)
         try:
-            signal.pidfd_send_signal(descriptor, signal.SIGTERM)
-            if not select.select([descriptor], [], [], _TIMEOUT_S)[0]:
+            signal.pidfd_send_signal(pidfd, signal.SIGTERM)
+            if not select.select([pidfd], [], [], _TIMEOUT_S)[0]:
                 sys.stderr.write(f"Process {pid} does not exit.\n")
                 return 1
         finally:
-            os.close(descriptor)
+            os.close(pidfd)
     return 0
 
 
@@ -51,13 +51,13 @@ def get_listener_pid(path: Path) -> int:
             probe.connect(str(path))
         except OSError:
             return 0
-        raw = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
-    pid: int = _UCRED.unpack(raw)[0]
+        credentials = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
+    pid: int = _UCRED.unpack(credentials)[0]
     return pid
 
 
 def _is_started_manually(pid: int) -> bool:
-    """Return whether a process is a Skep daemon outside of the systemd service."""
+    """Return whether a process is a Skep daemon outside the systemd service."""
     try:
         arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
         cgroups = Path(f"/proc/{pid}/cgroup").read_text()

@@ -25,8 +25,8 @@ from agent.cli.take_over import is_listening
 from agent.cli.upgrade_start import (
     INSTALLED_SOURCE_DIR,
     CommandLine,
-    check_clients,
-    check_start,
+    check_daemon_startup,
+    check_tcp_clients,
     read_daemon_command_line,
 )
 from agent.core.upgrade import (
@@ -58,7 +58,7 @@ class _Release:
     directory: Path
     version: str
     schema: int
-    files: Mapping[str, int]
+    file_versions: Mapping[str, int]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -98,9 +98,9 @@ def run(parsed: argparse.Namespace) -> int:
         return 1
     may_restart = True
     for finding in findings:
-        must_wait = finding.is_blocker and not (finding.is_downtime and parsed.allow_downtime)
-        may_restart = may_restart and not must_wait
-        sys.stdout.write(f"{'WAIT: ' if must_wait else ''}{finding.text}\n")
+        blocks_restart = finding.is_blocker and not (finding.is_downtime and parsed.allow_downtime)
+        may_restart = may_restart and not blocks_restart
+        sys.stdout.write(f"{'WAIT: ' if blocks_restart else ''}{finding.text}\n")
     sys.stdout.write(
         f"Restart the daemon to run Skep {release.version}.\n"
         if may_restart
@@ -146,9 +146,9 @@ def _run_checks(
             is_blocker=True,
         )
     else:
-        yield from check_start(release.directory, command_line)
+        yield from check_daemon_startup(release.directory, command_line)
         if release.version != running_version:
-            yield from check_clients(command_line, running_version)
+            yield from check_tcp_clients(command_line, running_version)
     swarm = info.get("Swarm") or {}
     yield from _check_swarm(socket, swarm, release)
     if swarm.get("ControlAvailable") and release.schema > max_schema_of_release(running_version):
@@ -159,12 +159,12 @@ def _check_swarm(
     socket: Path, swarm: Mapping[str, Any], release: _Release
 ) -> Iterator[UpgradeFinding]:
     state = swarm.get("LocalNodeState", "inactive")
-    managers = {manager["NodeID"] for manager in swarm.get("RemoteManagers") or []}
+    manager_ids = {manager["NodeID"] for manager in swarm.get("RemoteManagers") or []}
     if swarm.get("ControlAvailable"):
         spec = (swarm.get("Cluster") or {}).get("Spec") or {}
         is_autolock = bool((spec.get("EncryptionConfig") or {}).get("AutoLockManagers"))
         yield from check_cluster(_fetch_cluster(socket, release, is_autolock=is_autolock))
-    elif state == "locked" or swarm.get("NodeID") in managers:
+    elif state == "locked" or swarm.get("NodeID") in manager_ids:
         is_older = release.schema < CLUSTER_SCHEMA
         yield check_unavailable_manager(is_locked=state == "locked", is_older=is_older)
     elif state != "inactive":
@@ -228,7 +228,7 @@ def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> Clu
 
 def _list_stored_files(root: Path, release: _Release) -> Iterator[StoredFile]:
     """Yield the versioned files that exist in the data root, with their format versions."""
-    for name, max_supported in release.files.items():
+    for name, max_supported in release.file_versions.items():
         path = root / name
         if path.exists():
             version = (

@@ -27,10 +27,10 @@ _WARNING_PREFIX = "warning: "
 
 @dataclass(frozen=True, slots=True)
 class CommandLine:
-    """The daemon's arguments, and the directory against which relative paths resolve."""
+    """The daemon's arguments and working directory."""
 
     arguments: Sequence[str] = ()
-    directory: Path = Path("/")
+    cwd: Path = Path("/")
 
 
 def read_daemon_command_line(socket: Path, data_root: Path) -> CommandLine | None:
@@ -49,8 +49,8 @@ def read_daemon_command_line(socket: Path, data_root: Path) -> CommandLine | Non
     return None
 
 
-def check_start(release_dir: Path, command_line: CommandLine) -> Iterator[UpgradeFinding]:
-    """Yield the warnings and errors with which the version in `release_dir` would start."""
+def check_daemon_startup(release_dir: Path, command_line: CommandLine) -> Iterator[UpgradeFinding]:
+    """Validate the configuration with the version in `release_dir`, and yield the findings."""
     validation = _run_python(
         release_dir, command_line, "-m", "agent", "daemon", *command_line.arguments, "--validate"
     )
@@ -72,14 +72,14 @@ def check_start(release_dir: Path, command_line: CommandLine) -> Iterator[Upgrad
         yield UpgradeFinding("The daemon will start with its current configuration.")
 
 
-def check_clients(command_line: CommandLine, running_version: str) -> Iterator[UpgradeFinding]:
+def check_tcp_clients(command_line: CommandLine, running_version: str) -> Iterator[UpgradeFinding]:
     """Yield the changes that the installed version causes for clients that connect over TCP."""
     parser = argparse.ArgumentParser(exit_on_error=False)
     daemon_command.add_arguments(parser)
-    # `check_start` reports a configuration that cannot be read.
+    # `check_daemon_startup` reports a configuration that cannot be read.
     with (
         suppress(argparse.ArgumentError, SkepError, OSError, ValueError),
-        chdir(command_line.directory),
+        chdir(command_line.cwd),
     ):
         parsed, _ = parser.parse_known_args(command_line.arguments)
         flags = flags_to_config(parsed)
@@ -103,7 +103,7 @@ def _run_python(
     try:
         return subprocess.run(
             command,
-            cwd=command_line.directory,
+            cwd=command_line.cwd,
             env={**os.environ, "PYTHONPATH": str(release_dir.absolute())},
             stdin=subprocess.DEVNULL,
             capture_output=True,

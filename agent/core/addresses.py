@@ -127,11 +127,11 @@ def choose_addresses(
         listen=join_host_port(str(listen_host), port),
         advertise=join_host_port(str(host), advertised_port),
         data_path=_resolve_data_path(host_interfaces, data_path),
-        local=_choose_local(host_interfaces, listen_host, host),
+        local=_choose_local_address(host_interfaces, listen_host, host),
     )
 
 
-def parse_remote(text: str) -> str:
+def parse_remote_address(text: str) -> str:
     """Return the address of a manager to join, with its port. Errors: BadAddress."""
     host, port = split_host_port(text.removeprefix("tcp://"), DEFAULT_PORT)
     if not host or any(character in host for character in "/ @"):
@@ -183,7 +183,7 @@ def _resolve_advertise(
         return _resolve_host(
             host_interfaces, host_interfaces.default_advertise, _INVALID_DEFAULT_ADVERTISE
         ), port
-    return _find_system_address(host_interfaces), port
+    return _detect_system_address(host_interfaces), port
 
 
 def _resolve_data_path(host_interfaces: HostInterfaces, text: str) -> str:
@@ -197,7 +197,9 @@ def _resolve_host(host_interfaces: HostInterfaces, host: str, error_message: str
     return address
 
 
-def _choose_local(host_interfaces: HostInterfaces, listen: Address, advertise: Address) -> str:
+def _choose_local_address(
+    host_interfaces: HostInterfaces, listen: Address, advertise: Address
+) -> str:
     """Return an IP address of this machine: the listen, advertise or system address."""
     if not listen.is_unspecified:
         return str(listen)
@@ -206,12 +208,12 @@ def _choose_local(host_interfaces: HostInterfaces, listen: Address, advertise: A
     ):
         return str(advertise)
     try:
-        return str(_find_system_address(host_interfaces))
+        return str(_detect_system_address(host_interfaces))
     except BadAddress as error:
         raise BadAddress(_LISTEN_REQUIRED) from error
 
 
-def _find_system_address(host_interfaces: HostInterfaces) -> Address:
+def _detect_system_address(host_interfaces: HostInterfaces) -> Address:
     """Return the machine's only externally usable address, preferring IPv4.
 
     Errors:  NoSystemAddress, AmbiguousAddress.

@@ -20,7 +20,7 @@ LOCK_FILE = "daemon.lock"
 
 # A failed startup leaves the lock file behind, and new file systems contain lost+found.
 _IGNORED_ENTRIES = frozenset({LOCK_FILE, "lost+found"})
-_MAX_LISTED = 6
+_MAX_LISTED_ENTRIES = 6
 # With userns-remap, a data root has one directory per mapping: 100000.100000.
 REMAPPED_ROOT_NAME = re.compile(r"[0-9]+\.[0-9]+")
 
@@ -29,9 +29,9 @@ class ForeignDirectory(SkepError):
     """The data root or exec root contains files of another program."""
 
     def __init__(self, key: str, directory: str, marker: str, entries: Collection[str]) -> None:
-        listed = sorted(entries)[:_MAX_LISTED]
-        more = len(entries) - len(listed)
-        listing = ", ".join(listed) + (f" and {more} more" if more else "")
+        listed = sorted(entries)[:_MAX_LISTED_ENTRIES]
+        omitted_count = len(entries) - len(listed)
+        listing = ", ".join(listed) + (f" and {omitted_count} more" if omitted_count else "")
         super().__init__(
             f"{key}: {directory} is not empty and not Skep's (it has no {marker}); it holds "
             f"{listing}. Nothing was changed there. Choose an empty or new directory as {key}"

@@ -27,8 +27,8 @@ def count_inbound(*tables: str) -> InboundConnections:
     Pass both tables in one call, because an IPv6 listener also accepts IPv4 connections.
     """
     rows = [row for table in tables for row in _parse_table(table)]
-    ports = {port for port, state, _ in rows if state == _LISTEN}
-    inbound = [(state, inode) for port, state, inode in rows if port in ports]
+    listening_ports = {port for port, state, _ in rows if state == _LISTEN}
+    inbound = [(state, inode) for port, state, inode in rows if port in listening_ports]
     waiting = sum(
         state == _SYN_RECV or (state in {_ESTABLISHED, _CLOSE_WAIT} and inode == _NO_INODE)
         for state, inode in inbound

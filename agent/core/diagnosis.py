@@ -16,7 +16,7 @@ _EXPIRY_MARGIN = timedelta(days=7)
 _EXPIRY_MARGIN_FRACTION = 0.15
 
 
-class ReportedSwarm(Struct, frozen=True):
+class SwarmInfoView(Struct, frozen=True):
     """The `Swarm` field of the GET /info response."""
 
     LocalNodeState: str = ""
@@ -24,14 +24,14 @@ class ReportedSwarm(Struct, frozen=True):
     Error: str = ""
 
 
-class ReportedInfo(Struct, frozen=True):
+class SystemInfoView(Struct, frozen=True):
     """The fields of the GET /info response that the checks use."""
 
     DockerRootDir: str
-    Swarm: ReportedSwarm = ReportedSwarm()
+    Swarm: SwarmInfoView = SwarmInfoView()
 
 
-class ReportedManager(Struct, frozen=True):
+class MemberStatusView(Struct, frozen=True):
     """A manager in the GET /cluster/status response."""
 
     Hostname: str
@@ -39,11 +39,11 @@ class ReportedManager(Struct, frozen=True):
     Error: str = ""
 
 
-class ReportedCluster(Struct, frozen=True):
+class ClusterStatusView(Struct, frozen=True):
     """The fields of the GET /cluster/status response that the checks use."""
 
     HasQuorum: bool
-    Members: Sequence[ReportedManager]
+    Members: Sequence[MemberStatusView]
 
 
 def diagnose_disk(directory: str, free_bytes: int) -> list[str]:
@@ -53,7 +53,7 @@ def diagnose_disk(directory: str, free_bytes: int) -> list[str]:
     return [f"disk: {free_bytes >> 20} MiB are free at {directory}"]
 
 
-def diagnose_node(swarm: ReportedSwarm) -> list[str]:
+def diagnose_node(swarm: SwarmInfoView) -> list[str]:
     """Report a locked manager, a swarm error, or a missing session."""
     if swarm.LocalNodeState == LocalNodeState.LOCKED:
         return ["manager: it is locked; unlock it with docker swarm unlock"]
@@ -64,7 +64,7 @@ def diagnose_node(swarm: ReportedSwarm) -> list[str]:
     return []
 
 
-def diagnose_managers(cluster: ReportedCluster) -> list[str]:
+def diagnose_managers(cluster: ClusterStatusView) -> list[str]:
     """Report unreachable managers and a lost quorum."""
     problems = [
         f"manager {member.Hostname}: {member.Error or 'it does not answer'}"

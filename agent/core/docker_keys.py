@@ -39,12 +39,12 @@ class UnsupportedKey:
 
 SELINUX = "SELinux"
 _NO_CONTAINERD = "there is no containerd"
-_OFF = (False,)
-_ZERO = (0, "0")
+_ONLY_FALSE = (False,)
+_ONLY_ZERO = (0, "0")
 
 UNSUPPORTED_KEYS: Mapping[str, UnsupportedKey] = {
     "allow-direct-routing": UnsupportedKey(
-        accepted_values=_OFF,
+        accepted_values=_ONLY_FALSE,
         rejection_reason="ports are reached at published addresses only; give a network the option "
         "com.docker.network.bridge.gateway_mode_ipv4=routed instead",
         flag="allow-direct-routing",
@@ -69,17 +69,17 @@ UNSUPPORTED_KEYS: Mapping[str, UnsupportedKey] = {
         _NO_CONTAINERD, flag="containerd-plugins-namespace"
     ),
     "cpu-rt-period": UnsupportedKey(
-        accepted_values=_ZERO,
+        accepted_values=_ONLY_ZERO,
         rejection_reason="containers get no real-time scheduling",
         flag="cpu-rt-period",
     ),
     "cpu-rt-runtime": UnsupportedKey(
-        accepted_values=_ZERO,
+        accepted_values=_ONLY_ZERO,
         rejection_reason="containers get no real-time scheduling",
         flag="cpu-rt-runtime",
     ),
     "cri-containerd": UnsupportedKey(
-        accepted_values=_OFF,
+        accepted_values=_ONLY_FALSE,
         rejection_reason="a kubelet would find no container runtime",
         flag="cri-containerd",
         is_boolean=True,
@@ -118,13 +118,13 @@ UNSUPPORTED_KEYS: Mapping[str, UnsupportedKey] = {
     ),
     "restart": UnsupportedKey("containers have restart policies", flag="restart", is_boolean=True),
     "rootless": UnsupportedKey(
-        accepted_values=_OFF,
+        accepted_values=_ONLY_FALSE,
         rejection_reason="the daemon runs as root",
         flag="rootless",
         is_boolean=True,
     ),
     "selinux-enabled": UnsupportedKey(
-        accepted_values=_OFF,
+        accepted_values=_ONLY_FALSE,
         rejection_reason="containers get no SELinux labels",
         kernel_feature=SELINUX,
         flag="selinux-enabled",

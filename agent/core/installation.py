@@ -8,25 +8,25 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-UNIT = "etc/systemd/system/skep.service"
-PACKAGED_UNITS = ("lib/systemd/system/skep.service", "usr/lib/systemd/system/skep.service")
-CONFIGURATION = "etc/skep/daemon.json"
-DOCKER_CONFIGURATION = "etc/docker/daemon.json"
-SOCKET = "run/skep.sock"
-DOCKER_SOCKET = "run/docker.sock"
-TMPFILES_CONF = "etc/tmpfiles.d/skep-docker-socket.conf"
+UNIT_PATH = "etc/systemd/system/skep.service"
+PACKAGED_UNIT_PATHS = ("lib/systemd/system/skep.service", "usr/lib/systemd/system/skep.service")
+CONFIG_PATH = "etc/skep/daemon.json"
+DOCKER_CONFIG_PATH = "etc/docker/daemon.json"
+SOCKET_PATH = "run/skep.sock"
+DOCKER_SOCKET_PATH = "run/docker.sock"
+TMPFILES_CONF_PATH = "etc/tmpfiles.d/skep-docker-socket.conf"
 DOCKER_UNITS = ("docker.socket", "docker.service")
 # The content of packaging/deb/daemon.json. A file that still has it was not edited by the user.
 _PACKAGED_CONFIGURATION = {"log-opts": {"max-size": "100m", "max-file": "3"}}
 
 _SEPARATE_FILES_REASON = "Skep has its own files"
 _SEPARATE_BRIDGE_REASON = (
-    f"Docker's bridge keeps its name and addresses; set others in /{CONFIGURATION}"
+    f"Docker's bridge keeps its name and addresses; set others in /{CONFIG_PATH}"
 )
 _SKIPPED_KEYS = {
     **dict.fromkeys(("data-root", "exec-root", "pidfile", "containerd"), _SEPARATE_FILES_REASON),
     **dict.fromkeys(("bridge", "bip", "fixed-cidr"), _SEPARATE_BRIDGE_REASON),
-    "hosts": f"Skep listens on /{SOCKET}; add other addresses in /{CONFIGURATION}",
+    "hosts": f"Skep listens on /{SOCKET_PATH}; add other addresses in /{CONFIG_PATH}",
 }
 
 
@@ -78,21 +78,25 @@ class InstallState:
     docker_configuration: Mapping[str, Any] | None = None
 
 
-def plan_install(state: InstallState, unit: str, *, replace_docker: bool) -> list[InstallStep]:
+def plan_install(
+    state: InstallState, unit_content: str, *, replace_docker: bool
+) -> list[InstallStep]:
     """Return the steps to start Skep now and at boot, optionally instead of Docker."""
     steps: list[InstallStep] = []
     start_steps = [Systemctl(("daemon-reload",)), Systemctl(("enable", "--now", "skep.service"))]
     if not state.has_packaged_unit:
-        steps.append(WriteFile(UNIT, unit))
+        steps.append(WriteFile(UNIT_PATH, unit_content))
     if replace_docker:
         if state.docker_units:
             steps.append(Systemctl(("disable", "--now", *state.docker_units)))
         if state.docker_configuration and not _has_custom_configuration(state):
             merged = _merge_configuration(state.configuration or {}, state.docker_configuration)
-            steps.append(WriteFile(CONFIGURATION, merged))
+            steps.append(WriteFile(CONFIG_PATH, merged))
             start_steps.append(Systemctl(("restart", "skep.service")))
-        steps.append(WriteFile(TMPFILES_CONF, f"L+ /{DOCKER_SOCKET} - - - - /{SOCKET}\n"))
-        steps.append(CreateSymlink(DOCKER_SOCKET, f"/{SOCKET}"))
+        steps.append(
+            WriteFile(TMPFILES_CONF_PATH, f"L+ /{DOCKER_SOCKET_PATH} - - - - /{SOCKET_PATH}\n")
+        )
+        steps.append(CreateSymlink(DOCKER_SOCKET_PATH, f"/{SOCKET_PATH}"))
     return [*steps, *start_steps]
 
 
@@ -100,7 +104,7 @@ def list_skipped_settings(state: InstallState) -> list[str]:
     """Return a note for each Docker setting that is not copied to Skep's configuration."""
     docker_settings = state.docker_configuration or {}
     if docker_settings and _has_custom_configuration(state):
-        return [f"/{DOCKER_CONFIGURATION} is not taken over: /{CONFIGURATION} has your settings"]
+        return [f"/{DOCKER_CONFIG_PATH} is not taken over: /{CONFIG_PATH} has your settings"]
     return [
         f'"{key}": {json.dumps(value)} is not taken over: {_SKIPPED_KEYS[key]}'
         for key, value in docker_settings.items()
@@ -120,11 +124,11 @@ def _has_custom_configuration(state: InstallState) -> bool:
     return state.configuration not in (None, _PACKAGED_CONFIGURATION)
 
 
-def plan_restore(state: InstallState) -> list[InstallStep]:
+def plan_restore_docker(state: InstallState) -> list[InstallStep]:
     """Return the steps to re-enable Docker; Skep keeps running on its own socket."""
-    steps: list[InstallStep] = [RemoveFile(TMPFILES_CONF)]
+    steps: list[InstallStep] = [RemoveFile(TMPFILES_CONF_PATH)]
     if state.is_docker_socket_linked:
-        steps.append(RemoveFile(DOCKER_SOCKET))
+        steps.append(RemoveFile(DOCKER_SOCKET_PATH))
     if state.docker_units:
         steps.append(Systemctl(("enable", "--now", *state.docker_units)))
     return steps

@@ -18,8 +18,8 @@ def build_security_options(privileges: Privileges | None) -> list[str]:
             "credential specs are for Windows containers: this node runs Linux containers"
         )
     return [
-        *_selinux_options(privileges.SELinuxContext),
-        *_seccomp_options(privileges.Seccomp),
+        *_build_selinux_options(privileges.SELinuxContext),
+        *_build_seccomp_options(privileges.Seccomp),
         *(
             ["apparmor=unconfined"]
             if privileges.AppArmor is not None and privileges.AppArmor.Mode == "disabled"
@@ -29,7 +29,7 @@ def build_security_options(privileges: Privileges | None) -> list[str]:
     ]
 
 
-def _selinux_options(context: SELinuxContext | None) -> list[str]:
+def _build_selinux_options(context: SELinuxContext | None) -> list[str]:
     if context is None:
         return []
     if context.Disable:
@@ -43,7 +43,7 @@ def _selinux_options(context: SELinuxContext | None) -> list[str]:
     return [f"label={name}:{value}" for name, value in parts.items() if value]
 
 
-def _seccomp_options(seccomp: SeccompOptions | None) -> list[str]:
+def _build_seccomp_options(seccomp: SeccompOptions | None) -> list[str]:
     match seccomp.Mode if seccomp is not None else "":
         case "" | "default":
             return []

@@ -13,7 +13,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from agent.adapters.unix_http import ErrorResponse, send_request
-from agent.core.migration.inventory import Inventory, get_root_ids
+from agent.core.migration.inventory import Inventory, get_userns_mapping
 from api.errors import SkepError, Unavailable
 
 _TIMEOUT_S = 600.0
@@ -70,7 +70,7 @@ class DaemonClient:
             containers=[
                 self.get(f"/containers/{container['Id']}/json") for container in containers
             ],
-            root_ids=get_root_ids(self.get("/info")),
+            userns_mapping=get_userns_mapping(self.get("/info")),
         )
 
     def fetch_container_states(self) -> dict[str, str]:

@@ -19,7 +19,7 @@ def group_by_base_layer(
     groups: dict[str, list[ImageTransfer]] = {}
     for image in images:
         layers = []
-        if image.names:
+        if image.tags:
             with suppress(DaemonError):  # The transfer fails later, and reports the error.
                 layers = docker_api.get(f"/images/{image.image_id}/json")["RootFS"].get("Layers")
         groups.setdefault(layers[0] if layers else image.image_id, []).append(image)
@@ -28,7 +28,7 @@ def group_by_base_layer(
 
 def copy_images(env: MigrationEnv, images: Sequence[ImageTransfer]) -> None:
     """Transfer images in one archive; record their new ids. Errors: DaemonError, Unavailable."""
-    refs = [ref for image in images for ref in image.names or [image.image_id]]
+    refs = [ref for image in images for ref in image.tags or [image.image_id]]
     archive = _report_progress(
         env, f"image {refs[0]}", env.docker_api.stream(with_query("/images/get", names=refs))
     )
@@ -39,7 +39,7 @@ def copy_images(env: MigrationEnv, images: Sequence[ImageTransfer]) -> None:
             raise DaemonError(error)
         loaded_ref = line.get("stream", "").strip().rpartition(" ")[2] or loaded_ref
     for image in images:
-        ref = image.names[0] if image.names else loaded_ref
+        ref = image.tags[0] if image.tags else loaded_ref
         env.journal.record_image(image.image_id, env.skep_api.get(f"/images/{ref}/json")["Id"])
 
 

@@ -35,7 +35,7 @@ def _build_steps(
     env: MigrationEnv, docker_inventory: Inventory, plan: MigrationPlan
 ) -> Iterator[tuple[str, Callable[[], object]]]:
     for images in group_by_base_layer(env.docker_api, plan.images):
-        names = [name for image in images for name in image.names or [image.image_id[7:19]]]
+        names = [name for image in images for name in image.tags or [image.image_id[7:19]]]
         yield f"image {', '.join(names)}", partial(copy_images, env, images)
     for network in plan.networks:
         request = build_network_request(network)

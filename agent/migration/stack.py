@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from agent.core.migration.stack_file import build_stack, render_stack
-from agent.core.migration.stack_losses import list_stack_losses
+from agent.core.migration.stack_losses import list_unexported_settings
 from agent.migration.daemon import DaemonClient
 from agent.migration.swarm import read_swarm
 from process.atomic_files import replace_file
@@ -23,6 +23,6 @@ def write_stack(docker_api: DaemonClient, file: Path) -> list[str]:
         directory.mkdir(mode=0o700, exist_ok=True)
         replace_file(directory / name, content)
     replace_file(file, render_stack(stack).encode())
-    if losses := list(list_stack_losses(saved)):
+    if losses := list(list_unexported_settings(saved)):
         losses.append("a stack file cannot hold these; --save-swarm keeps them")
     return [*notes, *losses]

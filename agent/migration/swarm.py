@@ -18,11 +18,11 @@ from agent.core.migration.swarm import (
     build_node_spec,
     build_overlay_request,
     build_service_spec,
-    completed_jobs,
     find_lost_settings,
     get_hostname,
     get_network_attachments,
     has_node_settings,
+    list_completed_jobs,
 )
 from agent.migration.daemon import DaemonClient, DaemonError, with_query
 from api.errors import InvalidArgument
@@ -51,7 +51,7 @@ def read_swarm(docker_api: DaemonClient) -> SavedSwarm:
         secrets=secrets,
         nodes=docker_api.get("/nodes"),
         secret_data=_read_secret_data(docker_api, secrets),
-        completed_jobs=completed_jobs(services, docker_api.get("/tasks")),
+        completed_jobs=list_completed_jobs(services, docker_api.get("/tasks")),
     )
 
 
@@ -61,7 +61,7 @@ def save_swarm(docker_api: DaemonClient, file: Path) -> list[str]:
     replace_file(file, msgspec.json.format(msgspec.json.encode(saved)) + b"\n")
     notes = [
         f"secret {name} cannot be read here: get its content before you leave the swarm"
-        for name in saved.unread_secrets
+        for name in saved.unreadable_secrets
     ]
     if saved.secret_data:
         notes.append(f"{file} holds secrets in plain text: delete it afterwards")

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from msgspec.structs import replace
 
-from agent.core.migration.groups import Group
+from agent.core.migration.groups import ContainerGroup
 from agent.core.migration.inventory import Inventory, Json, get_name, get_restart_policy, is_running
 from agent.core.migration.journal import MovedContainer, Switchover
 from agent.migration.daemon import DaemonClient, DaemonError
@@ -31,7 +31,7 @@ _MAX_CONCURRENT_STOPS = 16
 
 
 def switch_over(
-    env: MigrationEnv, docker_inventory: Inventory, group: Group, volumes: Sequence[Json]
+    env: MigrationEnv, docker_inventory: Inventory, group: ContainerGroup, volumes: Sequence[Json]
 ) -> None:
     """Move a group of containers and their volumes to Skep.
 

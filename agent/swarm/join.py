@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.core.addresses import choose_addresses, parse_remote
+from agent.core.addresses import choose_addresses, parse_remote_address
 from agent.core.node_state import PendingJoin, initial_state
 from agent.swarm.bootstrap import JoinSwarm
 from agent.swarm.env import SwarmEnv
@@ -26,7 +26,7 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
         if env.membership.node is not None:
             raise AlreadyInSwarm
         _validate(request)
-        remotes = tuple(map(parse_remote, request.RemoteAddrs))
+        remotes = tuple(map(parse_remote_address, request.RemoteAddrs))
         host_interfaces = await env.host_interfaces()
         advertise = request.AdvertiseAddr
         if not advertise and not host_interfaces.default_advertise:

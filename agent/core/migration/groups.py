@@ -15,11 +15,13 @@ from agent.core.migration.inventory import (
     is_running,
 )
 
-Group = tuple[Json, ...]
+ContainerGroup = tuple[Json, ...]
 _SharedResource = tuple[str, str]  # kind (container, volume or network) and name
 
 
-def group_containers(containers: Sequence[Json], docker_inventory: Inventory) -> list[Group]:
+def group_containers(
+    containers: Sequence[Json], docker_inventory: Inventory
+) -> list[ContainerGroup]:
     """Group containers that share a volume, a namespace, a link or, while running, a network.
 
     Each group is sorted by start time, but a container comes after its dependencies.
@@ -34,7 +36,7 @@ def group_containers(containers: Sequence[Json], docker_inventory: Inventory) ->
                 resources |= other_resources
                 members += other_members
         groups.append((resources, members))
-    return [_sort_by_start(members, docker_inventory) for _, members in groups]
+    return [_sort_in_start_order(members, docker_inventory) for _, members in groups]
 
 
 def _list_shared_resources(container: Json, docker_inventory: Inventory) -> set[_SharedResource]:
@@ -57,10 +59,10 @@ def _list_dependencies(container: Json, docker_inventory: Inventory) -> list[str
     refs = [ref for kind, _, ref in modes if kind == "container"]
     for key in ("Links", "VolumesFrom"):
         refs += [entry.partition(":")[0] for entry in host_config.get(key) or []]
-    return [docker_inventory.container_name(ref) for ref in refs]
+    return [docker_inventory.resolve_container_name(ref) for ref in refs]
 
 
-def _sort_by_start(members: Sequence[Json], docker_inventory: Inventory) -> Group:
+def _sort_in_start_order(members: Sequence[Json], docker_inventory: Inventory) -> ContainerGroup:
     by_start = sorted(members, key=lambda member: member["State"].get("StartedAt", ""))
     unvisited = {get_name(member): member for member in by_start}
     ordered: list[Json] = []

@@ -20,7 +20,7 @@ NAMESPACE_KEYS = ("NetworkMode", "PidMode", "IpcMode")
 class Inventory:
     """A daemon's objects, with containers as `inspect` shows them.
 
-    `root_ids` identifies the host user to which root in containers is mapped: `UID.GID` with
+    `userns_mapping` identifies the host user to which root in containers is mapped: `UID.GID` with
     userns-remap, "rootless" for rootless Docker, and "" without a mapping.
     """
 
@@ -28,13 +28,13 @@ class Inventory:
     networks: Sequence[Json] = ()
     volumes: Sequence[Json] = ()
     containers: Sequence[Json] = ()
-    root_ids: str = ""
+    userns_mapping: str = ""
 
-    def container_name(self, ref: str) -> str:
+    def resolve_container_name(self, ref: str) -> str:
         """Resolve a container's name or id to its name; return an unknown `ref` unchanged."""
         return _resolve_name(self.containers, ref)
 
-    def network_name(self, ref: str) -> str:
+    def resolve_network_name(self, ref: str) -> str:
         """Resolve a network's name or id to its name; return an unknown `ref` unchanged."""
         return _resolve_name(self.networks, ref)
 
@@ -43,8 +43,8 @@ class Inventory:
         return [container for container in self.containers if volume in get_volume_names(container)]
 
 
-def get_root_ids(info: Json) -> str:
-    """Return `Inventory.root_ids` from the response of GET /info."""
+def get_userns_mapping(info: Json) -> str:
+    """Return `Inventory.userns_mapping` from the response of GET /info."""
     options = info.get("SecurityOptions") or []
     if "name=rootless" in options:
         return "rootless"

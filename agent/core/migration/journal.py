@@ -37,7 +37,7 @@ class MigrationJournal(msgspec.Struct, frozen=True, kw_only=True):
 
     `images` maps old image ids to new ids, which differ if Docker uses the containerd image store.
     `volumes` maps each copied volume to the latest start time of its containers when it was copied,
-    or to None if the copy is incomplete.
+    or to None if the copy is incomplete. `switch` is the switchover in progress, if any.
     """
 
     images: dict[str, str] = {}

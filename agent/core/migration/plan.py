@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from agent.core.migration.groups import Group, group_containers
+from agent.core.migration.groups import ContainerGroup, group_containers
 from agent.core.migration.inventory import (
     PREDEFINED_NETWORKS,
     Inventory,
@@ -29,8 +29,8 @@ class ImageTransfer:
     """An image to transfer: its id, its tags, and its size in bytes."""
 
     image_id: str
-    names: tuple[str, ...]
-    size: int
+    tags: tuple[str, ...]
+    size_bytes: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,7 +40,7 @@ class MigrationPlan:
     images: tuple[ImageTransfer, ...] = ()
     networks: tuple[Json, ...] = ()
     volumes: tuple[Json, ...] = ()
-    groups: tuple[Group, ...] = ()
+    groups: tuple[ContainerGroup, ...] = ()
     notes: tuple[str, ...] = ()
 
     @property
@@ -66,9 +66,10 @@ def plan_migration(
 
     Errors:  InvalidArgument if files would get wrong owners.
     """
-    if docker_inventory.root_ids != skep_inventory.root_ids and {"volumes", "containers"} & set(
-        kinds
-    ):
+    if docker_inventory.userns_mapping != skep_inventory.userns_mapping and {
+        "volumes",
+        "containers",
+    } & set(kinds):
         raise InvalidArgument(
             "the daemons map users differently, so files of volumes would have wrong owners: "
             "give both the same userns-remap, or use --only images,networks"
@@ -85,19 +86,21 @@ def plan_migration(
         if "containers" in kinds
         else ()
     )
-    mounted = {
+    mounted_volumes = {
         name for group in groups for container in group for name in get_volume_names(container)
     }
     volumes = []
     for volume in docker_inventory.volumes:
         name = get_name(volume)
-        if name not in mounted and "volumes" not in kinds:
+        if name not in mounted_volumes and "volumes" not in kinds:
             continue
         if name in blocked_volumes:
             notes.append(f"volume {name}: {blocked_volumes[name]}")
         elif not _needs_copy(name, skep_inventory, journal):
             continue
-        elif name not in mounted and any(map(is_running, docker_inventory.containers_using(name))):
+        elif name not in mounted_volumes and any(
+            map(is_running, docker_inventory.containers_using(name))
+        ):
             notes.append(
                 f"volume {name} stays: it is in use by a running container that is not migrated"
             )
@@ -131,20 +134,20 @@ def _plan_images(
     used_ids = {container["Image"] for container in docker_inventory.containers}
     transfers = []
     for image in docker_inventory.images:
-        names = tuple(name for name in image.get("RepoTags") or [] if name != "<none>:<none>")
+        tags = tuple(name for name in image.get("RepoTags") or [] if name != "<none>:<none>")
         new_id = journal.images.get(image["Id"], image["Id"])
         if image["Id"] in journal.images:
             # Keep tags that were moved to another image on Skep since the transfer.
-            names = tuple(name for name in names if name not in existing_tags)
-        if new_id in existing_ids and all(existing_tags.get(name) == new_id for name in names):
+            tags = tuple(name for name in tags if name not in existing_tags)
+        if new_id in existing_ids and all(existing_tags.get(name) == new_id for name in tags):
             continue
-        if not names and image["Id"] not in used_ids:
+        if not tags and image["Id"] not in used_ids:
             continue
         conflicting = [
-            name for name in names if name in existing_tags and existing_tags[name] != new_id
+            name for name in tags if name in existing_tags and existing_tags[name] != new_id
         ]
         notes += [f"image {name}: the name will refer to Docker's image" for name in conflicting]
-        transfers.append(ImageTransfer(image["Id"], names, int(image.get("Size", 0))))
+        transfers.append(ImageTransfer(image["Id"], tags, int(image.get("Size", 0))))
     return tuple(transfers)
 
 
@@ -183,8 +186,11 @@ def _find_volume_blocker(
     name = get_name(volume)
     if volume.get("Driver", "local") != "local":
         return f"the driver {volume['Driver']} is not available"
-    copied_at = journal.volumes.get(name)
-    is_current = copied_at is not None and get_last_start_time(docker_inventory, name) <= copied_at
+    last_start_at_copy = journal.volumes.get(name)
+    is_current = (
+        last_start_at_copy is not None
+        and get_last_start_time(docker_inventory, name) <= last_start_at_copy
+    )
     if is_current or _needs_copy(name, skep_inventory, journal) or not is_managed_volume(volume):
         return ""
     return "Skep has other data under this name; remove that volume to get Docker's"
@@ -195,7 +201,7 @@ def _plan_groups(
     skep_inventory: Inventory,
     blocked_volumes: Mapping[str, str],
     notes: list[str],
-) -> tuple[Group, ...]:
+) -> tuple[ContainerGroup, ...]:
     existing_names = {get_name(container) for container in skep_inventory.containers}
     # A running container that cannot be migrated blocks its whole group; a stopped one does not.
     candidates = [

@@ -28,11 +28,11 @@ def keeps_subnets(network: Json) -> bool:
 def list_differences(container: Json, docker_inventory: Inventory) -> list[str]:
     """Return a line for each setting that the new container will not have."""
     host_config = container["HostConfig"]
-    lines = []
+    differences = []
     if (driver := _get_log_driver(host_config)) not in _LOG_DRIVERS:
-        lines.append(f"logs go to json-file, {driver} is not there")
+        differences.append(f"logs go to json-file, {driver} is not there")
     if host_config.get("StorageOpt"):
-        lines.append("its disk has no quota any more")
+        differences.append("its disk has no quota any more")
     static_ip_networks = [
         network
         for network, endpoint in get_endpoints(container).items()
@@ -40,7 +40,7 @@ def list_differences(container: Json, docker_inventory: Inventory) -> list[str]:
         and not _keeps_addresses(network, docker_inventory)
     ]
     if static_ip_networks:
-        lines.append(f"its fixed address on {', '.join(static_ip_networks)} is not kept")
+        differences.append(f"its fixed address on {', '.join(static_ip_networks)} is not kept")
     changing_ips = {
         endpoint.get("IPAddress") or (endpoint.get("IPAMConfig") or {}).get("IPv4Address")
         for other in docker_inventory.containers
@@ -49,10 +49,10 @@ def list_differences(container: Json, docker_inventory: Inventory) -> list[str]:
     }
     for entry in host_config.get("ExtraHosts") or ():
         if entry.replace("=", ":").partition(":")[2] in changing_ips:
-            lines.append(f"its extra host {entry} names a container whose address changes")
-    if not is_running(container) and (code := container["State"].get("ExitCode")):
-        lines.append(f"it will show as created, without its exit code {code}")
-    return lines
+            differences.append(f"its extra host {entry} names a container whose address changes")
+    if not is_running(container) and (exit_code := container["State"].get("ExitCode")):
+        differences.append(f"it will show as created, without its exit code {exit_code}")
+    return differences
 
 
 def build_network_request(network: Json) -> dict[str, Any]:
@@ -106,7 +106,7 @@ def _build_host_config(container: Json, docker_inventory: Inventory) -> dict[str
     for key in NAMESPACE_KEYS:
         kind, _, ref = (host_config.get(key) or "").partition(":")
         if kind == "container":
-            host_config[key] = f"container:{docker_inventory.container_name(ref)}"
+            host_config[key] = f"container:{docker_inventory.resolve_container_name(ref)}"
     # Inspect shows the link `db:alias` of the container web as `/db:/web/alias`.
     links = [link.partition(":") for link in host_config.get("Links") or []]
     host_config["Links"] = [
@@ -117,7 +117,9 @@ def _build_host_config(container: Json, docker_inventory: Inventory) -> dict[str
 
 def _choose_network_mode(container: Json, docker_inventory: Inventory) -> str:
     """Return the primary network; the container may have been disconnected from the original."""
-    mode = docker_inventory.network_name(container["HostConfig"].get("NetworkMode") or "default")
+    mode = docker_inventory.resolve_network_name(
+        container["HostConfig"].get("NetworkMode") or "default"
+    )
     endpoints = get_endpoints(container)
     return (
         mode
@@ -127,7 +129,7 @@ def _choose_network_mode(container: Json, docker_inventory: Inventory) -> str:
 
 
 def _build_explicit_mounts(container: Json) -> dict[str, Any]:
-    """Return mount settings with explicit sources, also for anonymous volumes and `VolumesFrom`."""
+    """Return mount settings with explicit sources, even for anonymous volumes and `VolumesFrom`."""
     host_config = container["HostConfig"]
     unlisted_mounts = {
         mount["Destination"]: mount

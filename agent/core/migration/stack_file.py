@@ -22,12 +22,12 @@ _YAML_UNSAFE = re.compile(r"[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
 
 
 def build_stack(
-    saved: SavedSwarm, directory: str
+    swarm: SavedSwarm, directory: str
 ) -> tuple[dict[str, Any], dict[str, bytes], list[str]]:
     """Return the stack definition, the files that it expects in `directory`, and notes."""
-    specs, networks = [service["Spec"] for service in saved.services], saved.networks
-    stacks = {(spec.get("Labels") or {}).get(_NAMESPACE_LABEL, "") for spec in specs}
-    stack_name = stacks.pop() if len(stacks) == 1 else ""
+    specs, networks = [service["Spec"] for service in swarm.services], swarm.networks
+    stack_names = {(spec.get("Labels") or {}).get(_NAMESPACE_LABEL, "") for spec in specs}
+    stack_name = stack_names.pop() if len(stack_names) == 1 else ""
     prefix = f"{stack_name}_" if stack_name else ""
     network_names = {network["Id"]: network["Name"] for network in networks}
     entries = {
@@ -50,23 +50,23 @@ def build_stack(
         "secrets": {},
     }
     files, notes = {}, []
-    for spec in (config["Spec"] for config in saved.configs):
+    for spec in (config["Spec"] for config in swarm.configs):
         file = f"config-{spec['Name']}"
         files[file] = base64.b64decode(spec.get("Data") or "")
         stack["configs"][spec["Name"]] = _build_config_entry(spec, f"./{directory}/{file}")
     mounted_secrets = {
         secret["source"] for entry in entries.values() for secret in entry.get("secrets", ())
     }
-    for spec in (secret["Spec"] for secret in saved.secrets):
+    for spec in (secret["Spec"] for secret in swarm.secrets):
         name = spec["Name"]
-        if name in saved.secret_data:
-            files[f"secret-{name}"] = base64.b64decode(saved.secret_data[name])
+        if name in swarm.secret_data:
+            files[f"secret-{name}"] = base64.b64decode(swarm.secret_data[name])
             stack["secrets"][name] = _build_config_entry(spec, f"./{directory}/secret-{name}")
             continue
         if name in mounted_secrets:
             stack["secrets"][name] = {"external": True}
         notes.append(f"secret {name} cannot be read here: docker secret create {name} FILE")
-    if saved.secret_data:
+    if swarm.secret_data:
         notes.append(f"{directory} holds secrets in plain text: delete it after the deployment")
     if stack_name:
         notes.append(f"the services keep their names when the stack is called {stack_name}")

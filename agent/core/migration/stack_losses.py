@@ -16,7 +16,7 @@ from agent.core.migration.swarm import (
 _CONTAINER_PREFIX = "TaskTemplate.ContainerSpec."
 # The spec fields that `build_service_entry` exports, including their children. Any other setting is
 # lost, including fields that later versions of Docker add.
-_EXPORTED = (
+_EXPORTED_FIELDS = (
     "Name", "Labels", "UpdateConfig", "RollbackConfig", "Networks.Target", "Networks.Aliases",
     "Mode.Replicated", "Mode.ReplicatedJob.TotalCompletions", "EndpointSpec.Mode",
     *(f"EndpointSpec.Ports.{key}" for key in (
@@ -39,7 +39,7 @@ _EXPORTED = (
     )),
 )  # fmt: skip
 # Settings that are safe to omit: a deployment regenerates them, or they are only update counters.
-_DERIVED = (
+_DERIVED_FIELDS = (
     "TaskTemplate.Placement.Platforms",
     "TaskTemplate.ForceUpdate",
     f"{_CONTAINER_PREFIX}Mounts.VolumeOptions.Labels.com.docker.stack",
@@ -49,31 +49,33 @@ _DEFAULTS = frozenset(
 )
 
 
-def list_stack_losses(saved: SavedSwarm) -> Iterator[str]:
+def list_unexported_settings(swarm: SavedSwarm) -> Iterator[str]:
     """Yield a line for each difference between the swarm and a deployment of its stack file."""
-    specs = [service["Spec"] for service in saved.services]
+    specs = [service["Spec"] for service in swarm.services]
     for spec in specs:
-        yield from (f"service {spec['Name']} {line}" for line in _list_service_losses(spec))
-        if spec["Name"] in saved.completed_jobs:
+        yield from (
+            f"service {spec['Name']} {line}" for line in _list_unexported_service_settings(spec)
+        )
+        if spec["Name"] in swarm.completed_jobs:
             yield f"service {spec['Name']} has completed, and will run again"
     used_network_ids = {
         attachment["Target"] for spec in specs for attachment in get_network_attachments(spec)
     }
-    for network in saved.networks:
+    for network in swarm.networks:
         yield from (
             f"network {network['Name']} {line}"
-            for line in _list_network_losses(network, used_network_ids)
+            for line in _list_unexported_network_settings(network, used_network_ids)
         )
-    for node in filter(has_node_settings, saved.nodes):
+    for node in filter(has_node_settings, swarm.nodes):
         settings = [f"{key}={value}" for key, value in (node["Spec"].get("Labels") or {}).items()]
         settings.append(f"availability {node['Spec']['Availability']}")
         yield f"node {get_hostname(node)} loses its settings: {', '.join(settings)}"
 
 
-def _list_service_losses(spec: Json) -> Iterator[str]:
+def _list_unexported_service_settings(spec: Json) -> Iterator[str]:
     job = (spec.get("Mode") or {}).get("ReplicatedJob") or {}
     defaults = {*_DEFAULTS, ("Mode.ReplicatedJob.MaxConcurrent", job.get("TotalCompletions"))}
-    prefixes = tuple(f"{path}." for path in (*_EXPORTED, *_DERIVED))
+    prefixes = tuple(f"{path}." for path in (*_EXPORTED_FIELDS, *_DERIVED_FIELDS))
     for path, value in flatten_settings(spec):
         if not f"{path}.".startswith(prefixes) and (path, value) not in defaults:
             effect = ": its tasks will see the whole volume" if path.endswith("Subpath") else ""
@@ -86,7 +88,7 @@ def _list_service_losses(spec: Json) -> Iterator[str]:
             yield f"loses the driver's settings of its volume at {mount['Target']}"
 
 
-def _list_network_losses(network: Json, used_network_ids: set[str]) -> Iterator[str]:
+def _list_unexported_network_settings(network: Json, used_network_ids: set[str]) -> Iterator[str]:
     if network["Name"] in PREDEFINED_NETWORKS or network.get("Ingress"):
         return
     if network["Id"] not in used_network_ids:

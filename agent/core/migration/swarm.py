@@ -31,7 +31,7 @@ class SavedSwarm(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     completed_jobs: list[str] = []
 
     @property
-    def unread_secrets(self) -> list[str]:
+    def unreadable_secrets(self) -> list[str]:
         """The names of the secrets whose data is missing, excluding secrets with a driver."""
         specs = (secret["Spec"] for secret in self.secrets)
         return sorted(
@@ -50,13 +50,14 @@ def get_network_attachments(spec: Json) -> Sequence[dict[str, Any]]:
     return spec["TaskTemplate"].get("Networks") or spec.get("Networks") or []
 
 
-def completed_jobs(services: Sequence[Json], tasks: Sequence[Json]) -> list[str]:
+def list_completed_jobs(services: Sequence[Json], tasks: Sequence[Json]) -> list[str]:
     """Return the names of the jobs that have a completed task."""
-    ids = {task["ServiceID"] for task in tasks if task["Status"]["State"] == "complete"}
+    service_ids = {task["ServiceID"] for task in tasks if task["Status"]["State"] == "complete"}
     return sorted(
         service["Spec"]["Name"]
         for service in services
-        if service["ID"] in ids and {"ReplicatedJob", "GlobalJob"} & service["Spec"]["Mode"].keys()
+        if service["ID"] in service_ids
+        and {"ReplicatedJob", "GlobalJob"} & service["Spec"]["Mode"].keys()
     )
 
 
@@ -95,7 +96,7 @@ def build_service_spec(
     Errors:  MissingObject.
     """
 
-    def new_id(kind: str, name: str) -> str:
+    def get_new_id(kind: str, name: str) -> str:
         if name not in ids[kind]:
             raise MissingObject(f"the swarm has no {kind} {name}")
         return ids[kind][name]
@@ -105,15 +106,15 @@ def build_service_spec(
     container = task.get("ContainerSpec") or {}
     networks = {network["Id"]: network["Name"] for network in saved.networks}
     for attachment in (*(task.get("Networks") or ()), *(new_spec.get("Networks") or ())):
-        attachment["Target"] = new_id("network", networks.get(attachment["Target"], ""))
+        attachment["Target"] = get_new_id("network", networks.get(attachment["Target"], ""))
     for kind in ("Secret", "Config"):
         for reference in container.get(f"{kind}s") or ():
-            reference[f"{kind}ID"] = new_id(kind.lower(), reference[f"{kind}Name"])
+            reference[f"{kind}ID"] = get_new_id(kind.lower(), reference[f"{kind}Name"])
     hostnames = {node["ID"]: get_hostname(node) for node in saved.nodes}
     constraints = (task.get("Placement") or {}).get("Constraints") or []
     for index, constraint in enumerate(constraints):
         if (match := _NODE_ID_CONSTRAINT.fullmatch(constraint)) and match[2] in hostnames:
-            constraints[index] = match[1] + new_id("node", hostnames[match[2]])
+            constraints[index] = match[1] + get_new_id("node", hostnames[match[2]])
     return new_spec
 
 

@@ -15,7 +15,7 @@ from agent.core.addresses import (
     Interface,
     NodeAddresses,
     choose_addresses,
-    parse_remote,
+    parse_remote_address,
     split_host_port,
 )
 
@@ -164,13 +164,13 @@ def test_ipv4_is_preferred_on_an_interface_with_both() -> None:
     ],
 )
 def test_remote_address_gets_default_port(text: str, expected: str) -> None:
-    assert expected == parse_remote(text)
+    assert expected == parse_remote_address(text)
 
 
 @pytest.mark.parametrize("text", ["", "http://x", "a b", ":2377", "x:0"])
 def test_invalid_remote_address_is_refused(text: str) -> None:
     with pytest.raises(BadAddress):
-        parse_remote(text)
+        parse_remote_address(text)
 
 
 def test_a_bare_ipv6_address_has_no_port() -> None:

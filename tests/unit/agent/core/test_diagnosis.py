@@ -7,9 +7,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from agent.core.diagnosis import (
-    ReportedCluster,
-    ReportedManager,
-    ReportedSwarm,
+    ClusterStatusView,
+    MemberStatusView,
+    SwarmInfoView,
     diagnose_certificate,
     diagnose_disk,
     diagnose_managers,
@@ -21,10 +21,10 @@ EXPIRES = ISSUED + timedelta(days=90)
 
 
 def test_healthy_node_has_no_problems() -> None:
-    managers = ReportedCluster(HasQuorum=True, Members=[ReportedManager("a", IsReachable=True)])
+    managers = ClusterStatusView(HasQuorum=True, Members=[MemberStatusView("a", IsReachable=True)])
 
     assert [] == diagnose_disk("/data", 1 << 30)
-    assert [] == diagnose_node(ReportedSwarm("active")) == diagnose_node(ReportedSwarm("inactive"))
+    assert [] == diagnose_node(SwarmInfoView("active")) == diagnose_node(SwarmInfoView("inactive"))
     assert [] == diagnose_managers(managers)
     assert [] == diagnose_certificate(ISSUED, EXPIRES, ISSUED + timedelta(days=80))
 
@@ -36,19 +36,19 @@ def test_a_disk_that_is_nearly_full_is_named() -> None:
 @pytest.mark.parametrize(
     ("swarm", "message"),
     [
-        (ReportedSwarm("locked"), "docker swarm unlock"),
-        (ReportedSwarm("active", Error="the manager ended: disk is full"), "disk is full"),
-        (ReportedSwarm("pending"), "no manager has accepted"),
+        (SwarmInfoView("locked"), "docker swarm unlock"),
+        (SwarmInfoView("active", Error="the manager ended: disk is full"), "disk is full"),
+        (SwarmInfoView("pending"), "no manager has accepted"),
     ],
 )
-def test_swarm_state_problems_are_reported(swarm: ReportedSwarm, message: str) -> None:
+def test_swarm_state_problems_are_reported(swarm: SwarmInfoView, message: str) -> None:
     assert message in diagnose_node(swarm)[0]
 
 
 def test_unreachable_managers_are_reported() -> None:
-    members = [ReportedManager("a", IsReachable=True), ReportedManager("b", IsReachable=False)]
+    members = [MemberStatusView("a", IsReachable=True), MemberStatusView("b", IsReachable=False)]
 
-    problems = diagnose_managers(ReportedCluster(HasQuorum=False, Members=members))
+    problems = diagnose_managers(ClusterStatusView(HasQuorum=False, Members=members))
 
     assert "no quorum" in problems[0]
     assert "manager b: it does not answer" == problems[1]

@@ -13,7 +13,7 @@ from agent.core.installation import (
     describe_step,
     list_skipped_settings,
     plan_install,
-    plan_restore,
+    plan_restore_docker,
     render_unit,
 )
 
@@ -58,7 +58,7 @@ def test_docker_configuration_is_copied_without_directories() -> None:
 
 
 def test_restore_enables_docker_again() -> None:
-    steps = plan_restore(DOCKER)
+    steps = plan_restore_docker(DOCKER)
 
     assert not any(isinstance(step, CreateSymlink) for step in steps)
     assert Systemctl(("enable", "--now", "docker.socket", "docker.service")) == steps[-1]
@@ -68,7 +68,7 @@ def test_dockers_own_socket_is_left_alone() -> None:
     removed = [
         [
             describe_step(step)
-            for step in plan_restore(replace(DOCKER, is_docker_socket_linked=taken))
+            for step in plan_restore_docker(replace(DOCKER, is_docker_socket_linked=taken))
         ]
         for taken in (False, True)
     ]

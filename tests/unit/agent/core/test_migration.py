@@ -173,7 +173,7 @@ def test_repeated_run_keeps_tag_that_was_rebuilt_since() -> None:
 
 def test_daemons_that_map_users_differently_are_refused() -> None:
     with pytest.raises(InvalidArgument, match="userns-remap"):
-        plan_migration(OLD, Inventory(root_ids="100000.100000"))
+        plan_migration(OLD, Inventory(userns_mapping="100000.100000"))
 
 
 def test_exit_code_and_extra_hosts_that_change_are_named() -> None:

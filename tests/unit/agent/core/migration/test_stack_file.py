@@ -7,7 +7,7 @@ import copy
 import yaml
 
 from agent.core.migration.stack_file import build_stack, render_stack
-from agent.core.migration.stack_losses import list_stack_losses
+from agent.core.migration.stack_losses import list_unexported_settings
 from agent.core.migration.swarm import SavedSwarm
 
 WEB = {
@@ -44,7 +44,7 @@ def test_services_become_a_stack() -> None:
 
     stack, files, notes = build_stack(saved, "files")
 
-    assert list(list_stack_losses(saved)) == []
+    assert list(list_unexported_settings(saved)) == []
     web = stack["services"]["web"]
     assert ("web:1@sha256:" + "a" * 64, ["echo", "$$HOME"]) == (web["image"], web["command"])
     assert {"shop_front": {"aliases": ["web"]}} == web["networks"]
@@ -77,7 +77,7 @@ def test_every_setting_that_the_file_lacks_is_named() -> None:
         completed_jobs=["shop_web"],
     )
 
-    assert list(list_stack_losses(saved)) == [
+    assert list(list_unexported_settings(saved)) == [
         "service shop_web loses Mode.ReplicatedJob.MaxConcurrent=1",
         "service shop_web loses Mounts.VolumeOptions.Subpath=public: its tasks will see the whole "
         "volume",
