@@ -65,7 +65,7 @@ def _collect_samples(rollout: Rollout, metrics: RolloutMetrics) -> Iterator[_Sam
     yield from (("state", (state,), state is rollout.state) for state in RolloutState)
     yield "halted", (), is_halted(rollout)
     yield "step", (), rollout.step + 1
-    if not metrics.sides and not rollout.is_over:
+    if not metrics.sides and not rollout.is_finished:
         yield "wanted_share_ratio", ("stable",), (100 - rollout.share) / 100
         yield "wanted_share_ratio", ("canary",), rollout.share / 100
     for side in metrics.sides:

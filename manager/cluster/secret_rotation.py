@@ -28,7 +28,7 @@ from manager.core.content_references import secret_and_config_ids, with_versions
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
-from manager.core.orchestrator.dirty import has_distinct_sides
+from manager.core.orchestrator.dirty import differs_beyond_versions
 from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, record_service_change, stable_service
 from manager.core.secret_labels import check_new_version, find_label_referrers
@@ -118,7 +118,7 @@ def _uses_old_version(tx: Transaction, service: Service, new_ids: Mapping[str, s
 
 
 def _has_distinct_sides(tx: Transaction, service: Service, rollout: Rollout) -> bool:
-    return has_distinct_sides(service.spec, stable_service(tx, service, rollout).spec)
+    return differs_beyond_versions(service.spec, stable_service(tx, service, rollout).spec)
 
 
 def _rotate_service(

@@ -46,10 +46,12 @@ def plan(nodes: Iterable[Node], members: Sequence[RaftMember], own_id: str) -> l
         for node in nodes_by_id.values()
         if reconcile_role(node, members_by_node.get(node.id)) != node
     ]
-    leaving = [member for member in members if _should_be_removed(member, nodes_by_id, own_id)]
-    if leaving and all(member.node_id == own_id for member in leaving):
+    members_to_remove = [
+        member for member in members if _should_be_removed(member, nodes_by_id, own_id)
+    ]
+    if members_to_remove and all(member.node_id == own_id for member in members_to_remove):
         return [*actions, TransferLeadership()]
-    for member in leaving:
+    for member in members_to_remove:
         if member.node_id != own_id and can_remove_member(members, member.raft_id):
             return [*actions, RemoveMember(member.raft_id, member.node_id)]
     return actions

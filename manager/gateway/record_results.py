@@ -40,12 +40,12 @@ class RolloutResultLoop:
         self._running |= {
             (rollout.id, rollout.canary): rollout
             for rollout in view.rollouts
-            if not rollout.is_over
+            if not rollout.is_finished
         }
 
     def on_event(self, event: StoreEvent) -> None:
         """Remember a rollout's latest state, since the next rollout overwrites it in the store."""
-        if not event.object.is_over:
+        if not event.object.is_finished:
             self._running[event.object.id, event.object.canary] = event.object
 
     async def reconcile(self) -> float:
@@ -55,7 +55,7 @@ class RolloutResultLoop:
             rollout = (
                 current if current is not None and current.canary == last_seen.canary else last_seen
             )
-            if rollout is current and not rollout.is_over:
+            if rollout is current and not rollout.is_finished:
                 continue
             try:
                 sides, checks = self._monitor.measure_ended(rollout)
@@ -69,7 +69,7 @@ class RolloutResultLoop:
                 log.exception("rollout.recording_failed", service_id=rollout.id)
             del self._running[key]
             self._monitor.forget(rollout)
-            self._monitor.check_results.keep_only(
+            self._monitor.check_results.retain(
                 {rollout.id for rollout in self._store.view().rollouts}
             )
         return NEVER

@@ -16,7 +16,7 @@ from api.errors import SkepError, Unavailable
 from manager.core.dispatcher.network_members import is_member
 from manager.core.objects.rollout import Analysis, Check, Rollout, RolloutState
 from manager.core.objects.service import Service
-from manager.core.rollout.changes import apply_verdict, describe, split_sides
+from manager.core.rollout.changes import apply_verdict, describe, split_canary_and_stable
 from manager.core.rollout.checks import substitute_task_names, uses_stable
 from manager.core.rollout.connections import ConnectionReports
 from manager.core.rollout.machine import (
@@ -40,7 +40,7 @@ from manager.core.rollout.outcomes import (
 )
 from manager.core.rollout.reasons import sanitize_line
 from manager.core.rollout.results import CheckResultCache
-from manager.core.rollout.smoke import evaluate_smoke_test, has_started, start_smoke_test
+from manager.core.rollout.smoke import evaluate_smoke_test, has_smoke_test_started, start_smoke_test
 from manager.core.secret_labels import read_credentials
 from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
@@ -137,7 +137,7 @@ class AnalysisLoop:
             # A user may pause before the new tasks are ready to be tested.
             if (
                 verdict is None
-                and not has_started(rollout)
+                and not has_smoke_test_started(rollout)
                 and rollout.state is RolloutState.HOLDING
             ):
                 await self._store.update(
@@ -188,7 +188,8 @@ class AnalysisLoop:
             return build_skipped_outcome(name, "the old tasks have no traffic to compare with")
         service = view.services.require(rollout.id)
         canary_tasks, stable_tasks = (
-            [task for task in side if is_member(task)] for side in split_sides(view, service)
+            [task for task in side if is_member(task)]
+            for side in split_canary_and_stable(view, service)
         )
         values = []
         for query in (check.left, check.right):

@@ -9,12 +9,12 @@ import structlog
 
 from api.errors import Unavailable
 from manager.core.objects.rollout import Analysis, Rollout
-from manager.core.rollout.changes import apply_verdict, split_sides
+from manager.core.rollout.changes import apply_verdict, split_canary_and_stable
 from manager.core.rollout.connections import (
     ConnectionReports,
-    ConnectionStats,
     ConnectionTotals,
-    TaskSides,
+    ConnectionWindow,
+    RolloutTaskIds,
 )
 from manager.core.rollout.machine import is_monitored
 from manager.core.rollout.results import CheckResultCache
@@ -47,7 +47,7 @@ class ConnectionAnalysisLoop:
         self._now_ns = now_ns
         self._reports = reports
         self._check_results = check_results
-        self._stats: dict[str, ConnectionStats] = {}
+        self._stats: dict[str, ConnectionWindow] = {}
 
     async def run(self) -> None:
         """Analyse rollouts until cancelled."""
@@ -61,7 +61,9 @@ class ConnectionAnalysisLoop:
         rollouts = [
             rollout
             for rollout in view.rollouts
-            if not rollout.is_over and rollout.analysis is not None and rollout.analysis.connections
+            if not rollout.is_finished
+            and rollout.analysis is not None
+            and rollout.analysis.connections
         ]
         self._reports.services = tuple(rollout.id for rollout in rollouts)
         since_ns_by_service = {
@@ -74,7 +76,7 @@ class ConnectionAnalysisLoop:
                 del self._stats[service_id]
                 self._reports.verdicts.pop(service_id, None)
         for service_id, since_ns in since_ns_by_service.items():
-            self._stats.setdefault(service_id, ConnectionStats(since_ns))
+            self._stats.setdefault(service_id, ConnectionWindow(since_ns))
 
     def on_event(self, event: StoreEvent) -> None:
         """Resync after any change to a rollout."""
@@ -95,7 +97,7 @@ class ConnectionAnalysisLoop:
     async def _evaluate(self, service_id: str) -> None:
         view = self._store.view()
         rollout = view.rollouts.get(service_id)
-        if rollout is None or rollout.is_over or service_id not in view.services:
+        if rollout is None or rollout.is_finished or service_id not in view.services:
             return
         if rollout.analysis is None or rollout.analysis.connections is None:
             return
@@ -114,12 +116,12 @@ class ConnectionAnalysisLoop:
             await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))
 
 
-def _group_tasks(view: View, rollout: Rollout, analysis: Analysis, now_ns: int) -> TaskSides:
+def _group_tasks(view: View, rollout: Rollout, analysis: Analysis, now_ns: int) -> RolloutTaskIds:
     """Group a service's tasks into stable, warmed-up canary, and just started canary tasks."""
-    canary_tasks, stable_tasks = split_sides(view, view.services.require(rollout.id))
+    canary_tasks, stable_tasks = split_canary_and_stable(view, view.services.require(rollout.id))
     warmed_up_ns = now_ns - analysis.interval_ns
     warmed_up = frozenset(task.id for task in canary_tasks if 0 < task.running_ns <= warmed_up_ns)
-    return TaskSides(
+    return RolloutTaskIds(
         canary=warmed_up,
         warming_up=frozenset(task.id for task in canary_tasks) - warmed_up,
         stable=frozenset(task.id for task in stable_tasks),

@@ -16,7 +16,7 @@ from manager.core.orchestrator.defaults import update_policy
 from manager.core.orchestrator.draft import get_slot_key
 from manager.core.orchestrator.enforcer import CONSTRAINTS_NOT_MET
 from manager.core.orchestrator.replicated import get_replicas
-from manager.core.rollout.changes import describe, split_sides, store_rollout
+from manager.core.rollout.changes import describe, split_canary_and_stable, store_rollout
 from manager.core.rollout.failures import find_failed_tasks
 from manager.core.rollout.machine import TaskCounts, advance, desired_canaries
 from manager.core.rollout.nodes import list_rollout_nodes
@@ -63,7 +63,7 @@ class RolloutLoop:
 
     def resync(self, view: View) -> None:
         """Find the rollouts in progress."""
-        self._active = {rollout.id: None for rollout in view.rollouts if not rollout.is_over}
+        self._active = {rollout.id: None for rollout in view.rollouts if not rollout.is_finished}
 
     def on_event(self, event: StoreEvent) -> None:
         """Resync after a rollout has changed. Other events only wake the loop."""
@@ -87,7 +87,7 @@ class RolloutLoop:
         """Take one rollout's next step if it is due; return the seconds until the next check."""
         view = self._store.view()
         rollout = view.rollouts.get(service_id)
-        if rollout is None or rollout.is_over or service_id not in view.services:
+        if rollout is None or rollout.is_finished or service_id not in view.services:
             return NEVER
         now_ns = self._now_ns()
         request_verdict = self._reports.evaluate_step(view, rollout, now_ns)
@@ -107,7 +107,7 @@ def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
     The update policy's MaxFailureRatio sets how many may fail; by default, none.
     """
     service = view.services.require(rollout.id)
-    canary_tasks, _ = split_sides(view, service)
+    canary_tasks, _ = split_canary_and_stable(view, service)
     failed = find_failed_tasks(canary_tasks, rollout.attempt_started_ns)
     replicas, ready = get_replicas(service.spec), sum(map(is_target, canary_tasks))
     if rollout.is_global:

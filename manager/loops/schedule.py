@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.types.tasks import TaskState, TaskStatus
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
-from manager.core.scheduler.place import Assignment, Decision, Unplaced
+from manager.core.scheduler.place import Assignment, Decision, Unschedulable
 from manager.core.scheduler.recheck import Recheck
 from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
 from manager.core.store.apply import StoreEvent
@@ -112,7 +112,7 @@ def _build_decisions_change(
         recheck = Recheck(cached_node)
         for decision in decisions:
             task = tx.tasks.get(decision.task_id)
-            if isinstance(decision, Unplaced):
+            if isinstance(decision, Unschedulable):
                 if task is not None and task.status.State is TaskState.PENDING:
                     status = replace(task.status, Err=decision.reason)
                     tx.tasks.update(replace(task, status=status))

@@ -19,7 +19,7 @@ S = TaskState
 def rollout_of(view: View, service: Service) -> Rollout | None:
     """Return a service's rollout in progress."""
     rollout = view.rollouts.get(service.id)
-    return None if rollout is None or rollout.is_over else rollout
+    return None if rollout is None or rollout.is_finished else rollout
 
 
 def stable_template(view: View, service: Service) -> TaskSpec | None:

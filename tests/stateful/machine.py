@@ -178,14 +178,14 @@ class ClusterMachine(RuleBasedStateMachine):
             self.update(service, replace(service.spec, Mode=replicas(number)))
         self.cluster.wait(pause_s)
 
-    @precondition(lambda self: any(not r.is_over for r in self.cluster.view.rollouts))
+    @precondition(lambda self: any(not r.is_finished for r in self.cluster.view.rollouts))
     @rule(
         pick=picks,
         command=st.sampled_from([RolloutCommand.PROMOTE, RolloutCommand.ABORT, *RolloutCommand]),
         pause_s=pauses,
     )
     def steer(self, pick: int, command: RolloutCommand, pause_s: float) -> None:
-        rollouts = [rollout for rollout in self.cluster.view.rollouts if not rollout.is_over]
+        rollouts = [rollout for rollout in self.cluster.view.rollouts if not rollout.is_finished]
         service_id = rollouts[pick % len(rollouts)].id
         self.attempt(control_rollout(self.cluster.env, service_id, command), Conflict, NotFound)
         self.cluster.wait(pause_s)

@@ -21,7 +21,7 @@ from manager.core.rollout.changes import (
     describe,
     is_latest_update,
     record_service_change,
-    split_sides,
+    split_canary_and_stable,
     store_rollout,
 )
 from manager.core.rollout.history import get_strategy_name
@@ -52,7 +52,7 @@ def inspect_rollout(env: ClusterEnv, ref: str) -> RolloutStatus:
 def list_rollouts(env: ClusterEnv) -> list[RolloutStatus]:
     """Return the rollouts in progress."""
     view = env.store.view()
-    return [_to_api(env, view, rollout) for rollout in view.rollouts if not rollout.is_over]
+    return [_to_api(env, view, rollout) for rollout in view.rollouts if not rollout.is_finished]
 
 
 def list_rollout_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
@@ -137,7 +137,7 @@ def _resolve_rollout(view: View | Transaction, ref: str) -> Rollout:
 
 def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
     service = view.services.require(rollout.id)
-    canary_tasks, stable_tasks = split_sides(view, service)
+    canary_tasks, stable_tasks = split_canary_and_stable(view, service)
     if rollout.state is RolloutState.ABORTED:  # the service has its old spec again
         canary_tasks, stable_tasks = stable_tasks, canary_tasks
     metrics = get_rollout_metrics(view, rollout, env.rollout_monitor())

@@ -89,8 +89,8 @@ class Analysis(Struct, frozen=True, kw_only=True):
     @property
     def is_required(self) -> bool:
         """Whether steps end only after a successful analysis, because a user configured checks."""
-        is_limited = self.connections is not None and self.connections.is_required
-        return bool(self.checks or self.webhook or self.smoke or is_limited)
+        has_connection_limit = self.connections is not None and self.connections.is_required
+        return bool(self.checks or self.webhook or self.smoke or has_connection_limit)
 
 
 class SmokeTest(Struct, frozen=True, gc=False):
@@ -125,6 +125,7 @@ class Rollout(StoredObject, frozen=True, kw_only=True):
     stable, canary:      the numbers of the old and the new revision.
     canaries:            the number of canary tasks. 0 means in proportion to the canary weight,
                          and -1 means one for each replica.
+    pauses_on_failure:   `on-fail=pause`: a failure pauses the rollout instead of aborting it.
     share:               the canary weight that is currently in effect.
     since_ns:            when the current state was entered.
     attempt_started_ns:  when the rollout was started, resumed or promoted; earlier task failures
@@ -164,6 +165,6 @@ class Rollout(StoredObject, frozen=True, kw_only=True):
     """The results of the service's last rollouts, oldest first."""
 
     @property
-    def is_over(self) -> bool:
+    def is_finished(self) -> bool:
         """Whether the rollout has completed or was aborted."""
         return self.state.is_final

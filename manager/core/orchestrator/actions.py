@@ -15,7 +15,7 @@ class CreateTask(Struct, frozen=True):
     task: Task
 
 
-class SetDesired(Struct, frozen=True):
+class SetDesiredState(Struct, frozen=True):
     """Change a task's desired state."""
 
     task_id: str
@@ -29,7 +29,7 @@ class RejectTask(Struct, frozen=True):
     reason: str
 
 
-class ExplainTask(Struct, frozen=True):
+class SetWaitReason(Struct, frozen=True):
     """Record in a task's status why the task is waiting."""
 
     task_id: str
@@ -64,9 +64,9 @@ class RollBack(Struct, frozen=True):
 
 Action = (
     CreateTask
-    | SetDesired
+    | SetDesiredState
     | RejectTask
-    | ExplainTask
+    | SetWaitReason
     | DeleteTask
     | DeleteService
     | SetUpdateStatus

@@ -14,11 +14,11 @@ from manager.core.orchestrator.actions import (
     CreateTask,
     DeleteService,
     DeleteTask,
-    ExplainTask,
     RejectTask,
     RollBack,
-    SetDesired,
+    SetDesiredState,
     SetUpdateStatus,
+    SetWaitReason,
 )
 from manager.core.revisions import delete_revisions, record_revision
 from manager.core.store.transaction import Transaction
@@ -35,9 +35,9 @@ def apply_action(tx: Transaction, action: Action) -> None:
     A desired state never moves backwards; deleted tasks stay deleted; ended tasks are not rejected.
     """
     match action:
-        case CreateTask(new):
-            _create_task(tx, new)
-        case SetDesired(task_id, state):
+        case CreateTask(new_task):
+            _create_task(tx, new_task)
+        case SetDesiredState(task_id, state):
             task = tx.tasks.get(task_id)
             if task is not None and task.desired_state < state:
                 tx.tasks.update(replace(task, desired_state=state))
@@ -45,7 +45,7 @@ def apply_action(tx: Transaction, action: Action) -> None:
             task = tx.tasks.get(task_id)
             if task is not None and task.status.State <= TaskState.RUNNING:
                 tx.tasks.update(_reject(task, reason, tx.now_ns))
-        case ExplainTask(task_id, reason):
+        case SetWaitReason(task_id, reason):
             task = tx.tasks.get(task_id)
             if task is not None and task.status.State is TaskState.READY:
                 tx.tasks.update(replace(task, status=replace(task.status, Err=reason)))
@@ -53,7 +53,7 @@ def apply_action(tx: Transaction, action: Action) -> None:
             if task_id in tx.tasks:
                 tx.tasks.remove(task_id)
         case _:
-            _change_service(tx, action)
+            _apply_service_action(tx, action)
 
 
 def _create_task(tx: Transaction, task: Task) -> None:
@@ -63,7 +63,9 @@ def _create_task(tx: Transaction, task: Task) -> None:
         tx.tasks.create(allocate_task(task, service))
 
 
-def _change_service(tx: Transaction, action: DeleteService | SetUpdateStatus | RollBack) -> None:
+def _apply_service_action(
+    tx: Transaction, action: DeleteService | SetUpdateStatus | RollBack
+) -> None:
     service = tx.services.get(action.service_id)
     if service is None:
         return

@@ -33,11 +33,11 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
         and needs_ingress_for_gateway(service.spec)
     ):
         return True  # the gateway cannot reach it
-    before, after = task.spec, service.spec.TaskTemplate
-    if before is after or before == after:
+    task_spec, template = task.spec, service.spec.TaskTemplate
+    if task_spec is template or task_spec == template:
         return False
-    constraints = (after.Placement or _NO_PLACEMENT).Constraints
-    if node is None or _without_placement(before) != _without_placement(after):
+    constraints = (template.Placement or _NO_PLACEMENT).Constraints
+    if node is None or _without_placement(task_spec) != _without_placement(template):
         return True
     return not is_met(parse_constraints(constraints), node)
 
@@ -53,7 +53,7 @@ def is_canary_task(
         return True
     if stable is None or not has_older_versions(service, task):
         return False
-    return has_distinct_sides(service.spec, stable)
+    return differs_beyond_versions(service.spec, stable)
 
 
 def has_older_versions(service: Service, task: Task) -> bool:
@@ -66,7 +66,7 @@ def has_older_versions(service: Service, task: Task) -> bool:
     )
 
 
-def has_distinct_sides(canary: ServiceSpec, stable: ServiceSpec) -> bool:
+def differs_beyond_versions(canary: ServiceSpec, stable: ServiceSpec) -> bool:
     """Return whether the canary and stable specs differ beyond secret or config versions.
 
     Placement is ignored, because a task can meet the constraints of both specs.

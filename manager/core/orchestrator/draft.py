@@ -17,7 +17,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.actions import Action, CreateTask, ReconcilePlan, SetDesired
+from manager.core.orchestrator.actions import Action, CreateTask, ReconcilePlan, SetDesiredState
 from manager.core.orchestrator.dirty import is_canary_task
 from manager.core.orchestrator.new_task import new_task
 from manager.core.orchestrator.view import NewId, ServiceView, is_up
@@ -171,8 +171,8 @@ class ServiceDraft:
             consecutive_early_exits=consecutive_early_exits,
         )
 
-    def set_desired(self, task: Task, state: TaskState) -> None:
-        """Plan another desired state for a task."""
+    def set_desired_state(self, task: Task, state: TaskState) -> None:
+        """Plan a change of a task's desired state."""
         self._slots = None
         self._tasks[task.id] = replace(self._tasks[task.id], desired_state=state)
 
@@ -193,7 +193,7 @@ class ServiceDraft:
             if before is None:
                 creations.append(CreateTask(task))
             elif before.desired_state is not task.desired_state:
-                state_changes.append(SetDesired(task.id, task.desired_state))
+                state_changes.append(SetDesiredState(task.id, task.desired_state))
         return ReconcilePlan(
             [*state_changes, *creations, *self._other_actions], min(self._wake_times_ns, default=0)
         )

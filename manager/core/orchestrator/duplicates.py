@@ -26,7 +26,7 @@ def stop_duplicates(draft: ServiceDraft) -> None:
             continue
         for group in (*draft.split_by_side(clean), *draft.split_by_side(dirty)):
             for task in sorted(group, key=_keep_order)[1:]:
-                draft.set_desired(task, TaskState.SHUTDOWN)
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
 
 
 def _keep_order(task: Task) -> tuple[bool, int]:

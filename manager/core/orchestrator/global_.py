@@ -12,7 +12,7 @@ from manager.core.orchestrator.view import is_schedulable, is_temporarily_down, 
 from manager.core.scheduler.constraint import is_met, parse_constraints
 
 
-def stop_ineligible(draft: ServiceDraft) -> None:
+def stop_ineligible_tasks(draft: ServiceDraft) -> None:
     """Stop tasks on nodes that are down, drained or removed, or fail the constraints.
 
     A task on a down node is kept if its restart policy allows: it may still be running, and cannot
@@ -28,7 +28,7 @@ def stop_ineligible(draft: ServiceDraft) -> None:
                 is_temporarily_down(node) and may_stay_on_down_node(task, draft.now_ns)
             )
             if not may_stay or not meets_constraints(draft.service_for(task), node):
-                draft.set_desired(task, TaskState.SHUTDOWN)
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
 
 
 def add_global_tasks(draft: ServiceDraft) -> None:

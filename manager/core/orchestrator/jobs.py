@@ -22,7 +22,7 @@ def stop_old_runs(draft: ServiceDraft) -> None:
         has_ended = task.status.State > TaskState.RUNNING
         desired = TaskState.SHUTDOWN if has_ended else TaskState.REMOVE
         if task.desired_state < desired:
-            draft.set_desired(task, desired)
+            draft.set_desired_state(task, desired)
 
 
 def reconcile_replicated_job(draft: ServiceDraft) -> None:

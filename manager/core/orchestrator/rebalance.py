@@ -61,7 +61,7 @@ def _finish_move(draft: ServiceDraft, tasks: list[Task]) -> None:
     if is_move_in_progress(draft, tasks):
         old, new = tasks
         if new.status.State is TaskState.RUNNING:
-            draft.set_desired(old, TaskState.SHUTDOWN)
+            draft.set_desired_state(old, TaskState.SHUTDOWN)
         else:
             draft.wake_at(new.meta.created_ns + MOVE_TIMEOUT_NS)
 
@@ -76,9 +76,9 @@ def _is_stable(draft: ServiceDraft, tasks: list[Task]) -> bool:
         return False
     last_start_ns = max(task.running_ns for task in tasks)
     last_created_ns = max(task.meta.created_ns for task in draft.tasks)
-    stable_ns = max(last_start_ns, last_created_ns) + STABLE_PERIOD_NS
-    if draft.now_ns < stable_ns:
-        draft.wake_at(stable_ns)
+    stable_at_ns = max(last_start_ns, last_created_ns) + STABLE_PERIOD_NS
+    if draft.now_ns < stable_at_ns:
+        draft.wake_at(stable_at_ns)
         return False
     return True
 
@@ -88,7 +88,7 @@ def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
 
     A difference of one task counts as balanced, since a move would only reverse it.
     """
-    eligible = {
+    eligible_nodes = {
         node.id: 0
         for node in draft.nodes.values()
         if is_schedulable(node) and meets_constraints(draft.service, node)
@@ -96,9 +96,9 @@ def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
     tasks_by_node: dict[str, list[Task]] = {}
     for task in tasks:
         tasks_by_node.setdefault(task.node_id, []).append(task)
-    avoided = _find_nodes_to_avoid(draft)
+    avoided_node_ids = _find_nodes_to_avoid(draft)
     targets = sorted(
-        eligible.keys() - avoided,
+        eligible_nodes.keys() - avoided_node_ids,
         key=lambda node_id: (len(tasks_by_node.get(node_id, ())), node_id),
     )
     sources = sorted(tasks_by_node, key=lambda node_id: (-len(tasks_by_node[node_id]), node_id))
@@ -129,9 +129,9 @@ def _find_nodes_to_avoid(draft: ServiceDraft) -> set[str]:
 def _have_same_preferences(draft: ServiceDraft, source: str, target: str) -> bool:
     """Return whether two nodes have the same values for all `--placement-pref` labels."""
     preferences = list_spread_labels(draft.service.spec.TaskTemplate.Placement)
-    pair = [draft.nodes.get(node_id) for node_id in (source, target)]
-    values = {_label_values(node, preferences) for node in pair if node is not None}
-    return len(values) == 1 and None not in pair
+    nodes = [draft.nodes.get(node_id) for node_id in (source, target)]
+    values = {_label_values(node, preferences) for node in nodes if node is not None}
+    return len(values) == 1 and None not in nodes
 
 
 def _label_values(node: Node, descriptors: tuple[str, ...]) -> tuple[str, ...]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from manager.core.orchestrator.actions import DeleteService, ReconcilePlan
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.duplicates import stop_duplicates
-from manager.core.orchestrator.global_ import add_global_tasks, stop_ineligible
+from manager.core.orchestrator.global_ import add_global_tasks, stop_ineligible_tasks
 from manager.core.orchestrator.jobs import (
     reconcile_global_job,
     reconcile_replicated_job,
@@ -36,7 +36,7 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
         stop_old_runs(draft)
     is_global = mode.Global is not None or mode.GlobalJob is not None
     if is_global:
-        stop_ineligible(draft)
+        stop_ineligible_tasks(draft)
     restart_tasks(draft)
     stop_duplicates(draft)
     if is_global and view.rollout is not None and view.stable is not None:
@@ -44,13 +44,13 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     elif view.aborted_ns:
         restore_global(draft, view.aborted_ns)
     else:
-        _create_missing(draft)
-        _replace_outdated(draft)
+        _create_missing_tasks(draft)
+        _replace_outdated_tasks(draft)
     start_waiting_tasks(draft)
     return draft.plan()
 
 
-def _replace_outdated(draft: ServiceDraft) -> None:
+def _replace_outdated_tasks(draft: ServiceDraft) -> None:
     if draft.view.stable is not None:
         roll_out(draft)
         rotate_rollout_tasks(draft)
@@ -62,7 +62,7 @@ def _replace_outdated(draft: ServiceDraft) -> None:
         rotate_waiting_tasks(draft)
 
 
-def _create_missing(draft: ServiceDraft) -> None:
+def _create_missing_tasks(draft: ServiceDraft) -> None:
     """Create the tasks that the service's mode requires."""
     job, mode = draft.service.job, draft.service.spec.Mode
     if job is not None and job.is_waiting:

@@ -51,10 +51,10 @@ def replace_on_nodes(
     since_ns: the start of the rollout attempt. Failures of earlier tasks are ignored.
     """
     nodes = [
-        _read_node(draft, node_id, version, since_ns)
+        _classify_node_tasks(draft, node_id, version, since_ns)
         for node_id, version in desired_versions.items()
     ]
-    busy = sum(_is_busy(draft, node, policy, since_ns) for node in nodes)
+    busy_count = sum(_is_busy(draft, node, policy, since_ns) for node in nodes)
     # A failing version must not spread to more nodes, but must not block the other version.
     failing_versions = [
         node.version for node in nodes if _is_failing(draft, node, policy, since_ns)
@@ -66,17 +66,19 @@ def replace_on_nodes(
         elif node.finished is None and node.outdated:
             waiting.append(node)
         elif node.finished is None:
-            first_state = draft.initial_state(draft.slots().get(node.node_id, []))
-            draft.create(first_state, node_id=node.node_id, version=node.version)
-            busy += 1
+            initial_state = draft.initial_state(draft.slots().get(node.node_id, []))
+            draft.create(initial_state, node_id=node.node_id, version=node.version)
+            busy_count += 1
     for node in sorted(waiting, key=_is_serving):
-        blocked = sum(version is node.version for version in failing_versions)
-        if not policy.parallelism or busy + blocked < policy.parallelism:
+        failing_count = sum(version is node.version for version in failing_versions)
+        if not policy.parallelism or busy_count + failing_count < policy.parallelism:
             _replace(draft, node, policy)
-            busy += 1
+            busy_count += 1
 
 
-def _read_node(draft: ServiceDraft, node_id: str, version: Service, since_ns: int) -> _NodeTasks:
+def _classify_node_tasks(
+    draft: ServiceDraft, node_id: str, version: Service, since_ns: int
+) -> _NodeTasks:
     def is_current(task: Task) -> bool:
         return draft.service_for(task) is version and not is_dirty(
             version, task, draft.nodes[node_id]
@@ -153,7 +155,7 @@ def _stop_replaced_tasks(draft: ServiceDraft, node: _NodeTasks) -> None:
         for task in node.current
     ):
         for task in node.outdated:
-            draft.set_desired(task, TaskState.SHUTDOWN)
+            draft.set_desired_state(task, TaskState.SHUTDOWN)
     elif node.outdated and any(task.status.State <= TaskState.PENDING for task in node.current):
         # Poll, because a scheduling error does not change the task's state.
         draft.wake_at(draft.now_ns + _PLACEMENT_POLL_NS)
@@ -165,7 +167,7 @@ def _replace(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings) -> N
         draft.wake_at(draft.now_ns + _PLACEMENT_POLL_NS)
         return
     for task in node.outdated:
-        draft.set_desired(task, TaskState.SHUTDOWN)
+        draft.set_desired_state(task, TaskState.SHUTDOWN)
     draft.create(TaskState.READY, node_id=node.node_id, version=node.version)
 
 

@@ -24,9 +24,9 @@ def scale(draft: ServiceDraft) -> None:
     replicas = get_replicas(draft.service.spec)
     slots = draft.slots()
     filled = {key: tasks for key, tasks in slots.items() if is_filled(draft, tasks)}
-    missing = replicas - len(filled)
-    new_slots = _fill_slots(draft, slots, filled, missing) if missing > 0 else set()
-    surplus = _sort_for_removal(draft, filled)[:-missing] if missing < 0 else []
+    missing_count = replicas - len(filled)
+    new_slots = _fill_slots(draft, slots, filled, missing_count) if missing_count > 0 else set()
+    surplus = _sort_for_removal(draft, filled)[:-missing_count] if missing_count < 0 else []
     unused = [key for key in slots if key not in filled and key not in new_slots]
     for key in (*surplus, *unused):
         remove_slot(draft, slots[key])
@@ -49,20 +49,20 @@ def remove_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
     """Stop and remove a slot's tasks."""
     for task in tasks:
         if task.desired_state < TaskState.REMOVE:
-            draft.set_desired(task, TaskState.REMOVE)
+            draft.set_desired_state(task, TaskState.REMOVE)
 
 
 def _fill_slots(
     draft: ServiceDraft,
     slots: dict[SlotKey, list[Task]],
     filled: dict[SlotKey, list[Task]],
-    missing: int,
+    missing_count: int,
 ) -> set[SlotKey]:
-    """Create tasks in `missing` free slots; return these slots."""
-    free = [*islice((number for number in count(1) if number not in filled), missing)]
-    for number in free:
+    """Create tasks in `missing_count` free slots; return these slots."""
+    free_slots = [*islice((number for number in count(1) if number not in filled), missing_count)]
+    for number in free_slots:
         draft.create(draft.initial_state(slots.get(number, ())), slot=number)
-    return {*free}
+    return {*free_slots}
 
 
 def _sort_for_removal(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) -> list[SlotKey]:

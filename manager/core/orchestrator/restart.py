@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from api.types.tasks import RestartCondition, TaskState
 from manager.core.objects.task import Task
-from manager.core.orchestrator.actions import ExplainTask
+from manager.core.orchestrator.actions import SetWaitReason
 from manager.core.orchestrator.defaults import SECOND_NS, RestartSettings, restart_policy
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.move import is_move_in_progress
@@ -66,7 +66,7 @@ def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
         if not _needs_replacement(draft, task):
             has_live_task = True
             continue
-        draft.set_desired(task, TaskState.SHUTDOWN)
+        draft.set_desired_state(task, TaskState.SHUTDOWN)
         if not has_live_task:
             has_live_task = _replace(draft, task)
 
@@ -131,14 +131,14 @@ def start_waiting_tasks(draft: ServiceDraft) -> None:
                 continue
             if _must_wait(draft, task, tasks):
                 continue
-            draft.set_desired(task, draft.target_state)
+            draft.set_desired_state(task, draft.target_state)
 
 
 def _explain_wait(draft: ServiceDraft, task: Task) -> None:
     """Show the missing dependency in `docker service ps`, if nothing else delays the task."""
     reason = f"waits for {draft.view.unmet_dependencies}"
     if task.status.State is TaskState.READY and task.status.Err != reason:
-        draft.add_action(ExplainTask(task.id, reason))
+        draft.add_action(SetWaitReason(task.id, reason))
 
 
 def is_finished(task: Task, now_ns: int) -> bool:

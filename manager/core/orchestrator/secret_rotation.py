@@ -27,7 +27,7 @@ def rotate_rollout_tasks(draft: ServiceDraft) -> None:
 
 
 def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
-    busy = 0
+    busy_count = 0
     waiting: list[Task] = []
     for tasks in slots:
         runnable = [task for task in tasks if draft.is_runnable(task)]
@@ -37,13 +37,13 @@ def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
             continue
         if any(task.status.State is TaskState.RUNNING for task in current):
             for task in outdated:
-                draft.set_desired(task, TaskState.SHUTDOWN)
-        elif current or _has_given_up(draft, tasks[-1]):
-            busy += 1
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
+        elif current or _is_replacement_finished(draft, tasks[-1]):
+            busy_count += 1
         else:
             waiting.append(outdated[0])
     parallelism = update_policy(draft.service.spec, is_rollback=False).parallelism
-    for task in waiting[: max(parallelism - busy, 0)] if parallelism else waiting:
+    for task in waiting[: max(parallelism - busy_count, 0)] if parallelism else waiting:
         draft.create(draft.target_state, slot=task.slot, version=draft.service_for(task))
 
 
@@ -51,7 +51,7 @@ def _is_outdated(draft: ServiceDraft, task: Task) -> bool:
     return is_dirty(draft.service_for(task), task, draft.nodes.get(task.node_id))
 
 
-def _has_given_up(draft: ServiceDraft, newest: Task) -> bool:
+def _is_replacement_finished(draft: ServiceDraft, newest: Task) -> bool:
     """Return whether the replacement task has ended, and will not be restarted."""
     return not _is_outdated(draft, newest) and is_finished(newest, draft.now_ns)
 
@@ -60,7 +60,7 @@ def rotate_waiting_tasks(draft: ServiceDraft) -> None:
     """Replace a job's outdated tasks that still wait to start. Running tasks finish their work."""
     for task in draft.tasks:
         if task.desired_state is TaskState.READY and has_older_versions(draft.service, task):
-            draft.set_desired(task, TaskState.SHUTDOWN)
+            draft.set_desired_state(task, TaskState.SHUTDOWN)
             draft.create(
                 TaskState.READY,
                 slot=task.slot,

@@ -36,16 +36,16 @@ _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 def update(draft: ServiceDraft) -> None:
     """Start, advance or end a service's update."""
     status = draft.service.update_status
-    slots = _read_slots(draft)
+    slots = _classify_slots(draft)
     _stop_replaced_tasks(draft, slots)
-    dirty = [key for key, slot in slots.items() if slot.needs_replacement]
+    dirty_keys = [key for key, slot in slots.items() if slot.needs_replacement]
     # An aborted rollout is shown as `rollback_paused`, but is complete.
     if (
         status is None
         or status.CompletedAt
         or status.State not in (*_UPDATING_STATES, *_PAUSED_STATES)
     ):
-        if not dirty:
+        if not dirty_keys:
             return
         status = _start_update(draft)
     if status.State in _PAUSED_STATES:
@@ -53,10 +53,10 @@ def update(draft: ServiceDraft) -> None:
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     policy = update_policy(draft.service.spec, is_rollback=is_rollback)
     progress = _measure_progress(draft, slots, policy, from_api_time(status.StartedAt or ""))
-    if _handle_failures(draft, progress, len(dirty), policy, status):
+    if _handle_failures(draft, progress, len(dirty_keys), policy, status):
         return
-    if dirty:
-        _replace_batch(draft, slots, dirty, progress, policy)
+    if dirty_keys:
+        _replace_batch(draft, slots, dirty_keys, progress, policy)
     elif not progress.busy:
         _complete_update(draft, progress, status)
 
@@ -92,7 +92,7 @@ class _Progress(Struct, frozen=True):
     monitor_until_ns: int
 
 
-def _read_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
+def _classify_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
     slots = {}
     for key, tasks in draft.slots().items():
         if _is_node_unavailable(draft, key):
@@ -101,8 +101,8 @@ def _read_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
         dirty = [task for task in runnable if _is_dirty(draft, task)]
         clean = [task for task in runnable if task not in dirty]
         last = tasks[-1]
-        is_done = not runnable and is_finished(last, draft.now_ns)
-        needs_replacement = bool(dirty and not clean) or (is_done and _is_dirty(draft, last))
+        has_finished = not runnable and is_finished(last, draft.now_ns)
+        needs_replacement = bool(dirty and not clean) or (has_finished and _is_dirty(draft, last))
         slots[key] = _Slot(clean, dirty, last, needs_replacement)
     return slots
 
@@ -124,7 +124,7 @@ def _stop_replaced_tasks(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> No
     for slot in slots.values():
         if any(task.status.State is TaskState.RUNNING for task in slot.clean):
             for task in slot.dirty:
-                draft.set_desired(task, TaskState.SHUTDOWN)
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
 
 
 def _start_update(draft: ServiceDraft) -> UpdateStatus:
@@ -235,24 +235,24 @@ def _describe_task(task: Task) -> str:
 def _replace_batch(
     draft: ServiceDraft,
     slots: dict[SlotKey, _Slot],
-    dirty: list[SlotKey],
+    dirty_keys: list[SlotKey],
     progress: _Progress,
     policy: UpdateSettings,
 ) -> None:
     """Update as many slots as the policy allows, starting with slots that have no running task."""
     capacity = policy.parallelism - progress.busy - progress.delayed
-    ordered = sorted(dirty, key=lambda key: (_has_running_task(slots[key]), slot_order(key)))
+    ordered = sorted(dirty_keys, key=lambda key: (_has_running_task(slots[key]), slot_order(key)))
     for key in ordered if not policy.parallelism else ordered[: max(capacity, 0)]:
         slot = slots[key]
-        has_no_task = not slot.dirty
-        if policy.is_start_first and not has_no_task:
+        is_empty = not slot.dirty
+        if policy.is_start_first and not is_empty:
             state = draft.target_state
-        elif has_no_task:
+        elif is_empty:
             state = draft.initial_state(draft.slots()[key])
         else:
             state = TaskState.READY
             for task in slot.dirty:
-                draft.set_desired(task, TaskState.SHUTDOWN)
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
         draft.create(
             state, slot=slot.last.slot, node_id="" if slot.last.slot else slot.last.node_id
         )

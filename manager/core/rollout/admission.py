@@ -43,7 +43,7 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
             "the service has no replicas: its rollout waits until you scale it up, "
             f"or run `skep rollout complete {service.spec.Name}`"
         )
-    if previous is not None and _repeats_aborted(tx, service, previous):
+    if previous is not None and _retries_aborted_revision(tx, service, previous):
         warnings.append(
             f"this version was aborted as revision {previous.canary}, and is tried again: "
             f"{previous.reason}"
@@ -51,7 +51,7 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
     return [*warnings, *iter_canary_weight_warnings(tx, service, stable, rollout)]
 
 
-def _repeats_aborted(tx: Transaction, service: Service, previous: Rollout) -> bool:
+def _retries_aborted_revision(tx: Transaction, service: Service, previous: Rollout) -> bool:
     """Return whether a service has the same task template as its aborted rollout."""
     return previous.state is RolloutState.ABORTED and any(
         revision.number == previous.canary
@@ -67,13 +67,13 @@ def _check_shared_endpoint(tx: Transaction, stable: ServiceSpec, canary: Service
     from the new spec as soon as the rollout starts.
     """
     canary_paths = set(_describe_access_paths(tx, canary))
-    lost = next(
+    removed = next(
         (path for path in _describe_access_paths(tx, stable) if path not in canary_paths), None
     )
-    if lost is not None:
+    if removed is not None:
         raise InvalidSpec(
-            f"a canary or blue-green rollout cannot change or remove {lost}, because the old tasks "
-            "still need it: make this change with the label skep.rollout.strategy=rolling"
+            f"a canary or blue-green rollout cannot change or remove {removed}, because the old "
+            "tasks still need it: make this change with the label skep.rollout.strategy=rolling"
         )
 
 

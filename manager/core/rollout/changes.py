@@ -40,7 +40,7 @@ _STACK_IMAGE_LABEL = "com.docker.stack.image"
 def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
     """Return a service's rollout if it is in progress, else None."""
     rollout = view.rollouts.get(service_id)
-    return None if rollout is None or rollout.is_over else rollout
+    return None if rollout is None or rollout.is_finished else rollout
 
 
 def stable_service(view: View | Transaction, service: Service, rollout: Rollout) -> Service:
@@ -75,8 +75,8 @@ def with_stack_image_label(service: Service, revision: Revision) -> dict[str, st
     image = revision.spec.Labels.get(_STACK_IMAGE_LABEL)
     if image == labels.get(_STACK_IMAGE_LABEL):
         return labels
-    others = {name: text for name, text in labels.items() if name != _STACK_IMAGE_LABEL}
-    return others if image is None else {**others, _STACK_IMAGE_LABEL: image}
+    other_labels = {name: text for name, text in labels.items() if name != _STACK_IMAGE_LABEL}
+    return other_labels if image is None else {**other_labels, _STACK_IMAGE_LABEL: image}
 
 
 def _get_revision(view: View | Transaction, service: Service, number: int) -> Revision:
@@ -182,7 +182,7 @@ def store_rollout(tx: Transaction, rollout: Rollout) -> None:
     before = tx.rollouts.get(rollout.id)
     if service is None or before is None or before.meta != rollout.meta:
         return  # stale: the rollout has changed since it was read, and will be evaluated again
-    if rollout.is_over:
+    if rollout.is_finished:
         _end_rollout(tx, service, rollout, rollout.state, rollout.reason)
     else:
         _publish_update_status(tx, service, _save(tx, service, rollout))
@@ -234,7 +234,7 @@ def _stop_discarded_tasks(
 ) -> None:
     """Stop the stable tasks of a completed rollout, or the canary tasks of an aborted one."""
     canary = as_revision(service, _get_revision(tx, service, rollout.canary))
-    canary_tasks, stable_tasks = split_sides(tx, canary)
+    canary_tasks, stable_tasks = split_canary_and_stable(tx, canary)
     tasks = stable_tasks if state is RolloutState.COMPLETED else canary_tasks
     if rollout.is_global:
         # The orchestrator replaces the other tasks in batches, so that every node keeps a task.
@@ -259,7 +259,9 @@ def _is_replaceable(tx: Transaction, stable: Service, task: Task) -> bool:
     return not is_paused and is_dirty(stable, task, node)
 
 
-def split_sides(view: View | Transaction, service: Service) -> tuple[list[Task], list[Task]]:
+def split_canary_and_stable(
+    view: View | Transaction, service: Service
+) -> tuple[list[Task], list[Task]]:
     """Return the service's canary tasks and its stable tasks."""
     canary_tasks: list[Task] = []
     stable_tasks: list[Task] = []
@@ -275,11 +277,11 @@ def _publish_update_status(tx: Transaction, service: Service, rollout: Rollout) 
     """Mirror a rollout's state in the service's UpdateStatus, for Docker's clients."""
     before = service.update_status
     now = to_api_time(tx.now_ns)
-    started = before.StartedAt if before is not None and rollout.step else now
+    started_at = before.StartedAt if before is not None and rollout.step else now
     status = UpdateStatus(
         State=_to_update_state(rollout),
-        StartedAt=started,
-        CompletedAt=now if rollout.is_over else None,
+        StartedAt=started_at,
+        CompletedAt=now if rollout.is_finished else None,
         Message=describe(rollout),
     )
     tx.services.update(replace(service, update_status=status))
@@ -300,7 +302,7 @@ def _to_update_state(rollout: Rollout) -> UpdateState:
 def is_latest_update(service: Service, rollout: Rollout) -> bool:
     """Return whether a rollout belongs to the most recent update of its service."""
     status = service.update_status
-    return not rollout.is_over or (status is not None and status.Message == describe(rollout))
+    return not rollout.is_finished or (status is not None and status.Message == describe(rollout))
 
 
 def describe(rollout: Rollout) -> str:
@@ -309,7 +311,7 @@ def describe(rollout: Rollout) -> str:
 
 
 def _description_parts(rollout: Rollout) -> Iterator[str]:
-    if rollout.is_over:
+    if rollout.is_finished:
         yield f"rollout {rollout.state}" + (f": {rollout.reason}" if rollout.reason else "")
         return
     yield f"step {rollout.step + 1}/{len(rollout.steps)}"

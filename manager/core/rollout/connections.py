@@ -16,11 +16,11 @@ from manager.core.objects.rollout import Analysis, ConnectionLimit
 from manager.core.rollout.machine import Verdict
 from manager.core.rollout.results import CheckResult, CheckState
 
-CONNECTIONS: Final = "max-failed-connections"
+CONNECTIONS_CHECK: Final = "max-failed-connections"
 _PASSED: Final = Verdict()
 _PERCENT: Final = 100
 # The maximum age of counts: nodes read them every two seconds, and report them with heartbeats.
-_LAG_NS: Final = 10_000_000_000
+_MAX_REPORT_LAG_NS: Final = 10_000_000_000
 
 
 class CountKey(NamedTuple):
@@ -71,7 +71,7 @@ class ConnectionReports:
         }
 
 
-class TaskSides(Struct, frozen=True, kw_only=True):
+class RolloutTaskIds(Struct, frozen=True, kw_only=True):
     """The tasks of a service in a rollout, by id.
 
     `warming_up` are canary tasks that may not have opened their ports yet.
@@ -92,13 +92,15 @@ class ConnectionTotals:
         self.canary = self.stable = ConnectionCount()
         self.step_canary = self.step_stable = 0
         self.share = 0
-        self._share_ns = 0
+        self._share_changed_ns = 0
         self._last_counts: dict[CountKey, ConnectionCount] = {}
 
-    def add(self, reports: ConnectionReports, sides: TaskSides, share: int, now_ns: int) -> None:
+    def add(
+        self, reports: ConnectionReports, sides: RolloutTaskIds, share: int, now_ns: int
+    ) -> None:
         """Add the connections that nodes have reported since the last call."""
         if share != self.share:
-            self.share, self._share_ns = share, now_ns
+            self.share, self._share_changed_ns = share, now_ns
             self.step_canary = self.step_stable = 0
         counts = reports.get_counts(sides.canary | sides.warming_up | sides.stable)
         increase = _compute_increase(counts, self._last_counts)
@@ -107,12 +109,14 @@ class ConnectionTotals:
         stable = _sum(count for key, count in increase.items() if key.task_id in sides.stable)
         self.canary += canary
         self.stable += stable
-        if now_ns >= self._share_ns + _LAG_NS:  # earlier reports may be of the previous share
+        if (
+            now_ns >= self._share_changed_ns + _MAX_REPORT_LAG_NS
+        ):  # earlier reports may be of the previous share
             self.step_canary += canary.begun
             self.step_stable += stable.begun
 
 
-class ConnectionStats:
+class ConnectionWindow:
     """A sliding window over the connections to the canary tasks, for one state of a rollout.
 
     A window lasts at least one analysis interval, and until it has `min_connections`. Only the
@@ -129,7 +133,7 @@ class ConnectionStats:
         self._recent = ConnectionCount()
 
     def evaluate(
-        self, analysis: Analysis, reports: ConnectionReports, sides: TaskSides, now_ns: int
+        self, analysis: Analysis, reports: ConnectionReports, sides: RolloutTaskIds, now_ns: int
     ) -> Verdict:
         """Return the verdict on the connections to the canary tasks.
 
@@ -147,8 +151,8 @@ class ConnectionStats:
         self._nodes = {*reports.nodes}
         self._previous_baseline |= excluded
         self._baseline |= excluded
-        closed = _find_closed_ports(reports.get_counts(sides.stable))
-        counted = {key: count for key, count in current.items() if key.port not in closed}
+        closed_ports = _find_closed_ports(reports.get_counts(sides.stable))
+        counted = {key: count for key, count in current.items() if key.port not in closed_ports}
         recent = _compute_increase(counted, self._previous_baseline)
         self._recent = total = _sum(recent.values())
         if total.begun >= limit.min_connections and _exceeds_limit(limit, total):
@@ -166,7 +170,7 @@ class ConnectionStats:
             self._has_passed = True
         if self._has_passed or not limit.is_required:
             return _PASSED
-        if now_ns < self.since_ns + 2 * analysis.interval_ns + _LAG_NS:
+        if now_ns < self.since_ns + 2 * analysis.interval_ns + _MAX_REPORT_LAG_NS:
             return Verdict(is_pending=True)
         return _inconclusive_verdict(limit, window, len(reports.nodes_without_counts))
 
@@ -175,7 +179,7 @@ class ConnectionStats:
         count = self._recent
         state = CheckState.FAILING if _exceeds_limit(limit, count) else CheckState.PASSING
         return CheckResult(
-            name=CONNECTIONS,
+            name=CONNECTIONS_CHECK,
             state=state if count.begun >= limit.min_connections else CheckState.PENDING,
             message=(
                 f"{count.failed} of {count.begun} recent connections to the new tasks failed: "

@@ -22,7 +22,7 @@ def to_rollout_event(view: View, event: StoreEvent) -> ObjectEvent | None:
         "name": service.spec.Name,
         "revision": str(rollout.canary),
         "step": f"{rollout.step + 1}/{len(rollout.steps)}",
-        "share": "" if rollout.is_over else str(rollout.share),
+        "share": "" if rollout.is_finished else str(rollout.share),
         "reason": rollout.reason,
     }
     non_empty = {key: value for key, value in attributes.items() if value}

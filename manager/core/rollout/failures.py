@@ -8,7 +8,7 @@ from api.types.tasks import NODE_RESTARTED, TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.draft import SlotKey, get_slot_key
 
-_FAILED = (TaskState.FAILED, TaskState.REJECTED)
+_FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 
 
 def find_failed_tasks(tasks: Collection[Task], since_ns: int) -> list[Task]:
@@ -16,7 +16,9 @@ def find_failed_tasks(tasks: Collection[Task], since_ns: int) -> list[Task]:
     failed = [
         task
         for task in tasks
-        if task.status.State in _FAILED and task.ended_ns >= since_ns and not died_with_node(task)
+        if task.status.State in _FAILED_STATES
+        and task.ended_ns >= since_ns
+        and not died_with_node(task)
     ]
     slots: dict[SlotKey, list[Task]] = {get_slot_key(task): [] for task in failed}
     for task in tasks:

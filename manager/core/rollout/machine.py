@@ -1,6 +1,6 @@
 """The rollout's state machine, driven by time, by the tasks' state, and by users.
 
-    STARTING ─ready─► HOLDING ─time over─► STARTING (next step) ... ─100 %─► BAKING ─► COMPLETED
+    STARTING ─ready─► HOLDING ──elapsed──► STARTING (next step) ... ─100 %─► BAKING ─► COMPLETED
         │                │ └─a gate─► PAUSED ─promote─┘                        │
         └────────────────┴──── failure, deadline, abort ───────────────────────┴────► ABORTED
 
@@ -107,17 +107,19 @@ def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout,
     if counts.failure:
         return _fail(rollout, counts.failure, now_ns), 0
     if rollout.state is RolloutState.PAUSED:
-        return _resume_for_requests(rollout, counts.requests, now_ns)
+        return _resume_if_enough_requests(rollout, counts.requests, now_ns)
     if rollout.state is RolloutState.BAKING:
         return _advance_baking(rollout, counts, now_ns)
     if not desired_canaries(rollout, counts.replicas) or reasons.awaits_capacity(rollout):
-        return _await_replicas(rollout, counts, now_ns)
+        return _wait_for_replicas(rollout, counts, now_ns)
     return (_advance_starting if rollout.state is RolloutState.STARTING else _advance_holding)(
         rollout, counts, now_ns
     )
 
 
-def _resume_for_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Rollout, int]:
+def _resume_if_enough_requests(
+    rollout: Rollout, verdict: Verdict, now_ns: int
+) -> tuple[Rollout, int]:
     """With `resume=auto`, end a pause for too few requests once enough have arrived."""
     if not reasons.lacks_requests(rollout) or not _auto_resumes(rollout):
         return rollout, 0
@@ -130,7 +132,7 @@ def _auto_resumes(rollout: Rollout) -> bool:
     return rollout.analysis is not None and rollout.analysis.resumes
 
 
-def _await_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
+def _wait_for_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     """Wait while no canary task can run; otherwise an untested version would pass its steps."""
     if desired_canaries(rollout, counts.replicas):
         return _enter_state(
@@ -219,13 +221,13 @@ def apply_analysis(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
 
 def _apply_analysis_while_paused(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     if reasons.is_planned_pause(rollout):
-        reason = reasons.with_note(rollout, verdict.inconclusive)
+        reason = reasons.pause_reason_with_note(rollout, verdict.inconclusive)
         return rollout if reason == rollout.reason else replace(rollout, reason=reason)
-    resumes = _auto_resumes(rollout) and not reasons.lacks_requests(rollout)
+    should_resume = _auto_resumes(rollout) and not reasons.lacks_requests(rollout)
     # Restart the step, as `resume` does: the period without data was not evaluated.
     return (
         _enter_state(rollout, RolloutState.STARTING, now_ns)
-        if resumes and verdict == Verdict()
+        if should_resume and verdict == Verdict()
         else rollout
     )
 
@@ -252,8 +254,8 @@ def _advance_baking(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[
     due_ns = _end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
-    if waiting := _await_requests(rollout, counts.requests, now_ns):
-        return waiting
+    if transition := _wait_for_requests(rollout, counts.requests, now_ns):
+        return transition
     if _awaits_analysis(rollout):
         return rollout, 0  # until the analysis has a result
     return _enter_state(rollout, RolloutState.COMPLETED, now_ns), 0
@@ -266,7 +268,7 @@ def _advance_holding(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple
     if step.share >= _FULL_SHARE:
         return _enter_state(rollout, RolloutState.BAKING, now_ns), now_ns + rollout.bake_ns
     if needs_smoke_test(rollout):
-        return _await_smoke_test(rollout, now_ns)
+        return _wait_for_smoke_test(rollout, now_ns)
     if step.hold_ns is None:
         return _enter_state(rollout, RolloutState.PAUSED, now_ns, reason=_gate_reason(rollout)), 0
     due_ns = _end_ns(rollout)
@@ -275,7 +277,7 @@ def _advance_holding(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple
     next_rollout = (
         rollout if _awaits_analysis(rollout) else _start_step(rollout, rollout.step + 1, now_ns)
     )
-    return _await_requests(rollout, counts.requests, now_ns) or (next_rollout, 0)
+    return _wait_for_requests(rollout, counts.requests, now_ns) or (next_rollout, 0)
 
 
 def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
@@ -291,7 +293,9 @@ def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
     return (is_timed or rollout.state is RolloutState.BAKING) and now_ns >= _end_ns(rollout)
 
 
-def _await_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Rollout, int] | None:
+def _wait_for_requests(
+    rollout: Rollout, verdict: Verdict, now_ns: int
+) -> tuple[Rollout, int] | None:
     """Extend a step until it has had enough HTTP requests; return None if it may end."""
     if verdict.failure:
         return _fail(rollout, verdict.failure, now_ns), 0
@@ -301,15 +305,15 @@ def _await_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Ro
         reason = f"{reasons.TOO_FEW_REQUESTS} {verdict.inconclusive}"
         return _enter_state(rollout, RolloutState.PAUSED, now_ns, reason=reason), 0
     if verdict.inconclusive:
-        reason = f"{reasons.REQUESTS} {verdict.inconclusive}"
+        reason = f"{reasons.WAITING_FOR_REQUESTS} {verdict.inconclusive}"
         waiting = rollout if reason == rollout.reason else replace(rollout, reason=reason)
         return waiting, now_ns + _REQUESTS_POLL_NS
-    if rollout.reason.startswith(reasons.REQUESTS) and _awaits_analysis(rollout):
+    if rollout.reason.startswith(reasons.WAITING_FOR_REQUESTS) and _awaits_analysis(rollout):
         return replace(rollout, reason=""), 0
     return None
 
 
-def _await_smoke_test(rollout: Rollout, now_ns: int) -> tuple[Rollout, int]:
+def _wait_for_smoke_test(rollout: Rollout, now_ns: int) -> tuple[Rollout, int]:
     due_ns = _end_ns(rollout) + rollout.deadline_ns
     if now_ns < due_ns:
         return rollout, due_ns
@@ -324,9 +328,9 @@ def _gate_reason(rollout: Rollout) -> str:
 
 def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rollout:
     """Return the rollout after a user's command. Errors: InvalidTransition."""
-    state, last = rollout.state, len(rollout.steps) - 1
+    state, last_step = rollout.state, len(rollout.steps) - 1
     match command:
-        case RolloutCommand.ABORT if not rollout.is_over:
+        case RolloutCommand.ABORT if not rollout.is_finished:
             return _enter_state(
                 rollout, RolloutState.ABORTED, now_ns, share=0, reason="aborted by hand"
             )
@@ -342,7 +346,11 @@ def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rol
             RolloutState.HOLDING,
             RolloutState.PAUSED,
         ):
-            step = last if command is RolloutCommand.PROMOTE_FULL else min(rollout.step + 1, last)
+            step = (
+                last_step
+                if command is RolloutCommand.PROMOTE_FULL
+                else min(rollout.step + 1, last_step)
+            )
             return replace(_start_step(rollout, step, now_ns), attempt_started_ns=now_ns)
         case RolloutCommand.COMPLETE if state is RolloutState.BAKING or (
             state is RolloutState.PAUSED and rollout.share == _FULL_SHARE

@@ -39,7 +39,7 @@ _GATE = "pause"
 _CONNECTIONS: Final = "max-failed-connections"
 _MAX_FAILED_CHECKS: Final = 1000
 _DEFAULT_LIMIT: Final = ConnectionLimit(5.0, 20)
-_LIMIT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)\s*+%?\s*+(?::\s*+([0-9]{1,9}))?")
+_CONNECTION_LIMIT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)\s*+%?\s*+(?::\s*+([0-9]{1,9}))?")
 # The syntax that release 0.2.0 accepts, by label.
 _OLD_DURATION: Final = r"(?:[0-9.]++(?:h|ms|us|ns|m|s)|(?!))++"
 _OLD_SYNTAX: Final = {
@@ -112,11 +112,11 @@ def uses_new_syntax(spec: ServiceSpec) -> bool:
     }
     if any(len(text) > MAX_LABEL_LENGTH for text in labels.values()):
         return False
-    is_new = (labels.get("strategy") == Strategy.ROLLING and len(labels) > 1) or any(
+    has_new_syntax = (labels.get("strategy") == Strategy.ROLLING and len(labels) > 1) or any(
         text != unquote(text) or not re.fullmatch(_OLD_SYNTAX.get(key, "(?s).*"), text)
         for key, text in labels.items()
     )
-    if not is_new or len(labels) > MAX_CHECKS + len(_PARSERS):
+    if not has_new_syntax or len(labels) > MAX_CHECKS + len(_PARSERS):
         return False
     try:
         parse_rollout_policy(spec)
@@ -168,9 +168,11 @@ def parse_rollout_policy(spec: ServiceSpec) -> RolloutPolicy:
         # Connections through the gateway are not counted, so there may never be enough.
         settings[_CONNECTIONS] = replace(settings[_CONNECTIONS], is_required=False)
     analysis = _parse_analysis(settings, checks)
-    changes: dict[str, Any] = {field_names.get(key, key): value for key, value in settings.items()}
+    overrides: dict[str, Any] = {
+        field_names.get(key, key): value for key, value in settings.items()
+    }
     policy = RolloutPolicy(
-        **{**_DEFAULTS[strategy], **changes, "strategy": strategy}, analysis=analysis
+        **{**_DEFAULTS[strategy], **overrides, "strategy": strategy}, analysis=analysis
     )
     if analysis is not None and analysis.smoke and policy.steps[0].share:
         return replace(policy, steps=(_SMOKE_TEST_STEP, *policy.steps))
@@ -208,8 +210,8 @@ def _parse_analysis(settings: dict[str, Any], check_labels: Mapping[str, str]) -
     if not check_labels and not webhook and not smoke and connections is None:
         return None
     checks = [
-        parse_check(PREFIX + key, key.removeprefix(_CHECK_PREFIX), t)
-        for key, t in check_labels.items()
+        parse_check(PREFIX + key, key.removeprefix(_CHECK_PREFIX), text)
+        for key, text in check_labels.items()
     ]
     return Analysis(
         prometheus=prometheus,
@@ -229,7 +231,7 @@ def _parse_connection_limit(key: str, text: str) -> ConnectionLimit | None:
     """Parse `1%`, or `1%:200` with the minimum number of connections; None for `off`."""
     if text.lower() == "off":
         return None
-    match = _LIMIT.fullmatch(text)
+    match = _CONNECTION_LIMIT.fullmatch(text)
     if match is None:
         raise _label_error(key, f"{text!r} is not a limit: write 1%, 0.5%:200 or off")
     max_percent, min_connections = float(match[1]), int(match[2] or _DEFAULT_LIMIT.min_connections)
@@ -259,7 +261,7 @@ def _parse_secret_name(key: str, text: str) -> str:
     return text
 
 
-def _parse_failed_checks(key: str, text: str) -> int:
+def _parse_max_failed_checks(key: str, text: str) -> int:
     if not re.fullmatch("[0-9]{1,4}", text) or int(text) > _MAX_FAILED_CHECKS:
         raise _label_error(key, f"{text!r} is not a number from 0 to {_MAX_FAILED_CHECKS}")
     return int(text)
@@ -338,7 +340,7 @@ _PARSERS: Mapping[str, Callable[[str, str], Any]] = {
     "webhook": _parse_url,
     "prometheus.secret": _parse_secret_name,
     "webhook.secret": _parse_secret_name,
-    "max-failed-checks": _parse_failed_checks,
+    "max-failed-checks": _parse_max_failed_checks,
     "resume": _parse_resume,
     "smoke": _parse_service_name,
     "interval": _parse_interval,

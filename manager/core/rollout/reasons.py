@@ -12,7 +12,7 @@ from manager.core.objects.rollout import Rollout, RolloutState
 GATE: Final = "waits to be promoted"
 MANUAL_PAUSE: Final = "paused by hand"
 NO_REPLICAS: Final = "the service has no replicas"
-REQUESTS: Final = "waits until this step has had"
+WAITING_FOR_REQUESTS: Final = "waits until this step has had"
 TOO_FEW_REQUESTS: Final = "the deadline passed before this step had"
 NO_NODES: Final = "waits for nodes: too few are available for this step"
 SMOKE_TEST: Final = "waits for the smoke test"
@@ -45,7 +45,7 @@ def lacks_requests(rollout: Rollout) -> bool:
     return rollout.state is RolloutState.PAUSED and rollout.reason.startswith(TOO_FEW_REQUESTS)
 
 
-def with_note(rollout: Rollout, note: str) -> str:
+def pause_reason_with_note(rollout: Rollout, note: str) -> str:
     """Return the reason of a planned pause, followed by a note about its checks."""
     reason = GATE if rollout.reason.startswith(GATE) else MANUAL_PAUSE
     return sanitize_line(f"{reason}; {note}") if note else reason

@@ -63,7 +63,7 @@ class CheckResultCache:
         """Return a rollout's results, in the order of their first recording."""
         return [*self._get_results(rollout).values()]
 
-    def keep_only(self, service_ids: Collection[str]) -> None:
+    def retain(self, service_ids: Collection[str]) -> None:
         """Drop the results of all services except these."""
         self._results = {key: self._results[key] for key in self._results if key in service_ids}
 

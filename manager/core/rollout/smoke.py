@@ -29,21 +29,21 @@ def check_smoke_test_passed(tx: Transaction, rollout: Rollout) -> None:
     name = rollout.analysis.smoke
     verdict = evaluate_smoke_test(tx, rollout, name)
     if verdict != Verdict():
-        is_started = has_started(rollout) or rollout.state is RolloutState.HOLDING
+        is_started = has_smoke_test_started(rollout) or rollout.state is RolloutState.HOLDING
         raise SmokeTestIncomplete(name, is_running=verdict is None and is_started)
 
 
 def start_smoke_test(tx: Transaction, rollout: Rollout, name: str) -> None:
     """Start the job for this attempt of the rollout."""
-    current, job = tx.rollouts.get(rollout.id), _find_job(tx, rollout, name)
-    if current is None or current.meta != rollout.meta or job is None or job.job is None:
+    current, service = tx.rollouts.get(rollout.id), _find_job(tx, rollout, name)
+    if current is None or current.meta != rollout.meta or service is None or service.job is None:
         return  # the rollout or the job has changed, and will be evaluated again
-    iteration = job.job.iteration + 1
-    tx.services.update(replace(job, job=JobRun(iteration=iteration, started_ns=tx.now_ns)))
+    iteration = service.job.iteration + 1
+    tx.services.update(replace(service, job=JobRun(iteration=iteration, started_ns=tx.now_ns)))
     tx.rollouts.update(replace(rollout, smoke=SmokeTest(iteration, rollout.attempt_started_ns)))
 
 
-def has_started(rollout: Rollout) -> bool:
+def has_smoke_test_started(rollout: Rollout) -> bool:
     """Return whether the smoke test was started in the current attempt of the rollout.
 
     Resuming or promoting a rollout begins a new attempt.
@@ -55,27 +55,27 @@ def has_started(rollout: Rollout) -> bool:
 
 def evaluate_smoke_test(view: View | Transaction, rollout: Rollout, name: str) -> Verdict | None:
     """Return the verdict of the job; None while it runs."""
-    job = _find_job(view, rollout, name)
-    if job is None or job.job is None:
+    service = _find_job(view, rollout, name)
+    if service is None or service.job is None:
         return _inconclusive(f"there is no job {name}")
-    if not has_started(rollout):
+    if not has_smoke_test_started(rollout):
         return None
     assert rollout.smoke is not None
-    if job.job.iteration != rollout.smoke.iteration:
+    if service.job.iteration != rollout.smoke.iteration:
         return _inconclusive(f"somebody else started {name} again")
-    return _evaluate_job_run(view, job, rollout.smoke.iteration)
+    return _evaluate_job_run(view, service, rollout.smoke.iteration)
 
 
-def _evaluate_job_run(view: View | Transaction, job: Service, iteration: int) -> Verdict | None:
-    tasks = [task for task in view.tasks.by(service=job.id) if task.job_iteration == iteration]
-    failed = next(iter(find_failed_tasks(tasks, 0)), None)
-    if failed is not None:
-        reason = failed.status.Err or failed.status.Message
-        return Verdict(failure=f"smoke test {failed.name} failed: {reason}")
-    if is_met(view, job, Condition.COMPLETE):
+def _evaluate_job_run(view: View | Transaction, service: Service, iteration: int) -> Verdict | None:
+    tasks = [task for task in view.tasks.by(service=service.id) if task.job_iteration == iteration]
+    failed_task = next(iter(find_failed_tasks(tasks, 0)), None)
+    if failed_task is not None:
+        reason = failed_task.status.Err or failed_task.status.Message
+        return Verdict(failure=f"smoke test {failed_task.name} failed: {reason}")
+    if is_met(view, service, Condition.COMPLETE):
         return Verdict()
     if any(map(died_with_node, tasks)):
-        return _inconclusive(f"the restart of a node interrupted {job.spec.Name}")
+        return _inconclusive(f"the restart of a node interrupted {service.spec.Name}")
     return None
 
 

@@ -11,7 +11,7 @@ from typing import Final
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.rollout.changes import active_rollout, split_sides
+from manager.core.rollout.changes import active_rollout, split_canary_and_stable
 from manager.core.rollout.weights import compute_side_weights
 from manager.core.store.query import View
 
@@ -27,17 +27,17 @@ def compute_target_weights(
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return {task.id: 1 for task in targets}
-    canary_tasks, _ = split_sides(view, service)
+    canary_tasks, _ = split_canary_and_stable(view, service)
     canary_ids = {task.id for task in canary_tasks}
     canary_count = sum(task.id in canary_ids for task in targets)
     stable_count = len(targets) - canary_count
     canary_weight, stable_weight = compute_side_weights(
-        share_in_effect(rollout, stable_count), canary_count, stable_count
+        effective_share(rollout, stable_count), canary_count, stable_count
     )
     return {task.id: canary_weight if task.id in canary_ids else stable_weight for task in targets}
 
 
-def share_in_effect(rollout: Rollout, stable_count: int) -> int:
+def effective_share(rollout: Rollout, stable_count: int) -> int:
     """Return the effective canary weight in percent.
 
     It is 100 once the canary has replaced the only task of a global service.
@@ -61,7 +61,7 @@ def get_side_name_and_tasks(view: View, service: Service, side: str) -> tuple[st
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return "", []
-    canary_tasks, stable_tasks = split_sides(view, service)
+    canary_tasks, stable_tasks = split_canary_and_stable(view, service)
     return (
         f"{service.spec.Name}-{_side_suffix(rollout, side)}",
         canary_tasks if side == _CANARY else stable_tasks,

@@ -1,6 +1,6 @@
-"""The scheduler's node set: all nodes with their tasks, and a cache of layouts.
+"""The scheduler's node set: all nodes with their tasks, and a cache of node trees.
 
-A *layout* is the set of eligible nodes for a placement, grouped by spread labels (see layout.py).
+A *node tree* holds the eligible nodes for a placement, grouped by spread labels (see layout.py).
 """
 
 from __future__ import annotations
@@ -9,14 +9,14 @@ from collections.abc import Iterable
 
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
-from manager.core.scheduler.layout import Layout
+from manager.core.scheduler.layout import EligibleNodeTree
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements, ServiceVersion
 from manager.core.scheduler.spread import ServiceNode
 
-_MAX_CACHED_LAYOUTS = 64
-"""The number of layouts kept; each refers to all its nodes."""
+_MAX_CACHED_TREES = 64
+"""The number of node trees kept; each refers to all its nodes."""
 
 
 class ClusterView:
@@ -28,11 +28,11 @@ class ClusterView:
     def __init__(self) -> None:
         self._infos: dict[str, NodeInfo] = {}
         self._last_order = 0
-        self._node_ids: dict[str, str] = {}
+        self._node_id_by_task: dict[str, str] = {}
         self._by_service: dict[str, dict[int, NodeInfo]] = {}
         self._by_failure: dict[ServiceVersion, dict[int, NodeInfo]] = {}
-        self._layouts: dict[tuple[object, ...], Layout] = {}
-        self._stale: set[tuple[object, ...]] = set()
+        self._node_trees: dict[tuple[object, ...], EligibleNodeTree] = {}
+        self._stale_trees: set[tuple[object, ...]] = set()
 
     def __len__(self) -> int:
         return len(self._infos)
@@ -56,7 +56,7 @@ class ClusterView:
             return False
         else:
             info.replace(node)
-        self._layouts.clear()
+        self._node_trees.clear()
         return True
 
     def remove_node(self, node_id: str) -> None:
@@ -64,9 +64,9 @@ class ClusterView:
         info = self._infos.pop(node_id, None)
         if info is None:
             return
-        self._layouts.clear()
+        self._node_trees.clear()
         for task_id in info.task_ids():
-            del self._node_ids[task_id]
+            del self._node_id_by_task[task_id]
             info.remove(task_id)
 
     def add_task(self, task: Task, requirements: Requirements) -> None:
@@ -74,21 +74,21 @@ class ClusterView:
         info = self._infos.get(task.node_id)
         if info is None or info.has_task(task, requirements):
             return
-        before = info.active
+        active_before = info.active
         info.add(task, requirements)
-        if info.active < before:
+        if info.active < active_before:
             self._invalidate_loads()
         self.record_assignment(task.service_id, task.id, task.node_id)
 
     def record_assignment(self, service_id: str, task_id: str, node_id: str) -> None:
         """Index a task that `NodeInfo.assign` has already added to its node."""
         info = self._infos[node_id]
-        self._node_ids[task_id] = node_id
+        self._node_id_by_task[task_id] = node_id
         self._by_service.setdefault(service_id, {})[info.order] = info
 
     def release_task(self, task_id: str) -> bool:
         """Release a task's resources; return False if it held none."""
-        node_id = self._node_ids.pop(task_id, None)
+        node_id = self._node_id_by_task.pop(task_id, None)
         info = self._infos.get(node_id) if node_id is not None else None
         if info is None:
             return False
@@ -119,23 +119,23 @@ class ClusterView:
         self._drop_old_failures(version)
         return service_nodes
 
-    def layout(self, requirements: Requirements) -> Layout:
+    def node_tree(self, requirements: Requirements) -> EligibleNodeTree:
         """Return the eligible nodes for these requirements, with their current loads."""
         key = (requirements.placement_key, requirements.preferences)
-        layout = self._layouts.get(key)
-        if layout is None:
-            if len(self._layouts) >= _MAX_CACHED_LAYOUTS:
-                self._layouts.clear()
+        tree = self._node_trees.get(key)
+        if tree is None:
+            if len(self._node_trees) >= _MAX_CACHED_TREES:
+                self._node_trees.clear()
             candidates = FilterPipeline(requirements).filter_static(self._infos.values())
-            layout = self._layouts[key] = Layout(candidates, requirements.preferences)
-        elif key in self._stale:
-            layout.refresh()
-        self._stale.discard(key)
-        return layout
+            tree = self._node_trees[key] = EligibleNodeTree(candidates, requirements.preferences)
+        elif key in self._stale_trees:
+            tree.refresh()
+        self._stale_trees.discard(key)
+        return tree
 
     def _invalidate_loads(self) -> None:
-        """Mark layouts as outdated, since some nodes have fewer tasks."""
-        self._stale.update(self._layouts)
+        """Mark the node trees as outdated, since some nodes have fewer tasks."""
+        self._stale_trees.update(self._node_trees)
 
     def _drop_old_failures(self, version: ServiceVersion) -> None:
         failing = self._by_failure.get(version)

@@ -28,7 +28,7 @@ class Operator(Enum):
     """The comparison of a constraint."""
 
     EQUAL = "=="
-    UNEQUAL = "!="
+    NOT_EQUAL = "!="
 
 
 class Constraint(Struct, frozen=True):

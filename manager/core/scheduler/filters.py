@@ -19,7 +19,7 @@ from manager.core.scheduler.resources import NO_RESERVATION
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv6l": "arm"}
 
 
-Fits = Callable[[NodeInfo], bool]
+NodePredicate = Callable[[NodeInfo], bool]
 
 
 class Filter:
@@ -32,13 +32,13 @@ class Filter:
     reason: ClassVar[str]
     """The message; {nodes} is the number of nodes that it excludes."""
 
-    def __init__(self, fits: Fits, *, is_enabled: bool) -> None:
+    def __init__(self, fits: NodePredicate, *, is_enabled: bool) -> None:
         self.fits = fits
         self.is_enabled = is_enabled
 
-    def explain(self, nodes: int) -> str:
+    def explain(self, node_count: int) -> str:
         """Return the message that explains why this number of nodes was excluded."""
-        return self.reason.format(nodes=f"{nodes} node{'' if nodes == 1 else 's'}")
+        return self.reason.format(nodes=f"{node_count} node{'' if node_count == 1 else 's'}")
 
 
 class ReadyFilter(Filter):

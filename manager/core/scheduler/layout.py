@@ -1,6 +1,6 @@
-"""Layouts: the eligible nodes for a placement, as a tree of `--placement-pref spread=` labels.
+"""The eligible nodes for a placement, as a tree of `--placement-pref spread=` labels.
 
-All services with the same placement share a layout. A `PreferenceLevel` represents one preference,
+All services with the same placement share a tree. A `PreferenceLevel` represents one preference,
 with a branch for each value of its label. The leaves are `NodePool`s: nodes that have the same
 values for all preference labels, ordered by load.
 """
@@ -15,7 +15,7 @@ from manager.core.scheduler.node_info import NodeInfo
 
 _HEAPIFY_RATIO = 8
 
-Path = tuple[str, ...]
+LabelPath = tuple[str, ...]
 """A node's values for the spread labels, which form its path through the tree."""
 
 
@@ -37,7 +37,7 @@ class NodePool:
         heapify(self.heap)
         self.active = sum(info.active for info in self._infos)
 
-    def put_back(self, infos: Sequence[NodeInfo]) -> None:
+    def push_all(self, infos: Sequence[NodeInfo]) -> None:
         """Return popped nodes to the heap."""
         entries = [(info.active, info.order, info) for info in infos]
         # For many entries, rebuilding the heap is faster than pushing each entry.
@@ -59,7 +59,7 @@ class PreferenceLevel:
 
     __slots__ = ("branches",)
 
-    def __init__(self, branches: dict[str, LayoutNode]) -> None:
+    def __init__(self, branches: dict[str, Subtree]) -> None:
         self.branches = branches
 
     @property
@@ -68,24 +68,24 @@ class PreferenceLevel:
         return sum(branch.load for branch in self.branches.values()) / len(self.branches)
 
 
-LayoutNode = NodePool | PreferenceLevel
+Subtree = NodePool | PreferenceLevel
 
 
-class Layout:
+class EligibleNodeTree:
     """The tree of eligible nodes; `root` is None if no node is eligible."""
 
     def __init__(self, candidates: Iterable[NodeInfo], preferences: Sequence[str]) -> None:
         self._preferences = tuple(preferences)
-        self._paths: dict[int, Path] = {}
+        self._paths: dict[int, LabelPath] = {}
         self._pools: list[NodePool] = []
-        self._orders: set[int] = set()
-        groups: dict[Path, list[NodeInfo]] = {}
+        self._node_orders: set[int] = set()
+        groups: dict[LabelPath, list[NodeInfo]] = {}
         for info in candidates:
-            self._orders.add(info.order)
+            self._node_orders.add(info.order)
             groups.setdefault(self.get_path(info), []).append(info)
         self.root = self._build_tree(groups, 0) if groups else None
 
-    def get_path(self, info: NodeInfo) -> Path:
+    def get_path(self, info: NodeInfo) -> LabelPath:
         """Return the node's value for each spread label."""
         path = self._paths.get(info.order)
         if path is None:
@@ -94,19 +94,19 @@ class Layout:
         return path
 
     def __contains__(self, info: NodeInfo) -> bool:
-        return info.order in self._orders
+        return info.order in self._node_orders
 
     def refresh(self) -> None:
         """Update all loads after tasks have ended."""
         for pool in self._pools:
             pool.refresh()
 
-    def _build_tree(self, groups: dict[Path, list[NodeInfo]], depth: int) -> LayoutNode:
+    def _build_tree(self, groups: dict[LabelPath, list[NodeInfo]], depth: int) -> Subtree:
         if depth == len(self._preferences):
             (infos,) = groups.values()
             self._pools.append(NodePool(infos))
             return self._pools[-1]
-        subgroups: dict[str, dict[Path, list[NodeInfo]]] = {}
+        subgroups: dict[str, dict[LabelPath, list[NodeInfo]]] = {}
         for path, infos in sorted(groups.items(), key=lambda item: item[0]):
             subgroups.setdefault(path[depth], {})[path] = infos
         return PreferenceLevel(

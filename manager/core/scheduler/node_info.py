@@ -122,17 +122,17 @@ class NodeInfo:
         if record.is_active:
             self._count_active(record.requirements.service_id, 1)
 
-    def _count_active(self, service_id: str, change: int) -> None:
-        self.active += change
-        count = self.by_service.get(service_id, 0) + change
+    def _count_active(self, service_id: str, delta: int) -> None:
+        self.active += delta
+        count = self.by_service.get(service_id, 0) + delta
         if count:
             self.by_service[service_id] = count
         else:
             del self.by_service[service_id]
 
-    def _count_ports(self, requirements: Requirements, change: int) -> None:
+    def _count_ports(self, requirements: Requirements, delta: int) -> None:
         for port in requirements.ports:
-            count = self.ports.get(port, 0) + change
+            count = self.ports.get(port, 0) + delta
             if count:
                 self.ports[port] = count
             else:

@@ -24,13 +24,13 @@ class _TaskGroup:
 class PendingTasks:
     """Pending tasks, grouped by service and spec version.
 
-    A version for which no node was found is marked unplaceable, and skipped until `retry_all`.
+    A version for which no node was found is marked unschedulable, and skipped until `retry_all`.
     """
 
     def __init__(self) -> None:
         self._groups: dict[ServiceVersion, _TaskGroup] = {}
         self._versions: dict[str, ServiceVersion] = {}
-        self._unplaceable: set[ServiceVersion] = set()
+        self._unschedulable: set[ServiceVersion] = set()
 
     def add(self, task: Task) -> None:
         """Add or update a waiting task."""
@@ -40,7 +40,7 @@ class PendingTasks:
         if task.id not in tasks:
             self.remove(task.id)
             self._groups[version] = group
-            self._unplaceable.discard(version)
+            self._unschedulable.discard(version)
         tasks[task.id] = task
         self._versions[task.id] = version
 
@@ -54,7 +54,7 @@ class PendingTasks:
         group.unassigned.pop(task_id, None)
         if not group:
             del self._groups[version]
-            self._unplaceable.discard(version)
+            self._unschedulable.discard(version)
 
     def task(self, task_id: str) -> Task | None:
         """Return a waiting task."""
@@ -80,19 +80,19 @@ class PendingTasks:
         return [] if group is None else list(islice(group.unassigned, limit))
 
     def schedulable(self) -> list[ServiceVersion]:
-        """Return the versions that are not marked unplaceable."""
-        return [version for version in self._groups if version not in self._unplaceable]
+        """Return the versions that are not marked unschedulable."""
+        return [version for version in self._groups if version not in self._unschedulable]
 
     @property
     def has_schedulable(self) -> bool:
-        """Return whether any version is not marked unplaceable."""
-        return len(self._groups) > len(self._unplaceable)
+        """Return whether any version is not marked unschedulable."""
+        return len(self._groups) > len(self._unschedulable)
 
-    def mark_unplaceable(self, version: ServiceVersion) -> None:
+    def mark_unschedulable(self, version: ServiceVersion) -> None:
         """Record that no node suits a version."""
         if version in self._groups:
-            self._unplaceable.add(version)
+            self._unschedulable.add(version)
 
     def retry_all(self) -> None:
-        """Clear all unplaceable marks."""
-        self._unplaceable.clear()
+        """Clear all unschedulable marks."""
+        self._unschedulable.clear()

@@ -39,7 +39,7 @@ class FilterPipeline:
     """The filters that are enabled for a set of task requirements."""
 
     def __init__(self, requirements: Requirements) -> None:
-        filters = [create(requirements) for create in FILTERS]
+        filters = [filter_class(requirements) for filter_class in FILTERS]
         self._filters = [node_filter for node_filter in filters if node_filter.is_enabled]
         self._static = [node_filter for node_filter in self._filters if node_filter.is_static]
         self._dynamic = [node_filter for node_filter in self._filters if not node_filter.is_static]
@@ -67,9 +67,9 @@ class FilterPipeline:
         """Return the message `no suitable node (...)`, with the most common reason first."""
         counts = [0] * len(self._filters)
         for info in infos:
-            for order, node_filter in enumerate(self._filters):
+            for index, node_filter in enumerate(self._filters):
                 if not node_filter.fits(info):
-                    counts[order] += 1
+                    counts[index] += 1
                     break
         exclusions = [
             (count, node_filter)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from msgspec import Struct
 
 from api.types.resources import GenericResource
-from manager.core.scheduler.layout import Layout
+from manager.core.scheduler.layout import EligibleNodeTree
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements
@@ -26,38 +26,38 @@ class Assignment(Struct, frozen=True, kw_only=True, gc=False):
     message: str = ASSIGNED_MESSAGE
 
 
-class Unplaced(Struct, frozen=True, gc=False):
+class Unschedulable(Struct, frozen=True, gc=False):
     """A task that stays pending, and the reason."""
 
     task_id: str
     reason: str
 
 
-Decision = Assignment | Unplaced
+Decision = Assignment | Unschedulable
 
 
 def place_tasks(
     task_ids: Sequence[str],
     requirements: Requirements,
-    layout: Layout,
+    node_tree: EligibleNodeTree,
     service_nodes: Iterable[ServiceNode],
     all_nodes: Iterable[NodeInfo],
 ) -> list[Decision]:
     """Choose a node for each task, and record each assignment on its node.
 
-    layout:         the nodes that pass the static filters.
+    node_tree:      the nodes that pass the static filters.
     service_nodes:  the nodes that have tasks or recent failures of the service.
     all_nodes:      used to explain why a task could not be placed.
 
     Runs in O((tasks + service nodes) * log(nodes)).
     """
-    tree = DecisionTree(requirements, layout, service_nodes)
+    tree = DecisionTree(requirements, node_tree, service_nodes)
     decisions: list[Decision] = []
-    for placed, task_id in enumerate(task_ids):
+    for index, task_id in enumerate(task_ids):
         info = tree.take()
         if info is None:
             reason = FilterPipeline(requirements).explain(all_nodes)
-            decisions.extend(Unplaced(unplaced_id, reason) for unplaced_id in task_ids[placed:])
+            decisions.extend(Unschedulable(unplaced_id, reason) for unplaced_id in task_ids[index:])
             break
         generic_resources = info.assign(task_id, requirements)
         decisions.append(
@@ -74,7 +74,7 @@ def confirm_preassigned(
     infos: Iterable[NodeInfo] = () if info is None else (info,)
     pipeline = FilterPipeline(requirements)
     if info is None or not pipeline.fits(info):
-        return Unplaced(task_id, pipeline.explain(infos))
+        return Unschedulable(task_id, pipeline.explain(infos))
     return Assignment(
         task_id=task_id,
         node_id=info.node.id,

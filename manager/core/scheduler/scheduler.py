@@ -18,7 +18,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.cluster_view import ClusterView
 from manager.core.scheduler.pending import PendingTasks
-from manager.core.scheduler.place import Decision, Unplaced, confirm_preassigned, place_tasks
+from manager.core.scheduler.place import Decision, Unschedulable, confirm_preassigned, place_tasks
 from manager.core.scheduler.requirements import Requirements, ServiceVersion, build_requirements
 
 _MIN_BATCH_SIZE = 512
@@ -126,7 +126,7 @@ class Scheduler:
                 decisions = self._decide_or_report_error(
                     version, partial(self._place_batch, version, batch_size, now_ns)
                 )
-                if decisions and not isinstance(decisions[-1], Unplaced):
+                if decisions and not isinstance(decisions[-1], Unschedulable):
                     next_round.append(version)
                 unreported = [
                     decision for decision in decisions if not self._is_already_reported(decision)
@@ -145,13 +145,13 @@ class Scheduler:
         try:
             return decide()
         except Exception as error:
-            self._pending.mark_unplaceable(version)
+            self._pending.mark_unschedulable(version)
             reason = f"the task cannot be scheduled: {type(error).__name__}: {error}"[
                 :_MAX_REASON_LENGTH
             ]
             preassigned = [task.id for task in self._pending.preassigned(version)]
             return [
-                Unplaced(task_id, reason)
+                Unschedulable(task_id, reason)
                 for task_id in (*preassigned, *self._pending.unassigned(version))
             ]
 
@@ -166,8 +166,8 @@ class Scheduler:
             for task in tasks
         ]
         self._record_assignments(version, decisions)
-        if any(isinstance(decision, Unplaced) for decision in decisions):
-            self._pending.mark_unplaceable(version)
+        if any(isinstance(decision, Unschedulable) for decision in decisions):
+            self._pending.mark_unschedulable(version)
         return [decision for decision in decisions if not self._is_already_reported(decision)]
 
     def _place_batch(self, version: ServiceVersion, batch_size: int, now_ns: int) -> list[Decision]:
@@ -181,7 +181,10 @@ class Scheduler:
         requirements, view = self._get_requirements(sample), self._view
         task_ids = self._pending.unassigned(version, batch_size)
         leaving = self._count_tasks_being_replaced(task_ids)
-        layout, service_nodes = view.layout(requirements), view.service_nodes(requirements, now_ns)
+        node_tree, service_nodes = (
+            view.node_tree(requirements),
+            view.service_nodes(requirements, now_ns),
+        )
         if leaving:
             service_nodes = [
                 replace(entry, tasks=entry.tasks - count, leaving=count)
@@ -189,16 +192,16 @@ class Scheduler:
                 else entry
                 for entry in service_nodes
             ]
-        decisions = place_tasks(task_ids, requirements, layout, service_nodes, view.infos)
+        decisions = place_tasks(task_ids, requirements, node_tree, service_nodes, view.infos)
         self._record_assignments(version, decisions)
         last = decisions[-1]
-        if isinstance(last, Unplaced):
-            self._pending.mark_unplaceable(version)
+        if isinstance(last, Unschedulable):
+            self._pending.mark_unschedulable(version)
             decided = {decision.task_id for decision in decisions}
             rest = [
                 task_id for task_id in self._pending.unassigned(version) if task_id not in decided
             ]
-            decisions += [Unplaced(task_id, last.reason) for task_id in rest]
+            decisions += [Unschedulable(task_id, last.reason) for task_id in rest]
         return decisions
 
     def _count_tasks_being_replaced(self, task_ids: Sequence[str]) -> Counter[str]:
@@ -217,13 +220,13 @@ class Scheduler:
 
     def _record_assignments(self, version: ServiceVersion, decisions: list[Decision]) -> None:
         for decision in decisions:
-            if not isinstance(decision, Unplaced):
+            if not isinstance(decision, Unschedulable):
                 self._view.record_assignment(version[0], decision.task_id, decision.node_id)
                 self._pending.remove(decision.task_id)
 
     def _is_already_reported(self, decision: Decision) -> bool:
         """Return whether a task that stays pending already has this reason."""
-        if not isinstance(decision, Unplaced):
+        if not isinstance(decision, Unschedulable):
             return False
         task = self._pending.task(decision.task_id)
         return task is not None and task.status.Err == decision.reason

@@ -15,7 +15,7 @@ from heapq import heapify, heappop, heappush, heapreplace
 
 from msgspec import Struct
 
-from manager.core.scheduler.layout import Layout, LayoutNode, NodePool, Path
+from manager.core.scheduler.layout import EligibleNodeTree, LabelPath, NodePool, Subtree
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements
@@ -37,25 +37,28 @@ class ServiceNode(Struct, frozen=True):
 class DecisionTree:
     """Chooses nodes for tasks that have the same requirements.
 
-    It pops nodes from the heaps of a shared layout. Call `close` to push them back.
+    It pops nodes from the heaps of a shared node tree. Call `close` to push them back.
     """
 
     def __init__(
-        self, requirements: Requirements, layout: Layout, service_nodes: Iterable[ServiceNode]
+        self,
+        requirements: Requirements,
+        node_tree: EligibleNodeTree,
+        service_nodes: Iterable[ServiceNode],
     ) -> None:
         self._requirements = requirements
         self._pipeline = FilterPipeline(requirements)
         self._leaves: list[_Leaf] = []
-        self._counts: dict[Path, int] = {}
-        self._service_nodes: dict[Path, list[ServiceNode]] = {}
+        self._counts: dict[LabelPath, int] = {}
+        self._service_nodes: dict[LabelPath, list[ServiceNode]] = {}
         for entry in service_nodes:
-            path = layout.get_path(entry.info)
-            if entry.info in layout:
+            path = node_tree.get_path(entry.info)
+            if entry.info in node_tree:
                 self._service_nodes.setdefault(path, []).append(entry)
             for depth in range(len(path) + 1):
                 prefix = path[:depth]
                 self._counts[prefix] = self._counts.get(prefix, 0) + entry.tasks
-        self._root = self._build(layout.root, ()) if layout.root is not None else None
+        self._root = self._build(node_tree.root, ()) if node_tree.root is not None else None
 
     def take(self) -> NodeInfo | None:
         """Return the best node with free capacity, None if all are full.
@@ -65,26 +68,24 @@ class DecisionTree:
         return self._root.take() if self._root is not None else None
 
     def close(self) -> None:
-        """Push the popped nodes back onto the layout's heaps."""
+        """Push the popped nodes back onto the node tree's heaps."""
         for leaf in self._leaves:
             leaf.close()
 
-    def _build(self, layout_node: LayoutNode, path: Path) -> _Branch | _Leaf:
+    def _build(self, subtree: Subtree, path: LabelPath) -> _Branch | _Leaf:
         tasks = self._counts.get(path, 0)
-        if isinstance(layout_node, NodePool):
+        if isinstance(subtree, NodePool):
             leaf = _Leaf(
                 self._requirements.service_id,
                 self._pipeline,
-                layout_node,
+                subtree,
                 tasks,
                 self._service_nodes.get(path, []),
             )
             self._leaves.append(leaf)
             return leaf
-        children = [
-            self._build(inner, (*path, value)) for value, inner in layout_node.branches.items()
-        ]
-        return _Branch(tasks, layout_node.load, children)
+        children = [self._build(inner, (*path, value)) for value, inner in subtree.branches.items()]
+        return _Branch(tasks, subtree.load, children)
 
 
 class _Branch:
@@ -168,7 +169,7 @@ class _Leaf:
         return info
 
     def close(self) -> None:
-        self._pool.put_back(self._popped)
+        self._pool.push_all(self._popped)
         self._popped = []
 
     def _take_unused_node(self) -> NodeInfo | None:

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from api.types.gateway import RequestCount, Side
 from api.types.rollouts import RolloutCheck, RolloutSide
 from manager.core.objects.rollout import Rollout
-from manager.core.rollout.connections import CONNECTIONS, ConnectionReports, ConnectionTotals
+from manager.core.rollout.connections import CONNECTIONS_CHECK, ConnectionReports, ConnectionTotals
 from manager.core.rollout.history import find_result
 from manager.core.rollout.machine import Verdict, needs_smoke_test
 from manager.core.rollout.outcomes import build_smoke_result, result_names
@@ -43,7 +43,7 @@ class RolloutMonitor:
 
     def measure(self, view: View, rollout: Rollout) -> RolloutMetrics:
         """Return a rollout's current metrics, or its final metrics if it has just ended."""
-        if rollout.is_over:
+        if rollout.is_finished:
             return self.measure_ended(rollout)
         return self._build_metrics(rollout, self.reports.ensure_analyzer(view, rollout))
 
@@ -76,14 +76,14 @@ class RolloutMonitor:
             )
             return RolloutMetrics(sides, [*map(_to_api, results.values())])
         connection_check = None if rollout.analysis is None else rollout.analysis.connections
-        connection_result = results.get(CONNECTIONS)
+        connection_result = results.get(CONNECTIONS_CHECK)
         if (
             connection_result
             and connection_result.state is CheckState.PENDING
             and connection_check
             and not connection_check.is_required
         ):
-            del results[CONNECTIONS]  # gateways reuse connections, so there are few to count
+            del results[CONNECTIONS_CHECK]  # gateways reuse connections, so there are few to count
         return RolloutMetrics(
             _build_request_metrics(analyzer),
             [*map(_to_api, [*analyzer.results(), *results.values()])],

@@ -67,7 +67,7 @@ class GatewayReports:
         Returns None if the rollout has ended, or if its service has no valid HTTP port label.
         """
         service = view.services.get(rollout.id)
-        if service is None or rollout.is_over or PORT not in service.spec.Labels:
+        if service is None or rollout.is_finished or PORT not in service.spec.Labels:
             return None
         key, labels = (rollout.id, rollout.canary), service.spec.Labels
         if key not in self.analyzers:

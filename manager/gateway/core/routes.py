@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from api.types.gateway import HttpRoute, Split
 from manager.core.objects.network import Network
 from manager.core.objects.service import Service
-from manager.core.rollout.changes import active_rollout, split_sides
-from manager.core.rollout.traffic import share_in_effect
+from manager.core.rollout.changes import active_rollout, split_canary_and_stable
+from manager.core.rollout.traffic import effective_share
 from manager.core.store.query import View
 from manager.gateway.core.certificates import with_certificates
 from manager.gateway.core.labels import http_settings
@@ -51,7 +51,7 @@ def _build_split(view: View, service: Service, targets: Collection[str]) -> Spli
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return None
-    canary_tasks, _ = split_sides(view, service)
+    canary_tasks, _ = split_canary_and_stable(view, service)
     canary_ids = [task.id for task in canary_tasks if task.id in targets]
-    canary_weight = share_in_effect(rollout, len(targets) - len(canary_ids))
+    canary_weight = effective_share(rollout, len(targets) - len(canary_ids))
     return replace(build_split(rollout, service.spec.Labels, canary_ids), share=canary_weight)

@@ -21,7 +21,7 @@ from manager.core.allocator.vips import list_service_networks
 from manager.core.dispatcher.network_members import is_target_of
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.rollout.changes import active_rollout, split_sides
+from manager.core.rollout.changes import active_rollout, split_canary_and_stable
 from manager.core.store.query import View
 from manager.gateway.core.labels import HttpSettings, http_settings
 from manager.gateway.core.split import build_split
@@ -103,7 +103,7 @@ def _build_split(view: View, service: Service, targets: Iterable[str]) -> Split 
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return None
-    canary_tasks, _ = split_sides(view, service)
+    canary_tasks, _ = split_canary_and_stable(view, service)
     canary_ids = {task.id for task in canary_tasks}
     return build_split(rollout, service.spec.Labels, canary_ids.intersection(targets))
 

@@ -145,7 +145,7 @@ def test_share_rises_only_when_enough_canaries_are_ready(
         if rollout.state is S.PAUSED:
             rollout = apply_command(rollout, RolloutCommand.PROMOTE, now_ns)
 
-    assert rollout.is_over
+    assert rollout.is_finished
 
 
 def test_placeholder_of_an_empty_side_matches_no_task() -> None:

@@ -44,7 +44,7 @@ async def traffic(
         while True:
             await asyncio.sleep(0.001)
             for active in cluster.store.view().rollouts:
-                if not active.is_over:
+                if not active.is_finished:
                     counting.serve(active, 20, canary)
             cluster.reports.add("w1", counting.report())
 
@@ -61,7 +61,7 @@ async def test_broken_version_is_aborted(labels: dict[str, str]) -> None:
     async with service_cluster() as cluster, traffic(cluster, BROKEN):
         service_id = await start_http_rollout(cluster, **labels)
 
-        await cluster.settle(lambda: rollout(cluster, service_id).is_over)
+        await cluster.settle(lambda: rollout(cluster, service_id).is_finished)
 
         assert rollout(cluster, service_id).reason.startswith("errors: ")
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})

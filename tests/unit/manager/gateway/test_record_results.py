@@ -145,7 +145,7 @@ async def test_no_result_is_stored_while_a_manager_is_older(
     async with service_cluster() as cluster:
         service_id = await test_rollouts.start_rollout(cluster, strategy="blue-green", bake="1s")
 
-        await cluster.settle(lambda: rollout(cluster, service_id).is_over)
+        await cluster.settle(lambda: rollout(cluster, service_id).is_finished)
         await cluster.settle(lambda: not cluster.sessions.connections.totals)
 
         assert (cluster.store.view().schema, stored_results(cluster)) == (2, [])

@@ -66,7 +66,7 @@ async def test_max_failed_checks_limits_tolerated_failures(refusals: int, expect
         cluster.metrics_provider.refusals = refusals
 
         service_id = await start_rollout(cluster, **TIMED, **HOOK, max_failed_checks="2")
-        await cluster.settle(lambda: rollout(cluster, service_id).is_over)
+        await cluster.settle(lambda: rollout(cluster, service_id).is_finished)
 
         assert rollout(cluster, service_id).state is expected
 

@@ -45,7 +45,7 @@ async def test_new_tasks_that_refuse_connections_abort_the_rollout() -> None:
     async with service_cluster() as cluster, traffic(cluster, refused_by="new"):
         service_id = await start_rollout(cluster, **STEPS)
 
-        await cluster.settle(lambda: rollout(cluster, service_id).is_over)
+        await cluster.settle(lambda: rollout(cluster, service_id).is_finished)
 
         assert "connections to the new tasks failed" in rollout(cluster, service_id).reason
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})

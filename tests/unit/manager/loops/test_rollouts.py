@@ -71,7 +71,7 @@ async def test_failing_canary_aborts_and_keeps_the_old_tasks() -> None:
         before = {task.id for task in cluster.running(service_id)}
 
         await cluster.change(service_id, rollout_spec("new", strategy="canary"))
-        await cluster.settle(lambda: rollout(cluster, service_id).is_over)
+        await cluster.settle(lambda: rollout(cluster, service_id).is_finished)
 
         assert before == {task.id for task in cluster.running(service_id)}
         service = cluster.service(service_id)
@@ -157,7 +157,7 @@ async def test_new_update_replaces_the_canary_and_keeps_the_stable_side() -> Non
         await cluster.change(service_id, rollout_spec("old", strategy="canary", steps="25:pause"))
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
 
-        assert rollout(cluster, service_id).is_over
+        assert rollout(cluster, service_id).is_finished
         assert old == {task.id for task in cluster.running(service_id)}
 
 
@@ -194,7 +194,7 @@ async def test_failing_check_aborts_the_rollout() -> None:
         cluster.metrics_provider.values["errors"] = 7.0
 
         service_id = await start_rollout(cluster, **ANALYSED)
-        await cluster.settle(lambda: rollout(cluster, service_id).is_over)
+        await cluster.settle(lambda: rollout(cluster, service_id).is_finished)
 
         assert "check errors failed: 7 is not < 2" in rollout(cluster, service_id).reason
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})

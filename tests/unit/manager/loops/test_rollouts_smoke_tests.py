@@ -29,7 +29,7 @@ async def run_smoke_tested_rollout(cluster: ServiceCluster, final_state: TaskSta
     job = spec(ServiceMode(ReplicatedJob=ReplicatedJob()), image="test")
     job_id = await cluster.create(replace(job, Name="smoke"))
     service_id = await start_rollout(cluster, **LABELS)
-    await cluster.settle(lambda: rollout(cluster, service_id).is_over)
+    await cluster.settle(lambda: rollout(cluster, service_id).is_finished)
     assert cluster.service(job_id).job.iteration == 1
     return service_id
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.types.tasks import TaskState
-from manager.core.orchestrator.actions import SetDesired
+from manager.core.orchestrator.actions import SetDesiredState
 from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 
 S = TaskState
@@ -35,4 +35,4 @@ def test_duplicate_task_in_a_slot_is_stopped() -> None:
     later = replace(first.meta, created_ns=first.meta.created_ns + 1)
     world.tasks["double"] = replace(first, id="double", meta=later)
 
-    assert [SetDesired("double", S.SHUTDOWN)] == world.orchestrate()
+    assert [SetDesiredState("double", S.SHUTDOWN)] == world.orchestrate()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.types.tasks import TaskState, TaskStatus
-from manager.core.orchestrator.actions import CreateTask, SetDesired
+from manager.core.orchestrator.actions import CreateTask, SetDesiredState
 from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 
 S = TaskState
@@ -37,7 +37,7 @@ def test_scale_down_removes_tasks_from_the_fullest_nodes() -> None:
     world.set_node("c")
     world.update(spec(replicas(3)))
 
-    removed = [action for action in world.orchestrate() if isinstance(action, SetDesired)]
+    removed = [action for action in world.orchestrate() if isinstance(action, SetDesiredState)]
 
     assert [S.REMOVE] == [action.state for action in removed]
     world.settle()
@@ -53,7 +53,7 @@ def test_scale_down_removes_tasks_that_are_not_running_first() -> None:
     world.tasks[stuck.id] = replace(stuck, status=TaskStatus(State=S.PREPARING))
     world.update(spec(replicas(2)))
 
-    assert [SetDesired(stuck.id, S.REMOVE)] == world.orchestrate()
+    assert [SetDesiredState(stuck.id, S.REMOVE)] == world.orchestrate()
 
 
 def test_scale_to_zero_deletes_all_tasks() -> None:

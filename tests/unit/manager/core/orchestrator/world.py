@@ -29,7 +29,7 @@ from manager.core.orchestrator.actions import (
     DeleteTask,
     RejectTask,
     RollBack,
-    SetDesired,
+    SetDesiredState,
     SetUpdateStatus,
 )
 from manager.core.orchestrator.defaults import SECOND_NS
@@ -275,7 +275,7 @@ class World:
         match action:
             case CreateTask(task):
                 self.tasks[task.id] = task
-            case SetDesired(task_id, state):
+            case SetDesiredState(task_id, state):
                 task = self.tasks[task_id]
                 assert task.desired_state < state
                 self.tasks[task_id] = replace(task, desired_state=state)

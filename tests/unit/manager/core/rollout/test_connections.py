@@ -7,15 +7,15 @@ import pytest
 from api.cluster_errors import InvalidSpec
 from api.types.connections import ConnectionCount as Count
 from manager.core.objects.rollout import Analysis, ConnectionLimit
-from manager.core.rollout.connections import ConnectionReports, ConnectionStats, TaskSides
+from manager.core.rollout.connections import ConnectionReports, ConnectionWindow, RolloutTaskIds
 from manager.core.rollout.machine import Verdict
 from tests.unit.manager.core.test_rollout import SECOND, policy
 
 PASSED, EARLY = Verdict(), Verdict(is_pending=True)
-SIDES = TaskSides(
+SIDES = RolloutTaskIds(
     canary=frozenset({"canary"}), warming_up=frozenset(), stable=frozenset({"stable"})
 )
-YOUNG = TaskSides(
+YOUNG = RolloutTaskIds(
     canary=frozenset(), warming_up=frozenset({"canary"}), stable=frozenset({"stable"})
 )
 
@@ -27,10 +27,12 @@ class ConnectionHarness:
         self.reports = ConnectionReports()
         limit = ConnectionLimit(5.0, least, is_required)
         self._analysis = Analysis(interval_ns=30 * SECOND, connections=limit)
-        self._stats = ConnectionStats(0)
+        self._stats = ConnectionWindow(0)
         self._now_ns = 0
 
-    def evaluate(self, sides: TaskSides = SIDES, *, node: str = "n1", **counts: Count) -> Verdict:
+    def evaluate(
+        self, sides: RolloutTaskIds = SIDES, *, node: str = "n1", **counts: Count
+    ) -> Verdict:
         """Judge after a node's report of port 80, by task."""
         self.reports.record(node, {(task, 80): count for task, count in counts.items()})
         self._now_ns += 10 * SECOND

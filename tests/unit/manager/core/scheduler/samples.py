@@ -33,7 +33,7 @@ from api.types.tasks import (
 )
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
-from manager.core.scheduler.place import Assignment, Decision, Unplaced
+from manager.core.scheduler.place import Assignment, Decision, Unschedulable
 from manager.core.scheduler.scheduler import Scheduler
 
 CPU = 10**9
@@ -152,7 +152,7 @@ def reasons(decisions: list[Decision]) -> dict[str, str]:
     return {
         decision.task_id: decision.reason
         for decision in decisions
-        if isinstance(decision, Unplaced)
+        if isinstance(decision, Unschedulable)
     }
 
 

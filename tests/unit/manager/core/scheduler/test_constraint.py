@@ -83,7 +83,7 @@ def test_all_constraints_must_be_met() -> None:
     ("text", "expected"),
     [
         ("node.labels.a == b c", Constraint("node.labels.a", Operator.EQUAL, "b c")),
-        ("a_b.c-d!=x:y/z", Constraint("a_b.c-d", Operator.UNEQUAL, "x:y/z")),
+        ("a_b.c-d!=x:y/z", Constraint("a_b.c-d", Operator.NOT_EQUAL, "x:y/z")),
         ("node.ip==2001:db8::/32", Constraint("node.ip", Operator.EQUAL, "2001:db8::/32")),
         ("node.labels.re==^a.*(b|c)$", Constraint("node.labels.re", Operator.EQUAL, "^a.*(b|c)$")),
     ],
@@ -120,9 +120,9 @@ def test_any_text_is_a_constraint_or_refused(text: str) -> None:
         constraint = parse_constraint(text)
     except InvalidSpec:
         return
-    negated = Constraint(constraint.key, Operator.UNEQUAL, constraint.value)
+    negated = Constraint(constraint.key, Operator.NOT_EQUAL, constraint.value)
     assert not (is_met([constraint], NODE) and is_met([negated], NODE)) or (
-        constraint.operator is Operator.UNEQUAL
+        constraint.operator is Operator.NOT_EQUAL
     )
 
 

@@ -15,7 +15,7 @@ from api.types.objects import Driver
 from api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
 from manager.core.objects.node import Node
 from manager.core.scheduler.node_info import FAILURE_WINDOW_NS, MAX_FAILURES
-from manager.core.scheduler.place import CONFIRMED_MESSAGE, Assignment, Unplaced
+from manager.core.scheduler.place import CONFIRMED_MESSAGE, Assignment, Unschedulable
 from manager.core.scheduler.recheck import Recheck
 from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
 from tests.unit.manager.core.scheduler.samples import (
@@ -330,7 +330,7 @@ def test_generic_resource_requested_by_name_is_assigned_once() -> None:
         assignment.node_id,
         assignment.generic_resources,
     )
-    assert isinstance(other, Unplaced)
+    assert isinstance(other, Unschedulable)
 
 
 def test_discrete_generic_resources_are_assigned_as_a_count() -> None:

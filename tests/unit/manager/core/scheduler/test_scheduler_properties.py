@@ -12,7 +12,7 @@ from api.types.cluster_networks import PortConfig
 from api.types.tasks import Placement, TaskSpec, TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
-from manager.core.scheduler.place import Assignment, Unplaced
+from manager.core.scheduler.place import Assignment, Unschedulable
 from manager.core.scheduler.scheduler import Scheduler
 from tests.examples import scaled
 from tests.unit.manager.core.scheduler.samples import (
@@ -106,7 +106,7 @@ def test_every_assignment_is_valid_and_no_schedulable_task_stays_pending(
             assert may_take(target, task, tasks_by_node[target.id])
             tasks_by_node[target.id].append(task)
     for decision in decisions:
-        if isinstance(decision, Unplaced):
+        if isinstance(decision, Unschedulable):
             task = by_id[decision.task_id]
             assert not any(may_take(item, task, tasks_by_node[item.id]) for item in nodes)
 
