@@ -11,9 +11,9 @@ from api.errors import Internal
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.runtime.docker_socket import (
+    format_other_engine_warning,
     is_docker_socket,
     may_be_socket,
-    other_engine_warning,
     with_socket,
 )
 from engine.core.runtime.mount_points import MountRecord
@@ -49,7 +49,9 @@ async def redirect_docker_socket(
         else mount
         for mount in mounts
     ]
-    return redirected, [other_engine_warning(path, own_sockets[0]) for path in other_engine_sockets]
+    return redirected, [
+        format_other_engine_warning(path, own_sockets[0]) for path in other_engine_sockets
+    ]
 
 
 async def remount_api_sockets(env: ContainersEnv, record: ContainerRecord) -> None:

@@ -21,7 +21,7 @@ def get_export_id_maps(env: ContainersEnv) -> IdMaps | None:
     a container creates have unmapped owners, which are exported unchanged.
     """
     maps = env.settings.current.id_maps
-    return maps.keeping_unmapped() if maps else None
+    return maps.with_keep_unmapped() if maps else None
 
 
 def find_joined_user_namespace(env: ContainersEnv, record: ContainerRecord) -> str:

@@ -149,10 +149,10 @@ def find_server(plan: MountPlan) -> str:
 def with_server_address(plan: MountPlan, address: str) -> MountPlan:
     """Return the plan with the server's address as an option: the kernel does not resolve names."""
     keys = _ADDRESS_OPTIONS[plan.fstype]
-    others = [
+    other_options = [
         option for option in plan.data.split(",") if option and option.partition("=")[0] not in keys
     ]
-    return replace(plan, data=",".join([*others, f"{keys[0]}={address}"]))
+    return replace(plan, data=",".join([*other_options, f"{keys[0]}={address}"]))
 
 
 def redact_passwords(data: str) -> str:

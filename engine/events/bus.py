@@ -67,7 +67,7 @@ class EventBus:
         self._clock = clock
         self._history: deque[EventMessage] = deque(maxlen=history)
         self._subscriptions: dict[EventSubscription, None] = {}
-        self._backlog = backlog
+        self._max_backlog = backlog
         self._last_ns = 0
 
     @property
@@ -105,7 +105,7 @@ class EventBus:
         for subscription in [
             candidate for candidate in self._subscriptions if not candidate.offer(message)
         ]:
-            log.warning("events.listener_dropped", backlog=self._backlog)
+            log.warning("events.listener_dropped", backlog=self._max_backlog)
             self.unsubscribe(subscription)
 
     def history(self, since_ns: int | None, until_ns: int | None) -> list[EventMessage]:
@@ -119,7 +119,7 @@ class EventBus:
 
     def subscribe(self) -> EventSubscription:
         """Return a subscription to all events published after this call."""
-        subscription = EventSubscription(self, self._backlog)
+        subscription = EventSubscription(self, self._max_backlog)
         self._subscriptions[subscription] = None
         return subscription
 

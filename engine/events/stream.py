@@ -25,7 +25,7 @@ class EventQuery:
 
     `legacy` adds the `status`, `id` and `from` fields of API versions before 1.52.
     `is_json_seq` prefixes each line with a record separator (JSON text sequences, RFC 7464).
-    `hides_image_create` omits the image `create` events, which API 1.46 added.
+    `hide_image_create` omits the image `create` events, which API 1.46 added.
     """
 
     since_ns: int | None = None
@@ -33,7 +33,7 @@ class EventQuery:
     filters: EventFilters
     legacy: bool = False
     is_json_seq: bool = False
-    hides_image_create: bool = False
+    hide_image_create: bool = False
 
 
 class EventStream:
@@ -75,7 +75,7 @@ class EventStream:
 
     def _is_selected(self, message: EventMessage) -> bool:
         is_image_create = (message.Type, message.Action) == ("image", "create")
-        return self._matches(message) and not (is_image_create and self._query.hides_image_create)
+        return self._matches(message) and not (is_image_create and self._query.hide_image_create)
 
 
 def _check_range(query: EventQuery) -> None:

@@ -81,33 +81,33 @@ class Gateway:
             for network in () if self._failure else update.networks:
                 await self._holds.hold_new_services(network)
             if self._is_synced and not update.is_complete:
-                parts = map(self._build_urgent_plans, update.networks)
+                plan_groups = map(self._build_urgent_plans, update.networks)
                 await self._apply_changes(
-                    {key: plan for part in parts for key, plan in part.items()}
+                    {key: plan for plans in plan_groups for key, plan in plans.items()}
                 )
 
     async def apply(self, update: OverlayUpdate) -> None:
         """Apply an update after the overlay networks have applied it."""
         async with self._lock:
-            previous = self._addresses
+            old_addresses = self._addresses
             self._addresses = addresses = update_addresses(
-                previous or {}, update, self._env.state.node_id
+                old_addresses or {}, update, self._env.state.node_id
             )
             has_new_state = any(
                 network.network and network.network_id in addresses for network in update.networks
             )
-            if addresses != previous or has_new_state:
+            if addresses != old_addresses or has_new_state:
                 self._is_synced = False
             if self._is_synced:
-                parts = (
+                plan_groups = (
                     self._build_plans(network.network_id, _list_changed_service_ids(network))
                     for network in update.networks
                 )
                 await self._apply_changes(
-                    {key: plan for part in parts for key, plan in part.items()}
+                    {key: plan for plans in plan_groups for key, plan in plans.items()}
                 )
             # After a failure, leave retries to `repair`: each attempt would delay overlay updates.
-            if not self._is_synced and (not self._failure or addresses != previous):
+            if not self._is_synced and (not self._failure or addresses != old_addresses):
                 await self._sync()
             await self._holds.release(lambda id_: id_ in addresses or bool(self._failure))
 
@@ -170,11 +170,11 @@ class Gateway:
     async def diagnose(self) -> list[str]:
         """Return one message per problem and per difference in nftables. Errors: Internal."""
         report = await self.report()
-        lines = [report.problem] if report is not None and report.problem else []
+        messages = [report.problem] if report is not None and report.problem else []
         async with self._lock:
             if self._is_synced and self._is_running:
-                lines += await self._steering.diagnose()
-        return [f"HTTP gateway: {line}" for line in lines]
+                messages += await self._steering.diagnose()
+        return [f"HTTP gateway: {message}" for message in messages]
 
     async def detach(self) -> None:
         """Leave the proxy running for the next daemon."""
@@ -228,8 +228,8 @@ class Gateway:
                 plans |= self._build_plans(network_id, net_state.services)
             else:
                 has_full_state = False
-        served = {key: plan for key, plan in plans.items() if plan is not None}
-        await self._routes.replace(served, replace_all=has_full_state)
+        active_plans = {key: plan for key, plan in plans.items() if plan is not None}
+        await self._routes.replace(active_plans, replace_all=has_full_state)
         self._failure, self._is_synced = "", True
 
     async def _start(self) -> None:
@@ -274,9 +274,9 @@ class Gateway:
         endpoint, net_state = self._endpoints.get(network_id), self._env.state.find(network_id)
         plans: dict[str, RoutePlan | None] = {}
         if endpoint is not None and net_state is not None:
-            for id_ in service_ids:
+            for service_id in service_ids:
                 plans |= build_route_plans(
-                    endpoint, id_, net_state.services.get(id_), net_state.members
+                    endpoint, service_id, net_state.services.get(service_id), net_state.members
                 )
         return plans
 

@@ -14,7 +14,7 @@ import structlog
 
 from api.types.overlay import NetworkUpdate
 from engine.core.networks.nft_batch import delete_table_script
-from engine.gateway.core.tables import HOLD, HOLD_TIMEOUT_S, Elements, build_hold_elements
+from engine.gateway.core.tables import HOLD_TABLE, HOLD_TIMEOUT_S, Elements, build_hold_elements
 from engine.gateway.steering import list_client_sandboxes
 from engine.networks.record import SandboxRecord
 from engine.overlay.env import OverlayEnv
@@ -101,10 +101,10 @@ class ConnectionHolds:
                 element: "" for id_ in networks for element in self._get_active_holds(id_)
             }:
                 self._containers.add(container_id)
-                script = HOLD.rebuild(elements)
+                script = HOLD_TABLE.rebuild(elements)
             elif container_id in self._containers:
                 self._containers.discard(container_id)
-                script = delete_table_script(HOLD.name)
+                script = delete_table_script(HOLD_TABLE.name)
             else:
                 continue
             path = self._env.links.namespace_path(container_id)

@@ -13,7 +13,7 @@ from api.addresses import get_ip_version
 from api.errors import SkepError
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.gateway.core.plan import AddressesByNetwork, GatewayEndpoint
-from engine.gateway.core.tables import ISOLATION, PORTS
+from engine.gateway.core.tables import ISOLATION_TABLE, OPEN_PORTS_TABLE
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.connect import connect
 from engine.networks.disconnect import disconnect
@@ -39,7 +39,7 @@ def sandbox_path(env: OverlayEnv) -> str:
 
 async def ensure_sandbox(env: OverlayEnv) -> None:
     """Create the sandbox with all ports closed, or repair an existing one. Errors: SkepError."""
-    tables = [ISOLATION.rebuild({})]
+    tables = [ISOLATION_TABLE.rebuild({})]
     record = env.store.sandbox(GATEWAY_SANDBOX)
     if record is None:
         request = SandboxRequest(
@@ -52,7 +52,7 @@ async def ensure_sandbox(env: OverlayEnv) -> None:
         await open_sandbox(env.networks, request)
         record = env.store.sandbox(GATEWAY_SANDBOX)
         assert record is not None
-        tables.append(PORTS.rebuild({}))
+        tables.append(OPEN_PORTS_TABLE.rebuild({}))
     await env.nft.run(GATEWAY_SANDBOX, sandbox_path(env), "\n".join(tables))
     # Route replies by source address: an external client's IP may lie in an overlay's subnet.
     routes = {

@@ -14,8 +14,8 @@ from api.errors import SkepError
 from engine.core.networks.nft_batch import delete_table_script
 from engine.core.overlay.difference_lines import format_differences
 from engine.gateway.core.tables import (
-    CLIENT,
-    PORTS,
+    CLIENT_TABLE,
+    OPEN_PORTS_TABLE,
     Elements,
     GatewayTable,
     RouteRules,
@@ -88,14 +88,14 @@ class Steering:
                 (
                     "in its sandbox",
                     sandbox_path(env),
-                    PORTS,
+                    OPEN_PORTS_TABLE,
                     _merge(route_rules.gateway for route_rules in all_rules),
                 ),
             ]
             for record in list_client_sandboxes(env):
                 path = env.links.namespace_path(record.container_id)
                 location = f"in container {record.container_name}"
-                tables.append((location, path, CLIENT, self._client_elements(record)))
+                tables.append((location, path, CLIENT_TABLE, self._client_elements(record)))
             return [
                 f"{location}: {line}"
                 for location, path, table, elements in tables
@@ -113,7 +113,7 @@ class Steering:
     async def _change_gateway(
         self, before: Iterable[RouteRules], after: Iterable[RouteRules]
     ) -> None:
-        script = PORTS.change(
+        script = OPEN_PORTS_TABLE.update(
             _merge(route_rules.gateway for route_rules in before),
             _merge(route_rules.gateway for route_rules in after),
         )
@@ -123,7 +123,7 @@ class Steering:
     async def _change_host(self, before: Iterable[RouteRules], after: Iterable[RouteRules]) -> None:
         if not self._env.settings.current.iptables:
             return
-        script = self._host.change(
+        script = self._host.update(
             _merge(route_rules.host for route_rules in before),
             _merge(route_rules.host for route_rules in after),
         )
@@ -141,7 +141,7 @@ class Steering:
             for record in list_client_sandboxes(self._env, networks)
             if record.container_id in self._clients
             and (
-                script := CLIENT.change(
+                script := CLIENT_TABLE.update(
                     _select_client_elements(record, before), _select_client_elements(record, after)
                 )
             )
@@ -165,7 +165,9 @@ class Steering:
 
     async def _rebuild_gateway(self) -> None:
         if has_sandbox(self._env):
-            script = PORTS.rebuild(_merge(rules.gateway for rules in self._rules.values()))
+            script = OPEN_PORTS_TABLE.rebuild(
+                _merge(rules.gateway for rules in self._rules.values())
+            )
             await self._env.nft.run(GATEWAY_SANDBOX, sandbox_path(self._env), script)
 
     async def _rebuild_host(self) -> None:
@@ -187,9 +189,9 @@ class Steering:
     def _build_client_transaction(self, record: SandboxRecord) -> NftTransaction:
         if elements := self._client_elements(record):
             self._clients.add(record.container_id)
-            return self._wrap_script(record, CLIENT.rebuild(elements))
+            return self._wrap_script(record, CLIENT_TABLE.rebuild(elements))
         self._clients.discard(record.container_id)
-        return self._wrap_script(record, delete_table_script(CLIENT.name))
+        return self._wrap_script(record, delete_table_script(CLIENT_TABLE.name))
 
     def _wrap_script(self, record: SandboxRecord, script: str) -> NftTransaction:
         path = self._env.links.namespace_path(record.container_id)

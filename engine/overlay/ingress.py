@@ -170,7 +170,7 @@ async def _apply_tables(
             env,
             "host",
             HOST_NETNS,
-            host_mesh.change(interim),
+            host_mesh.update(interim),
             host_mesh,
             lambda: compute_all_targets().host,
         )
@@ -181,7 +181,7 @@ async def _apply_tables(
             script = state.sandbox_mesh.rebuild(compute_all_targets().sandbox)
             await env.nft.run(INGRESS_SANDBOX, path, script)
     else:
-        script = state.sandbox_mesh.change(sandbox_targets, removed_ports)
+        script = state.sandbox_mesh.update(sandbox_targets, removed_ports)
         await _run_or_rebuild(
             env,
             INGRESS_SANDBOX,
@@ -196,7 +196,7 @@ async def _apply_tables(
         state.host_mesh = new_host_mesh(env)
         await env.nft.run("host", HOST_NETNS, state.host_mesh.rebuild(compute_all_targets().host))
     else:
-        script = state.host_mesh.change(host_targets, removed_ports)
+        script = state.host_mesh.update(host_targets, removed_ports)
         await _run_or_rebuild(
             env, "host", HOST_NETNS, script, state.host_mesh, lambda: compute_all_targets().host
         )

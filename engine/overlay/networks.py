@@ -103,7 +103,7 @@ async def set_members(
             if member is not None:
                 env.state.cancel_flow_deletion(network_id, member.addresses)
         old_nodes = net_state.peers.nodes
-        change = net_state.peers.change(
+        change = net_state.peers.update(
             {id_: to_peer(member, env.state.node_id) for id_, member in changes.items()}
         )
         if not net_state.is_open:

@@ -27,7 +27,7 @@ async def sync_source_filter(
     try:
         if net_state.source_filter is not None:
             try:
-                await _run_script(env, network, net_state.source_filter.change(sources))
+                await _run_script(env, network, net_state.source_filter.update(sources))
             except SkepError as error:
                 log.warning("network.source_guard_rebuilt", error=error.message)
                 net_state.source_filter = None

@@ -24,11 +24,11 @@ async def set_tunnel_senders(
     tunnel_filter = env.state.tunnel_filter
     vnis = [tunnel.vni for tunnel in network.overlay.tunnels]
     if tunnel_filter is not None:
-        script = tunnel_filter.change(network.id, network.overlay.port, vnis, nodes)
+        script = tunnel_filter.update_network(network.id, network.overlay.port, vnis, nodes)
         await _run_or_rebuild(env, tunnel_filter, script)
         return
     tunnel_filter = env.state.tunnel_filter = _new_filter(env)
-    tunnel_filter.change(network.id, network.overlay.port, vnis, nodes)
+    tunnel_filter.update_network(network.id, network.overlay.port, vnis, nodes)
     await _run_or_rebuild(env, tunnel_filter, tunnel_filter.rebuild())
 
 

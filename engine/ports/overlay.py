@@ -40,7 +40,7 @@ class OverlayNamespaces(Protocol):
     async def open(self, spec: OverlayNamespaceSpec) -> None:
         """Create the namespace with bridge and tunnels, or update an existing one to the spec.
 
-        Errors:  Internal; TunnelTaken and TunnelPortTaken if another program has the id or port.
+        Errors:  Internal; VniInUse and VxlanPortInUse if another program has the id or port.
         """
 
     async def close(self, key: str) -> None:

@@ -71,7 +71,7 @@ async def get_events(request: Request, env: System, query: Query) -> StreamRespo
         filters=query.filters(),
         legacy=is_legacy,
         is_json_seq=media_type == _JSON_SEQ,
-        hides_image_create=get_api_version(request) < _IMAGE_CREATE_SINCE,
+        hide_image_create=get_api_version(request) < _IMAGE_CREATE_SINCE,
     )
     return StreamResponse(EventStream(env.events, env.clock, event_query), media_type)
 

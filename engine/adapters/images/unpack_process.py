@@ -51,7 +51,7 @@ class UnpackProcesses:
     """
 
     def __init__(self, ids: IdMaps | None = None) -> None:
-        self._ids = ids.text() if ids else ""
+        self._ids = ids.to_text() if ids else ""
         max_processes = max(2, os.cpu_count() or 1)
         self._executor = ThreadPoolExecutor(max_processes, thread_name_prefix="unpack")
         self._zstd_path = find_package_path("zstandard")

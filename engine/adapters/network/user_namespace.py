@@ -37,8 +37,8 @@ def create_namespaces(netns_path: Path, userns_path: Path, owner: UserNamespace)
         if owner.path:
             pin_namespace(f"/proc/{pid}/ns/net", netns_path)
             return
-        _write_id_map(f"/proc/{pid}/uid_map", owner.ids.users.table())
-        _write_id_map(f"/proc/{pid}/gid_map", owner.ids.groups.table())
+        _write_id_map(f"/proc/{pid}/uid_map", owner.ids.users.to_proc_format())
+        _write_id_map(f"/proc/{pid}/gid_map", owner.ids.groups.to_proc_format())
         pin_namespace(f"/proc/{pid}/ns/user", userns_path)
         try:
             pin_namespace(f"/proc/{pid}/ns/net", netns_path)

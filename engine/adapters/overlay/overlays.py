@@ -24,8 +24,8 @@ from engine.core.networks.link_names import OVERLAY_BRIDGE, mac_from_bytes
 from engine.core.overlay.overlay import (
     KernelTables,
     TablesChange,
-    TunnelPortTaken,
-    TunnelTaken,
+    VniInUse,
+    VxlanPortInUse,
     VxlanTunnel,
 )
 from engine.ports.overlay import OverlayNamespaceSpec
@@ -167,7 +167,7 @@ class KernelOverlayNamespaces:
         except NetlinkError as error:
             if error.errno != errno.EADDRINUSE:
                 raise
-            raise TunnelPortTaken(spec.port) from error
+            raise VxlanPortInUse(spec.port) from error
 
     def _send_create_tunnel(
         self, message: NetlinkMessage, path: Path, spec: OverlayNamespaceSpec, tunnel: VxlanTunnel
@@ -176,7 +176,7 @@ class KernelOverlayNamespaces:
 
         A VXLAN id belongs to one network of the cluster, so another of our namespaces with the same
         id is outdated.
-        Errors:  TunnelTaken.
+        Errors:  VniInUse.
         """
         try:
             self._host.send(message)
@@ -192,7 +192,7 @@ class KernelOverlayNamespaces:
             except NetlinkError as retry_error:
                 if retry_error.errno != errno.EEXIST:
                     raise
-                raise TunnelTaken(tunnel.vni, spec.port) from retry_error
+                raise VniInUse(tunnel.vni, spec.port) from retry_error
 
     def _close(self, key: str) -> None:
         path = self._directory / key

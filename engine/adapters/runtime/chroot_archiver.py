@@ -392,7 +392,7 @@ async def _prepend(head: bytes, chunks: AsyncIterator[bytes]) -> AsyncIterator[b
 
 
 def _format_id_maps(ids: IdMaps | None) -> str:
-    return ids.text() if ids else ""
+    return ids.to_text() if ids else ""
 
 
 def _format_layer_arguments(layers: LayerPaths) -> list[str]:

@@ -15,7 +15,7 @@ import stat
 from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.tar import TarEntry, TarError, TarSource
 from engine.core.runtime.file_capabilities import capability_to_host
-from engine.core.runtime.id_maps import IdMaps, NotMapped
+from engine.core.runtime.id_maps import IdMaps, UnmappedId
 
 TYPE_CHECKING = False  # importing `typing` would slow down the worker's startup
 if TYPE_CHECKING:
@@ -108,7 +108,7 @@ class LayerApplier:
             return
         try:
             entry.uid, entry.gid = self._ids.to_host(entry.uid, entry.gid)
-        except NotMapped as error:
+        except UnmappedId as error:
             raise TarError(f"{_printable(entry.name)}: {error}") from None
         if _CAPABILITY_XATTR in entry.xattrs:
             capability = capability_to_host(entry.xattrs[_CAPABILITY_XATTR], self._ids.root[0])

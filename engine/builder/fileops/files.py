@@ -40,7 +40,7 @@ from engine.builder.plan.steps import (
     RemoteFile,
     Source,
 )
-from engine.core.runtime.id_maps import IdMaps, NotMapped
+from engine.core.runtime.id_maps import IdMaps, UnmappedId
 
 Result = TypeVar("Result")
 
@@ -170,7 +170,7 @@ def _copy(
         ]
         selection = list(action.exclude), action.keeps_parents
         job_arguments = (
-            parts, action.destination, owner, action.mode, *selection, ids.text() if ids else "",
+            parts, action.destination, owner, action.mode, *selection, ids.to_text() if ids else "",
         )  # fmt: skip
         preserves_attributes = not (action.owner or action.mode or ids)
         if not jobs.needs_worker_process(
@@ -222,7 +222,7 @@ def _resolve_host_owner(spec: str, lower: int, ids: IdMaps | None) -> tuple[int,
     owner = resolve_owner(spec, passwd, group)
     try:
         return ids.to_host(*owner) if ids else owner
-    except NotMapped as error:
+    except UnmappedId as error:
         raise InvalidArgument(str(error)) from error
 
 

@@ -81,13 +81,13 @@ class BalancerTable:
         for address in removed:
             slots = self._slots.pop(address, None)
             if slots is not None:
-                self._apply(batch, address, slots.change({}))
+                self._apply(batch, address, slots.set_targets({}))
                 batch.delete(f"virtual{get_ip_version(address)}", address)
         for address, targets in services.items():
             if address not in self._slots:
                 self._slots[address] = Slots()
                 batch.add(f"virtual{get_ip_version(address)}", address)
-            self._apply(batch, address, self._slots[address].change(targets))
+            self._apply(batch, address, self._slots[address].set_targets(targets))
         for address, updates in weights.items():
             if address in self._slots:
                 self._apply(batch, address, self._slots[address].update(updates))

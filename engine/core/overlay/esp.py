@@ -34,7 +34,7 @@ OVERHEAD_BYTES = 34
 REKEY_PACKETS = 1 << 31
 """Rotate the key after a state has sent this many packets: half of the sequence number space."""
 
-_AES_BYTES, _SALT_BYTES, _SPI_BYTES = 32, 4, 4
+_AES_KEY_BYTES, _SALT_BYTES, _SPI_BYTES = 32, 4, 4
 # RFC 4303: 0 to 255 are reserved.
 _FIRST_SPI = 256
 
@@ -83,12 +83,12 @@ def derive_associations(paths: Iterable[TunnelPath], keys: Iterable[OverlayKey])
         if local == peer or not newest_first or get_ip_version(local) != get_ip_version(peer):
             continue
         for key in newest_first:
-            spi, secret = _derive_spi_and_key(key, peer, local)
+            spi, key_material = _derive_spi_and_key(key, peer, local)
             if (local, spi) not in inbound:
                 inbound.add((local, spi))
-                states[peer, local, spi] = secret
-        spi, secret = _derive_spi_and_key(select_sending_key(newest_first), local, peer)
-        states[local, peer, spi] = secret
+                states[peer, local, spi] = key_material
+        spi, key_material = _derive_spi_and_key(select_sending_key(newest_first), local, peer)
+        states[local, peer, spi] = key_material
         policies[local, peer, port] = spi
     return Associations(states, policies)
 
@@ -147,15 +147,15 @@ chain arriving {{
     return replace_table_script(table, content)
 
 
-def _derive_spi_and_key(key: OverlayKey, source: str, target: str) -> tuple[int, bytes]:
-    """Return the SPI and the key for packets from `source` to `target`.
+def _derive_spi_and_key(key: OverlayKey, source: str, destination: str) -> tuple[int, bytes]:
+    """Return the SPI and the key for packets from `source` to `destination`.
 
     Source:  HKDF-Expand of RFC 5869 with SHA-256; the managers' key is already uniform.
     """
-    info = f"skep esp {ip_address(source)} {ip_address(target)} {key.clock}".encode()
+    info = f"skep esp {ip_address(source)} {ip_address(destination)} {key.clock}".encode()
     first = hmac.digest(key.secret, info + b"\x01", hashlib.sha256)
     second = hmac.digest(key.secret, first + info + b"\x02", hashlib.sha256)
-    material = (first + second)[: _SPI_BYTES + _AES_BYTES + _SALT_BYTES]
+    material = (first + second)[: _SPI_BYTES + _AES_KEY_BYTES + _SALT_BYTES]
     spi = int.from_bytes(material[:_SPI_BYTES])
     return max(spi, _FIRST_SPI), material[_SPI_BYTES:]
 

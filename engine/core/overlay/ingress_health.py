@@ -7,17 +7,17 @@ import json
 HEAD_LIMIT_BYTES = 8192
 
 
-def build_health_response(head: bytes, service: str, count: int) -> bytes:
+def build_health_response(request_head: bytes, service: str, task_count: int) -> bytes:
     """Build the response to a request: 200 if the node has a healthy task, and 503 otherwise.
 
     Shape:   {"service": {"name": "web"}, "localEndpoints": 2}, for any path.
     Source:  Kubernetes' healthCheckNodePort, which load balancers support.
     """
-    method = head.partition(b" ")[0]
+    method = request_head.partition(b" ")[0]
     if method not in {b"GET", b"HEAD"}:
         return _format_response("405 Method Not Allowed", b"", has_body=True)
-    body = json.dumps({"service": {"name": service}, "localEndpoints": count}).encode()
-    status = "200 OK" if count else "503 Service Unavailable"
+    body = json.dumps({"service": {"name": service}, "localEndpoints": task_count}).encode()
+    status = "200 OK" if task_count else "503 Service Unavailable"
     return _format_response(status, body, has_body=method == b"GET")
 
 

@@ -44,7 +44,7 @@ chain {chain} {{
 }}
 """
 _MIN_CHAINS = 8
-_PUBLISHED = """
+_COMMON_RULES = """
 set known { type inet_proto . inet_service; }
 chain refuse {
     type filter hook input priority 0; policy accept;
@@ -59,7 +59,7 @@ chain published {
 }
 """
 # The kernel forwards nothing from ::1 or a link-local address to other interfaces.
-_HOST = """
+_HOST_CHAINS = """
 chain prerouting {
     type nat hook prerouting priority -101; policy accept;
     ip daddr 127.0.0.0/8 return
@@ -72,7 +72,7 @@ chain output {
     jump published
 }
 """
-_SANDBOX = """
+_SANDBOX_CHAINS = """
 chain prerouting {
     type nat hook prerouting priority -100; policy accept;
     jump published
@@ -94,17 +94,17 @@ class MeshTable:
 
     def __init__(self, table: str, *, is_host: bool) -> None:
         self._table = table
-        self._chains = _HOST if is_host else _SANDBOX
+        self._chains = _HOST_CHAINS if is_host else _SANDBOX_CHAINS
         self._slots: dict[Port, dict[int, Slots]] = {}
         self._max_slots = _MIN_CHAINS
 
     def rebuild(self, published: TargetsByPort) -> str:
         """Return the script that replaces the whole table."""
         self._slots, self._max_slots = {}, _MIN_CHAINS
-        self.change(published)
+        self.update(published)
         return self._replace_table()
 
-    def change(self, published: TargetsByPort, removed: Iterable[Port] = ()) -> str:
+    def update(self, published: TargetsByPort, removed: Iterable[Port] = ()) -> str:
         """Return the script that updates the `published` ports and deletes the `removed` ports."""
         batch = NftBatch(self._table)
         for port in removed:
@@ -115,7 +115,7 @@ class MeshTable:
                     batch,
                     _format_key(port),
                     version,
-                    slots.change({}),
+                    slots.set_targets({}),
                     verdict_map=f"ports{version}",
                 )
         max_slots_before = self._max_slots
@@ -127,7 +127,7 @@ class MeshTable:
             for target, weight in targets.items():
                 by_version[get_ip_version(target)][target] = weight
             for version, slots in self._slots[port].items():
-                change = slots.change(by_version[version])
+                change = slots.set_targets(by_version[version])
                 write_slots(
                     batch, _format_key(port), version, change, verdict_map=f"ports{version}"
                 )
@@ -162,12 +162,14 @@ class MeshTable:
         for port, by_family in self._slots.items():
             batch.add("known", _format_key(port))
             for version, slots in by_family.items():
-                written = dict(enumerate(slots.targets))
-                change = SlotChange(size_before=0, size=len(written), written=written)
+                targets_by_slot = dict(enumerate(slots.targets))
+                change = SlotChange(
+                    size_before=0, size=len(targets_by_slot), written=targets_by_slot
+                )
                 write_slots(
                     batch, _format_key(port), version, change, verdict_map=f"ports{version}"
                 )
-        content = f"{maps}{chains}{_PUBLISHED}{self._chains}"
+        content = f"{maps}{chains}{_COMMON_RULES}{self._chains}"
         return replace_table_script(self._table, content, batch.script())
 
 

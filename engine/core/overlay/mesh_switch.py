@@ -31,17 +31,19 @@ def compute_interim_targets(
             continue  # The host sends no client to the sandbox yet.
         _, number = port
         sandbox_hops = {f"{address} . {number}" for address in sandbox_addresses}
-        local, remote = (
+        local_targets, remote_targets = (
             _select_active_targets(desired) - sandbox_hops,
             _select_active_targets(sandbox_targets[port]),
         )
-        if remote and (remote & remote_before or local & host.targets(port)):
+        if remote_targets and (
+            remote_targets & remote_before or local_targets & host.targets(port)
+        ):
             continue  # Some tasks stay, so this is not a switch.
-        families = {get_ip_version(target) for target in local}
+        families = {get_ip_version(target) for target in local_targets}
         interim[port] = {
             target: weight
             for target, weight in desired.items()
-            if target in local or get_ip_version(target) not in families
+            if target in local_targets or get_ip_version(target) not in families
         }
     return interim
 

@@ -41,7 +41,7 @@ class EncryptionUnavailable(Unsupported):
         )
 
 
-class TunnelTaken(Conflict):
+class VniInUse(Conflict):
     """Another program's VXLAN device already uses the same VNI and UDP port."""
 
     def __init__(self, vni: int, port: int) -> None:
@@ -52,7 +52,7 @@ class TunnelTaken(Conflict):
         )
 
 
-class TunnelPortTaken(Conflict):
+class VxlanPortInUse(Conflict):
     """Another program uses the UDP port of the tunnels."""
 
     def __init__(self, port: int) -> None:
@@ -68,8 +68,8 @@ def default_mtu(node: str, *, is_encrypted: bool) -> int:
 
     `node` is the address that the tunnels send from.
     """
-    outer = OVERHEAD_BYTES + (_IPV6_EXTRA_BYTES if get_ip_version(node) == 6 else 0)
-    return _ETHERNET_MTU - outer - (ESP_BYTES if is_encrypted else 0)
+    overhead_bytes = OVERHEAD_BYTES + (_IPV6_EXTRA_BYTES if get_ip_version(node) == 6 else 0)
+    return _ETHERNET_MTU - overhead_bytes - (ESP_BYTES if is_encrypted else 0)
 
 
 class VxlanTunnel(Struct, frozen=True):
@@ -150,7 +150,7 @@ class PeerTable:
         """Return the complete kernel tables."""
         return self._build_tables(self._neighbours, self._forwarding)
 
-    def change(self, peers: Mapping[str, OverlayPeer | None]) -> TablesChange:
+    def update(self, peers: Mapping[str, OverlayPeer | None]) -> TablesChange:
         """Add or update peers (None removes a peer), and return the changes to the kernel tables.
 
         The cost depends on the change only. Peers outside the network's subnets are ignored.

@@ -62,7 +62,7 @@ class Slots:
         """The target in each slot, by number."""
         return tuple(self._targets)
 
-    def change(self, desired: Mapping[str, int]) -> SlotChange:
+    def set_targets(self, desired: Mapping[str, int]) -> SlotChange:
         """Set all targets and their weights; return the changed slots."""
         changed = dict.fromkeys(self._numbers.keys() - desired.keys(), 0)
         for target, weight in desired.items():
@@ -76,8 +76,8 @@ class Slots:
         The cost does not depend on the number of other targets.
         """
         size_before = len(self._targets)
-        previous: dict[int, str] = {}
-        free_slots = self._free_excess_slots(weights, previous)
+        old_targets: dict[int, str] = {}
+        free_slots = self._free_excess_slots(weights, old_targets)
         for target, weight in weights.items():
             for _ in range(weight - len(self._numbers.get(target, ()))):
                 self._put(free_slots.pop(0) if free_slots else len(self._targets), target)
@@ -86,25 +86,27 @@ class Slots:
             last = self._targets.pop()
             if number < len(self._targets):
                 self._numbers[last].remove(len(self._targets))
-                previous.setdefault(len(self._targets), last)
+                old_targets.setdefault(len(self._targets), last)
                 self._put(number, last)
         size = len(self._targets)
-        touched = sorted({*previous, *range(size_before, size)})
+        touched = sorted({*old_targets, *range(size_before, size)})
         return SlotChange(
             size_before=size_before,
             size=size,
             written={
                 number: self._targets[number]
                 for number in touched
-                if number < size and previous.get(number) != self._targets[number]
+                if number < size and old_targets.get(number) != self._targets[number]
             },
             cleared=tuple(range(size, size_before)),
         )
 
-    def _free_excess_slots(self, weights: Mapping[str, int], previous: dict[int, str]) -> list[int]:
+    def _free_excess_slots(
+        self, weights: Mapping[str, int], old_targets: dict[int, str]
+    ) -> list[int]:
         """Free and return the slots that exceed each target's new weight.
 
-        The former target of each freed slot is recorded in `previous`.
+        The former target of each freed slot is recorded in `old_targets`.
         """
         free_slots = []
         for target, weight in weights.items():
@@ -112,7 +114,7 @@ class Slots:
             excess = len(numbers) - max(weight, 0)
             for number in sorted(numbers)[: max(excess, 0)]:
                 numbers.remove(number)
-                previous[number] = target
+                old_targets[number] = target
                 free_slots.append(number)
             if not numbers:
                 self._numbers.pop(target, None)

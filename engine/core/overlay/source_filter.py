@@ -41,7 +41,7 @@ chain arriving {{
     meta protocol ip6 meta l4proto 58 @th,0,8 {{ 134, 136, 137 }} goto claims
     iifname . ether saddr . ip6 saddr @own6 accept
     iifname . arp saddr ether . arp saddr ip @own4 accept
-    {others}
+    {external_rules}
     counter drop
 }}
 chain claims {{
@@ -80,10 +80,10 @@ class SourceFilter:
     def rebuild(self, sources: Mapping[str, PermittedSource]) -> str:
         """Return the script that replaces the whole table."""
         self._elements, self._sources = {}, {}
-        content = _CONTENT.format(others="\n    ".join(self._build_external_source_rules()))
-        return replace_table_script(TABLE, content, self.change(sources), family=BRIDGE)
+        content = _CONTENT.format(external_rules="\n    ".join(self._build_external_source_rules()))
+        return replace_table_script(TABLE, content, self.update(sources), family=BRIDGE)
 
-    def change(self, sources: Mapping[str, PermittedSource]) -> str:
+    def update(self, sources: Mapping[str, PermittedSource]) -> str:
         """Return the script that sets the permitted sources, which are keyed by veth name."""
         batch = NftBatch(TABLE, BRIDGE)
         for link, source in list(self._sources.items()):
@@ -128,10 +128,10 @@ class SourceFilter:
 
 def _canonicalize(element: str) -> str:
     """Return an element in readable form, independent of nft's spelling of names and numbers."""
-    *front, last = element.replace('"', "").split(" . ")
+    *leading_parts, last = element.replace('"', "").split(" . ")
     if element.startswith("claims6"):
         last = str(IPv6Address(int(last, 0)))
-    return " . ".join([*front, last])
+    return " . ".join([*leading_parts, last])
 
 
 def derive_link_local(mac: str) -> str:

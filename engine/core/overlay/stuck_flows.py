@@ -13,11 +13,11 @@ class StuckFlowDetector:
     """Tracks the possibly stuck TCP flows of one namespace, and when each was first seen."""
 
     def __init__(self) -> None:
-        self._since_s: dict[bytes, float] = {}
+        self._first_seen_s: dict[bytes, float] = {}
 
     def __bool__(self) -> bool:
         """Return whether any flow is suspected and needs another check."""
-        return bool(self._since_s)
+        return bool(self._first_seen_s)
 
     def is_stuck(
         self, key: bytes, *, is_answered: bool, unacked_s: int | None, now_s: float
@@ -31,19 +31,19 @@ class StuckFlowDetector:
         if is_answered and unacked_s is None:
             self.clear(key)
             return False
-        since_s = self._since_s.setdefault(key, now_s)
+        first_seen_s = self._first_seen_s.setdefault(key, now_s)
         if unacked_s is not None:
             return unacked_s >= _ACK_TIMEOUT_S
-        return now_s - since_s > _SYN_TIMEOUT_S
+        return now_s - first_seen_s > _SYN_TIMEOUT_S
 
     def clear(self, key: bytes) -> None:
         """Stop tracking a flow."""
-        self._since_s.pop(key, None)
+        self._first_seen_s.pop(key, None)
 
     def expire(self, now_s: float) -> None:
         """Stop tracking flows older than `_SUSPECT_TTL_S`, which are assumed to have closed."""
-        self._since_s = {
-            key: since_s
-            for key, since_s in self._since_s.items()
-            if now_s - since_s < _SUSPECT_TTL_S
+        self._first_seen_s = {
+            key: first_seen_s
+            for key, first_seen_s in self._first_seen_s.items()
+            if now_s - first_seen_s < _SUSPECT_TTL_S
         }

@@ -65,7 +65,7 @@ class TunnelFilter:
             batch.add(set_name, element)
         return replace_table_script(self.table, _CONTENT, batch.script())
 
-    def change(
+    def update_network(
         self, network_id: str, port: int, vnis: Iterable[int], nodes: Collection[str]
     ) -> str:
         """Return the script that accepts a network's VXLAN traffic only from these nodes."""

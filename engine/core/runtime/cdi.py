@@ -36,7 +36,7 @@ class DeviceNode(Struct, frozen=True, kw_only=True, rename="camel"):
     gid: int | None = None
 
 
-class EditMount(Struct, frozen=True, kw_only=True, rename="camel"):
+class CdiMount(Struct, frozen=True, kw_only=True, rename="camel"):
     """A mount to add."""
 
     host_path: str
@@ -61,7 +61,7 @@ class Edits(Struct, frozen=True, kw_only=True, rename="camel"):
     env: list[str] = []
     device_nodes: list[DeviceNode] = []
     hooks: list[Hook] = []
-    mounts: list[EditMount] = []
+    mounts: list[CdiMount] = []
     additional_gids: list[int] = field(name="additionalGids", default_factory=list)
 
 
@@ -103,13 +103,13 @@ def select_devices(
             else _resolve_gpu_names(request, specs)
         )
         for name in names:
-            device = _find_device(name, specs)
+            device = _get_device(name, specs)
             if device not in selected:
                 selected.append(device)
     return selected
 
 
-def _find_device(name: str, specs: Sequence[CdiSpec]) -> tuple[CdiSpec, CdiDevice]:
+def _get_device(name: str, specs: Sequence[CdiSpec]) -> tuple[CdiSpec, CdiDevice]:
     kind, _, device_name = name.partition("=")
     for spec in reversed(specs):
         for device in spec.devices:
@@ -170,9 +170,9 @@ def apply_edits(spec: dict[str, Any], edits: Sequence[Edits]) -> None:
     """Apply the edits to config.json; device nodes must already have their type and numbers."""
     process, linux = spec["process"], spec["linux"]
     for edit in edits:
-        names = {text.partition("=")[0] for text in edit.env}
+        names = {variable.partition("=")[0] for variable in edit.env}
         process["env"] = [
-            text for text in process["env"] if text.partition("=")[0] not in names
+            variable for variable in process["env"] if variable.partition("=")[0] not in names
         ] + edit.env
         groups = process["user"].setdefault("additionalGids", [])
         groups += [gid for gid in edit.additional_gids if gid not in groups]
@@ -210,7 +210,7 @@ def _to_cgroup_rule(node: DeviceNode) -> dict[str, Any]:
     }
 
 
-def _to_oci_mount(mount: EditMount) -> dict[str, Any]:
+def _to_oci_mount(mount: CdiMount) -> dict[str, Any]:
     return {
         "destination": mount.container_path,
         "type": mount.type,

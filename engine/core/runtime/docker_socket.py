@@ -33,7 +33,7 @@ def with_socket(mount: MountRecord, api_socket: str) -> MountRecord:
     return replace(mount, source=api_socket, make_source=False)
 
 
-def other_engine_warning(source: str, api_socket: str) -> str:
+def format_other_engine_warning(source: str, api_socket: str) -> str:
     """Return the warning for a container that mounts the socket of another engine."""
     return (
         f"{source} is the socket of another engine on this host, so the container will not see "

@@ -10,7 +10,7 @@ from __future__ import annotations
 OVERFLOW_ID = 65534
 
 
-class NotMapped(ValueError):
+class UnmappedId(ValueError):
     """An id is not mapped to the host."""
 
     def __init__(self, number: int) -> None:
@@ -49,11 +49,11 @@ class IdMap:
         return sum(count for _, _, count in self.ranges)
 
     def to_host(self, number: int) -> int:
-        """Return the host id for a container id. Errors: NotMapped."""
+        """Return the host id for a container id. Errors: UnmappedId."""
         for container_id, host_id, count in self.ranges:
             if container_id <= number < container_id + count:
                 return host_id + number - container_id
-        raise NotMapped(number)
+        raise UnmappedId(number)
 
     def to_container(self, number: int) -> int | None:
         """Return the container id for a host id, or None if it is not mapped."""
@@ -62,7 +62,7 @@ class IdMap:
                 return container_id + number - host_id
         return None
 
-    def table(self) -> str:
+    def to_proc_format(self) -> str:
         """Return the lines for uid_map and gid_map."""
         return "".join("{} {} {}\n".format(*entry) for entry in self.ranges)
 
@@ -70,63 +70,63 @@ class IdMap:
 class IdMaps:
     """The uid map and the gid map of a user namespace.
 
-    `keeps_unmapped` leaves host ids that are not mapped into the namespace unchanged. Otherwise
+    `keep_unmapped` leaves host ids that are not mapped into the namespace unchanged. Otherwise
     they become the overflow id, as they would for a process in the namespace.
     """
 
-    __slots__ = ("groups", "keeps_unmapped", "users")
+    __slots__ = ("groups", "keep_unmapped", "users")
 
-    def __init__(self, users: IdMap, groups: IdMap, *, keeps_unmapped: bool = False) -> None:
+    def __init__(self, users: IdMap, groups: IdMap, *, keep_unmapped: bool = False) -> None:
         self.users = users
         self.groups = groups
-        self.keeps_unmapped = keeps_unmapped
+        self.keep_unmapped = keep_unmapped
 
     def __eq__(self, other: object) -> bool:
         """Return whether the maps are the same."""
-        return isinstance(other, IdMaps) and self.text() == other.text()
+        return isinstance(other, IdMaps) and self.to_text() == other.to_text()
 
     def __hash__(self) -> int:
         """Hash the maps."""
-        return hash(self.text())
+        return hash(self.to_text())
 
     @property
     def root(self) -> tuple[int, int]:
-        """The host ids of the namespace's root. Errors: NotMapped."""
+        """The host ids of the namespace's root. Errors: UnmappedId."""
         return self.users.to_host(0), self.groups.to_host(0)
 
     def to_host(self, uid: int, gid: int) -> tuple[int, int]:
-        """Return the host ids of an owner. Errors: NotMapped."""
+        """Return the host ids of an owner. Errors: UnmappedId."""
         return self.users.to_host(uid), self.groups.to_host(gid)
 
     def to_container(self, uid: int, gid: int) -> tuple[int, int]:
         """Return an owner's ids inside the namespace."""
         return self._to_container(self.users, uid), self._to_container(self.groups, gid)
 
-    def keeping_unmapped(self) -> IdMaps:
-        """Return a copy of the maps with `keeps_unmapped` set."""
-        return IdMaps(self.users, self.groups, keeps_unmapped=True)
+    def with_keep_unmapped(self) -> IdMaps:
+        """Return a copy of the maps with `keep_unmapped` set."""
+        return IdMaps(self.users, self.groups, keep_unmapped=True)
 
-    def text(self) -> str:
+    def to_text(self) -> str:
         """Serialize the maps as a single command-line argument."""
         parts = [
             ",".join("{}:{}:{}".format(*entry) for entry in id_map.ranges)
             for id_map in (self.users, self.groups)
         ]
-        return ";".join([*parts, "keep" if self.keeps_unmapped else ""])
+        return ";".join([*parts, "keep" if self.keep_unmapped else ""])
 
     @classmethod
     def from_text(cls, text: str) -> IdMaps | None:
-        """Parse the result of `text`; return None for ""."""
+        """Parse the result of `to_text`; return None for ""."""
         if not text:
             return None
         users, groups, keep = text.split(";")
-        return cls(_parse_map(users), _parse_map(groups), keeps_unmapped=bool(keep))
+        return cls(_parse_map(users), _parse_map(groups), keep_unmapped=bool(keep))
 
     def _to_container(self, id_map: IdMap, number: int) -> int:
         mapped = id_map.to_container(number)
         if mapped is not None:
             return mapped
-        return number if self.keeps_unmapped else OVERFLOW_ID
+        return number if self.keep_unmapped else OVERFLOW_ID
 
 
 def _parse_map(text: str) -> IdMap:

@@ -22,7 +22,7 @@ _PROPAGATION = frozenset({"private", "rprivate", "shared", "rshared", "slave", "
 # Go's FileMode has its own bits for a directory, setuid, setgid and sticky; Docker ignores them.
 _GO_MODE_FLAGS = 1 << 31 | 1 << 23 | 1 << 22 | 1 << 20
 # Maps each option of `-v` to its category. A mode may have only one option of each category.
-_MODES: Mapping[str, str] = {
+_OPTION_CATEGORIES: Mapping[str, str] = {
     "rw": "access",
     "ro": "access",
     "z": "label",
@@ -354,10 +354,10 @@ def _parse_bind_with_mode(
 def _is_valid_mode(mode: str) -> bool:
     seen: set[str] = set()
     for option in filter(None, mode.split(",")):
-        kind = _MODES.get(option)
-        if kind is None or kind in seen:
+        category = _OPTION_CATEGORIES.get(option)
+        if category is None or category in seen:
             return False
-        seen.add(kind)
+        seen.add(category)
     return True
 
 
@@ -378,10 +378,10 @@ def _wrong_option_error(text: str, kind: str, field_name: str) -> InvalidArgumen
     )
 
 
-def _check_destination(path: str, text: str, reason: str = "") -> str:
+def _check_destination(path: str, text: str, error_prefix: str = "") -> str:
     if not path.startswith("/"):
         raise InvalidArgument(
-            f"invalid volume specification: '{text}': {reason}invalid mount path: '{path}' "
+            f"invalid volume specification: '{text}': {error_prefix}invalid mount path: '{path}' "
             "mount path must be absolute"
         )
     if "\0" in path:
@@ -389,7 +389,7 @@ def _check_destination(path: str, text: str, reason: str = "") -> str:
     clean = clean_path(path)
     if clean == "/":
         raise InvalidArgument(
-            f"invalid volume specification: '{text}': {reason}invalid specification: "
+            f"invalid volume specification: '{text}': {error_prefix}invalid specification: "
             "destination can't be '/'"
         )
     return clean

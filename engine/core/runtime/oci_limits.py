@@ -16,8 +16,8 @@ from api.types.containers import HostConfig, ThrottleDevice, Ulimit
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_devices import check_device_requests
 
-_MIN_MEMORY = 6 << 20
-_NANO = 1_000_000_000
+_MIN_MEMORY_BYTES = 6 << 20
+_NANO_CPUS_PER_CPU = 1_000_000_000
 _PERIOD_US = 100_000
 _MAX_PERIOD_US = 1_000_000
 _MIN_QUOTA_US = 1000
@@ -92,7 +92,7 @@ def _check_windows_limits(host_config: HostConfig, warnings: list[str]) -> HostC
 def _check_memory(
     host_config: HostConfig, features: KernelFeatures, warnings: list[str]
 ) -> HostConfig:
-    if host_config.Memory and host_config.Memory < _MIN_MEMORY:
+    if host_config.Memory and host_config.Memory < _MIN_MEMORY_BYTES:
         raise InvalidArgument("Minimum memory limit allowed is 6MB")
     if host_config.Memory and "memory" not in features.controllers:
         warnings.append(
@@ -107,7 +107,7 @@ def _check_memory(
                 "mounted. Limitation discarded."
             )
             host_config = replace(host_config, MemoryReservation=0)
-        elif host_config.MemoryReservation < _MIN_MEMORY:
+        elif host_config.MemoryReservation < _MIN_MEMORY_BYTES:
             raise InvalidArgument("Minimum memory reservation allowed is 6MB")
         elif 0 < host_config.Memory < host_config.MemoryReservation:
             raise InvalidArgument(
@@ -173,7 +173,7 @@ def _check_cpu(
                 raise InvalidArgument(
                     f"Conflicting options: Nano CPUs and {name} cannot both be set."
                 )
-        if not 0 < host_config.NanoCpus <= features.cpus * _NANO:
+        if not 0 < host_config.NanoCpus <= features.cpus * _NANO_CPUS_PER_CPU:
             raise InvalidArgument(
                 f"Range of CPUs is from 0.01 to {features.cpus}.00, "
                 f"as there are only {features.cpus} CPUs available"
@@ -265,13 +265,13 @@ def parse_cpuset(text: str) -> frozenset[int] | None:
 
 def format_cpuset(numbers: frozenset[int]) -> str:
     """Return numbers as a list with ranges: "0-2,7"."""
-    parts: list[list[int]] = []
+    ranges: list[list[int]] = []
     for number in sorted(numbers):
-        if parts and number == parts[-1][1] + 1:
-            parts[-1][1] = number
+        if ranges and number == ranges[-1][1] + 1:
+            ranges[-1][1] = number
         else:
-            parts.append([number, number])
-    return ",".join(str(low) if low == high else f"{low}-{high}" for low, high in parts)
+            ranges.append([number, number])
+    return ",".join(str(low) if low == high else f"{low}-{high}" for low, high in ranges)
 
 
 def build_resources(
@@ -327,9 +327,9 @@ def _build_cpu(host_config: HostConfig) -> dict[str, Any]:
 def _period_and_quota(nano_cpus: int) -> tuple[int, int]:
     """Convert NanoCpus to a CFS period and quota in µs; tiny values need the longest period."""
     period = _PERIOD_US
-    if nano_cpus * period < _MIN_QUOTA_US * _NANO:
+    if nano_cpus * period < _MIN_QUOTA_US * _NANO_CPUS_PER_CPU:
         period = _MAX_PERIOD_US
-    return period, max(nano_cpus * period // _NANO, _MIN_QUOTA_US)
+    return period, max(nano_cpus * period // _NANO_CPUS_PER_CPU, _MIN_QUOTA_US)
 
 
 def _build_pids(host_config: HostConfig) -> dict[str, Any]:

@@ -104,9 +104,9 @@ def merge_mounts(
         for path, source in files.items()
         if path not in destinations
     ]
-    others = [*(_to_oci_mount(mount) for mount in requested), *file_mounts]
-    others.sort(key=lambda mount: str(mount["destination"]).count("/"))
-    return [*system_entries, *others]
+    extra_mounts = [*(_to_oci_mount(mount) for mount in requested), *file_mounts]
+    extra_mounts.sort(key=lambda mount: str(mount["destination"]).count("/"))
+    return [*system_entries, *extra_mounts]
 
 
 def root_propagation(requested: Sequence[SpecMount]) -> str:

@@ -104,10 +104,10 @@ def masked_paths(
         return []
     if host_config.MaskedPaths is not None or host_config.Privileged:
         return list(host_config.MaskedPaths or [])
-    throttles = [
+    thermal_throttle_paths = [
         f"/sys/devices/system/cpu/cpu{cpu}/thermal_throttle" for cpu in features.thermal_cpus
     ]
-    return [*MASKED_PATHS, *throttles]
+    return [*MASKED_PATHS, *thermal_throttle_paths]
 
 
 def readonly_paths(host_config: HostConfig, options: SecurityOptions) -> list[str]:

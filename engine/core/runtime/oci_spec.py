@@ -1,6 +1,6 @@
 """Build the OCI runtime spec (config.json) of a container, and the process spec of an exec.
 
-Source:  OCI runtime specification 1.0.2; defaults as Docker's.
+Source:  OCI runtime specification 1.0.2; the defaults match Docker's.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any
 from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig, DeviceMapping, HostConfig, Ulimit
 from engine.core.runtime import capabilities, seccomp
-from engine.core.runtime.id_maps import IdMap, IdMaps, NotMapped
+from engine.core.runtime.id_maps import IdMap, IdMaps, UnmappedId
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_devices import device_nodes, device_rules, map_devices
 from engine.core.runtime.oci_limits import build_resources
@@ -37,7 +37,7 @@ from engine.core.runtime.users import User
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 INIT_PATH = "/sbin/docker-init"
-DEFAULT_SHM_SIZE = 64 << 20
+DEFAULT_SHM_BYTES = 64 << 20
 HOST = "host"
 _UINT64_MASK = 0xFFFFFFFFFFFFFFFF  # converts a ulimit of -1 to RLIM_INFINITY
 _DESCRIPTOR_PATH = re.compile(r"/proc/(self|thread-self|[0-9]+)(/task/[0-9]+)?/(fd|cwd|root)(/|$)")
@@ -90,7 +90,7 @@ class SpecInput:
     mounts: Sequence[SpecMount] = ()
     files: Mapping[str, str] = field(default_factory=dict)
     shm_source: str = ""
-    shm_size: int = DEFAULT_SHM_SIZE
+    shm_size: int = DEFAULT_SHM_BYTES
     host_devices: Sequence[Device] = ()
     devices: Sequence[tuple[DeviceMapping, Sequence[Device]]] = ()
     block_devices: Mapping[str, Device] = field(default_factory=dict)
@@ -372,7 +372,7 @@ def _tty_gid(ids: IdMaps | None) -> int | None:
     try:
         if ids is not None:
             ids.groups.to_host(TTY_GID)
-    except NotMapped:
+    except UnmappedId:
         return None
     return TTY_GID
 

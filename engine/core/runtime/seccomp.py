@@ -27,7 +27,7 @@ _ARCHITECTURES: Mapping[str, tuple[str, tuple[str, ...]]] = {
     "s390x": ("s390x", ("SCMP_ARCH_S390X", "SCMP_ARCH_S390")),
     "riscv64": ("riscv64", ("SCMP_ARCH_RISCV64",)),
 }
-_PROFILE_NAMES = {"amd64": {"amd64", "x32", "x86"}, "arm64": {"arm64", "arm"}}
+_ARCHITECTURE_ALIASES = {"amd64": {"amd64", "x32", "x86"}, "arm64": {"arm64", "arm"}}
 _X32 = "SCMP_ARCH_X32"
 _EPERM, _ENOSYS = 1, 38
 # Allowed arguments of personality(2): PER_LINUX and PER_LINUX32, each also with UNAME26, and
@@ -37,7 +37,7 @@ _NAMESPACE_FLAGS = 0x7E020000  # the CLONE_NEW* flags of clone(2)
 _MASK_32 = 0xFFFFFFFF
 # The address families from 0 to 47 without AF_ALG (38) and AF_VSOCK (40), as (mask, value).
 # Masks are needed because the kernel reads only 32 bits of the argument; a comparison reads all 64.
-_FAMILIES = (
+_SOCKET_FAMILY_MASKS = (
     (_MASK_32 ^ 31, 0),
     (_MASK_32 ^ 3, 32),
     (_MASK_32 ^ 1, 36),
@@ -67,7 +67,10 @@ def default_filter(
     for capability in capabilities:
         allowed.update(calls.BY_CAPABILITY.get(capability, ()))
     rules = [_allow(sorted(allowed))]
-    rules += [_allow(["socket"], _masked_arg_equals(0, mask, value)) for mask, value in _FAMILIES]
+    rules += [
+        _allow(["socket"], _masked_arg_equals(0, mask, value))
+        for mask, value in _SOCKET_FAMILY_MASKS
+    ]
     rules += [_allow(["personality"], _arg_equals(0, value)) for value in _PERSONALITIES]
     if "CAP_SYS_ADMIN" not in capabilities:
         # New namespaces need the capability. clone3 keeps its flags in memory, which a filter
@@ -96,7 +99,7 @@ def parse_profile(
         raise InvalidArgument(f"Decoding seccomp profile failed: {error}") from error
     if profile.architectures and profile.archMap:
         raise InvalidArgument("use either 'architectures' or 'archMap'")
-    name, native = _ARCHITECTURES.get(architecture, (architecture, ()))
+    name, abis = _ARCHITECTURES.get(architecture, (architecture, ()))
     result: dict[str, Any] = {"defaultAction": profile.defaultAction}
     if profile.defaultErrnoRet is not None:
         result["defaultErrnoRet"] = profile.defaultErrnoRet
@@ -104,11 +107,11 @@ def parse_profile(
         result["flags"] = profile.flags
     architectures = list(profile.architectures or [])
     for entry in profile.archMap or []:
-        if native and entry.architecture == native[0]:
+        if abis and entry.architecture == abis[0]:
             architectures = [entry.architecture, *(entry.subArchitectures or [])]
     if architectures:
         result["architectures"] = architectures
-    names = _PROFILE_NAMES.get(name, {name})
+    names = _ARCHITECTURE_ALIASES.get(name, {name})
     result["syscalls"] = [
         _to_oci_rule(rule)
         for rule in profile.syscalls or []

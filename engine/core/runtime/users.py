@@ -45,6 +45,8 @@ def resolve_user(
 ) -> User:
     """Return the uid, gid and supplementary groups for `spec`; an empty spec means root.
 
+    `passwd` and `group` are the contents of the image's /etc/passwd and /etc/group.
+
     A number is always an id and never a name, even if the file has such a name: otherwise an image
     could make `USER 1000` mean root. Malformed lines of the files are skipped.
     Errors:  NoSuchUser, NoSuchGroup, IdOutOfRange.

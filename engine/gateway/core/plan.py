@@ -86,9 +86,11 @@ def build_route_plans(
     route = replace(route, addresses=endpoint.gwbridge_ips)
     if not service.is_local_only:
         return {key: replace(plan, route=route, published_ports=ports), local_key: None}
-    local_tasks = {id_: tasks[id_] for id_ in tasks if members[id_].node_id == endpoint.node_id}
+    local_tasks = {
+        task_id: tasks[task_id] for task_id in tasks if members[task_id].node_id == endpoint.node_id
+    }
     # Keep the port closed while all local tasks have weight 0, so load balancers skip this node.
-    is_open = any(service.targets[id_] for id_ in local_tasks)
+    is_open = any(service.targets[task_id] for task_id in local_tasks)
     route = replace(route, http=_restrict_to_tasks(service.http, local_tasks), tasks=local_tasks)
     return {
         key: plan if service.http.hosts else None,
@@ -113,5 +115,7 @@ def _restrict_to_tasks(http: HttpRoute, tasks: Collection[str]) -> HttpRoute:
     """Return a copy of the route that is limited to these tasks and has no host names."""
     split = http.split
     if split is not None:
-        split = replace(split, canaries=tuple(id_ for id_ in split.canaries if id_ in tasks))
+        split = replace(
+            split, canaries=tuple(task_id for task_id in split.canaries if task_id in tasks)
+        )
     return replace(http, split=split, hosts=(), certificates=(), acme_thumbprint="")

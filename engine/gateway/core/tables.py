@@ -39,9 +39,9 @@ class GatewayTable(Struct, frozen=True):
 
     def rebuild(self, elements: Elements) -> str:
         """Return the script that replaces the whole table."""
-        return replace_table_script(self.name, self.content, self.change({}, elements))
+        return replace_table_script(self.name, self.content, self.update({}, elements))
 
-    def change(self, before: Elements, after: Elements) -> str:
+    def update(self, before: Elements, after: Elements) -> str:
         """Return the script that changes the elements from `before` to `after`; "" if equal."""
         batch = NftBatch(self.name)
         for element, value in before.items():
@@ -53,7 +53,7 @@ class GatewayTable(Struct, frozen=True):
         return batch.script()
 
 
-CLIENT: Final = GatewayTable(
+CLIENT_TABLE: Final = GatewayTable(
     "skep-gateway",
     """
 map routes4 { type ipv4_addr . inet_service : ipv4_addr . inet_service; }
@@ -67,7 +67,7 @@ chain output {
 """,
 )
 # The client retransmits a dropped SYN. The timeout ends a hold even if the daemon has crashed.
-HOLD: Final = GatewayTable(
+HOLD_TABLE: Final = GatewayTable(
     "skep-gateway-hold",
     f"""
 set held4 {{ type ipv4_addr . inet_service; timeout {HOLD_TIMEOUT_S}s; }}
@@ -79,7 +79,7 @@ chain output {{
 }}
 """,
 )
-_HOST: Final = """
+_HOST_RULES: Final = """
 map routes4 { type inet_service : ipv4_addr . inet_service; }
 map routes6 { type inet_service : ipv6_addr . inet_service; }
 chain steer {
@@ -102,7 +102,7 @@ chain output {
 }
 """
 # The gateway's tables need no connection tracking, which would cost time for every packet.
-PORTS: Final = GatewayTable(
+OPEN_PORTS_TABLE: Final = GatewayTable(
     "skep-gateway-ports",
     """
 set open4 { type ipv4_addr . inet_service; }
@@ -120,7 +120,7 @@ chain input {
 # Drop packets that are not addressed to the receiving interface, so that nothing is forwarded.
 # Reverse-path filtering on overlay interfaces stops clients from directing replies into another
 # network; only external clients may have any source address.
-ISOLATION: Final = GatewayTable(
+ISOLATION_TABLE: Final = GatewayTable(
     "skep-gateway-isolation",
     f"""
 chain prerouting {{
@@ -136,7 +136,7 @@ chain prerouting {{
 
 def build_host_table(firewall_table: str) -> GatewayTable:
     """Return the host's table, named after the firewall table since daemons may share a host."""
-    return GatewayTable(f"{firewall_table}-gateway", _HOST)
+    return GatewayTable(f"{firewall_table}-gateway", _HOST_RULES)
 
 
 class RouteRules(Struct, frozen=True, kw_only=True):

@@ -15,7 +15,7 @@ from engine.gateway.core.haproxy.certificates import (
     normalize,
     parse_certificate_ids,
 )
-from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.haproxy import files
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from process.tasks import finish_in_thread
@@ -35,7 +35,7 @@ class ProxyCertificates:
 
     async def load(self, certificates: Iterable[HostCertificate]) -> tuple[frozenset[str], str]:
         """Load certificates; return the accepted ids, and an error message for the others."""
-        accepted, problems = set(), []
+        accepted, errors = set(), []
         for certificate in certificates:
             try:
                 if (certificate_id := compute_certificate_id(certificate)) not in self._loaded:
@@ -43,23 +43,23 @@ class ProxyCertificates:
                 accepted.add(certificate_id)
             except ValueError as error:
                 names = ascii(", ".join(certificate.names)[:200])
-                problems.append(f"the certificate for {names} is not served: {error}")
-        return frozenset(accepted), "; ".join(problems)
+                errors.append(f"the certificate for {names} is not served: {error}")
+        return frozenset(accepted), "; ".join(errors)
 
     async def prune(self, ids: Set[str]) -> None:
         """Remove all certificates whose id is not in `ids`."""
         if len(self._loaded) != len(ids) and (unused := self._loaded - ids):
             await self._api.run(
                 [
-                    line
+                    command
                     for certificate_id in unused
-                    for line in build_unload_commands(certificate_id)
+                    for command in build_unload_commands(certificate_id)
                 ]
             )
             await finish_in_thread(files.remove_certificates, self._directory, unused)
             self._loaded -= unused
 
-    async def synchronize(self, slots: Iterable[Slot]) -> None:
+    async def synchronize(self, slots: Iterable[RouteSlot]) -> None:
         """Reconcile a worker's certificates with the routes in `slots`.
 
         Partially loaded certificates are discarded, and missing ones are loaded.
@@ -72,9 +72,9 @@ class ProxyCertificates:
         incomplete = parse_certificate_ids(loaded_response) - self._loaded
         await self._api.run(
             [
-                line
+                command
                 for certificate_id in incomplete
-                for line in build_unload_commands(certificate_id)
+                for command in build_unload_commands(certificate_id)
             ]
         )
         for slot in slots:

@@ -18,7 +18,7 @@ import structlog
 from engine.adapters.volume_mount import unmount_all
 from engine.gateway.core.haproxy.certificates import certificate_path
 from engine.gateway.core.haproxy.config import LOG, parse_slot_file, render_slot_file
-from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.slots import RouteSlot
 from process.atomic_files import replace_file_unsynced
 from process.linux import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount
 
@@ -26,7 +26,7 @@ log = structlog.get_logger(__name__)
 
 _NOSUID_NODEV_NOEXEC: Final = MS_NOSUID | MS_NODEV | MS_NOEXEC
 _MAX_LOG_BYTES: Final = 2**20
-_OPTIONS: Final = "mode=0700,size=512m"
+_TMPFS_OPTIONS: Final = "mode=0700,size=512m"
 
 
 def prepare(directory: Path) -> None:
@@ -34,11 +34,11 @@ def prepare(directory: Path) -> None:
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     if not directory.is_mount():
         try:
-            mount("tmpfs", directory, "tmpfs", _NOSUID_NODEV_NOEXEC, f"{_OPTIONS},noswap")
+            mount("tmpfs", directory, "tmpfs", _NOSUID_NODEV_NOEXEC, f"{_TMPFS_OPTIONS},noswap")
         except OSError as error:
             if error.errno != errno.EINVAL:  # `noswap` requires Linux 6.4
                 raise
-            mount("tmpfs", directory, "tmpfs", _NOSUID_NODEV_NOEXEC, _OPTIONS)
+            mount("tmpfs", directory, "tmpfs", _NOSUID_NODEV_NOEXEC, _TMPFS_OPTIONS)
     for name in ("slots", "certificates", "empty"):
         (directory / name).mkdir(exist_ok=True)
 
@@ -57,7 +57,7 @@ def write(directory: Path, files: Mapping[str, str]) -> None:
         replace_file_unsynced(directory / name, text.encode(), temporary=temporary)
 
 
-def write_slots(directory: Path, slots: Iterable[Slot]) -> None:
+def write_slots(directory: Path, slots: Iterable[RouteSlot]) -> None:
     """Write the files of these slots, and truncate the log if it exceeds 1 MiB.
 
     The log is checked here because HAProxy appends to it on every configuration change.
@@ -68,7 +68,7 @@ def write_slots(directory: Path, slots: Iterable[Slot]) -> None:
     write(directory, {f"slots/{slot.number}.cfg": render_slot_file(slot) for slot in slots})
 
 
-def read_slots(directory: Path) -> list[Slot]:
+def read_slots(directory: Path) -> list[RouteSlot]:
     """Return the stored slots. Corrupt slot files are deleted."""
     slots = []
     for path in (directory / "slots").iterdir():

@@ -15,7 +15,7 @@ from api.errors import SkepError
 from api.types.gateway import TaskProtocol
 from engine.adapters.network.netns import enter_network
 from engine.adapters.own_thread import run_in_new_thread
-from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.slots import RouteSlot
 from process.backoff import Backoff
 from process.clock import Clock
 from process.tasks import cancel
@@ -47,11 +47,11 @@ class Prober:
     ) -> None:
         self._clock = clock
         self._on_result = on_result
-        self._limit = asyncio.Semaphore(_MAX_PARALLEL)
+        self._semaphore = asyncio.Semaphore(_MAX_PARALLEL)
         self._probes: dict[int, dict[tuple[str, str, int], asyncio.Task[None]]] = {}
         self._running: set[asyncio.Task[None]] = set()
 
-    def probe(self, namespace: Path, slot: Slot) -> None:
+    def probe(self, namespace: Path, slot: RouteSlot) -> None:
         """Start probes for a slot's unprobed tasks, and cancel the probes of removed tasks."""
         previous_probes, current_probes = self._probes.pop(slot.number, {}), {}
         if (route := slot.route) is not None and route.http.protocol is TaskProtocol.AUTO:
@@ -77,7 +77,7 @@ class Prober:
         failures = 0
         while True:
             try:
-                async with self._limit:
+                async with self._semaphore:
                     result = await _speaks_http1(namespace, address, port)
                 await self._on_result(slot_number, task_id, result)
             except (OSError, SkepError) as error:

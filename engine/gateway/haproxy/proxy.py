@@ -24,7 +24,7 @@ from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime import pidfd
 from engine.gateway.core.haproxy.config import render_static_files
 from engine.gateway.core.haproxy.counts import SHOW_TABLES, build_clear_commands, parse_counts
-from engine.gateway.core.haproxy.slots import MAX_POOL_SIZE, Slot, SlotPool
+from engine.gateway.core.haproxy.slots import MAX_POOL_SIZE, RouteSlot, SlotPool
 from engine.gateway.core.haproxy.state import ChangeScope, DesiredState
 from engine.gateway.core.haproxy.validation import check_route
 from engine.gateway.core.route import ProxyRoute
@@ -85,7 +85,7 @@ class HaProxy:
                 self._reset()
                 self._pool = SlotPool(await finish_in_thread(files.read_slots, self._directory))
                 for slot in self._pool:
-                    self._desired.replace(Slot(number=slot.number), slot, ChangeScope())
+                    self._desired.replace(RouteSlot(number=slot.number), slot, ChangeScope())
                 is_adopted = process.is_running(self._directory)
                 try:
                     await self._synchronize()
@@ -110,7 +110,7 @@ class HaProxy:
             if replace_all:
                 changes = {**dict.fromkeys(self._pool.keys() | self._problems.keys()), **changes}
             with _translate_errors("configure"):
-                await run_to_completion(self._apply(changes))
+                await run_to_completion(self._apply_with_retry(changes))
 
     def get_route_port(self, key: str) -> int:
         """Return a route's port; 0 if it has none."""
@@ -134,7 +134,7 @@ class HaProxy:
         if self._watcher is None:
             return GatewayReport()
         try:
-            info, requests, answers = await self._api.run(["show info", *SHOW_TABLES])
+            info, requests, responses = await self._api.run(["show info", *SHOW_TABLES])
             pid, _ = parse_info(info)
         except OSError as error:
             return GatewayReport(problem=self._failure or f"HAProxy does not answer: {error}")
@@ -143,7 +143,7 @@ class HaProxy:
             problems[_MAX_PROBLEMS:] = [f"and {len(problems) - _MAX_PROBLEMS} more"]
         return GatewayReport(
             instance=f"{pid}-{pidfd.start_time(pid)}",
-            counts=parse_counts(requests, answers, self._desired.split_services),
+            counts=parse_counts(requests, responses, self._desired.split_services),
             problem="; ".join(problems),
         )
 
@@ -163,20 +163,20 @@ class HaProxy:
                 await finish_in_thread(files.remove, self._directory)
             self._reset()
 
-    async def _apply(self, changes: Mapping[str, ProxyRoute | None]) -> None:
+    async def _apply_with_retry(self, changes: Mapping[str, ProxyRoute | None]) -> None:
         slot_numbers = {slot.number for key in changes if (slot := self._pool.find(key))}
         try:
-            await self._change(changes)
+            await self._apply_once(changes)
         except OSError as error:
             log.warning("gateway.change_repeated", reason=str(error))
-            await self._change(changes)
+            await self._apply_once(changes)
         finally:
             # Probes come last, so that they do not slow down a large change.
             slot_numbers.update(slot.number for key in changes if (slot := self._pool.find(key)))
             for number in slot_numbers:
                 self._prober.probe(self._namespace, self._pool[number])
 
-    async def _change(self, changes: Mapping[str, ProxyRoute | None]) -> None:
+    async def _apply_once(self, changes: Mapping[str, ProxyRoute | None]) -> None:
         with self._invalidate_on_failure():
             if self._worker is None:
                 await self._synchronize()
@@ -192,7 +192,7 @@ class HaProxy:
             if not splits.issubset(self._desired.split_services):
                 await self._clear_counts()
 
-    async def _prepare_slot(self, key: str, route: ProxyRoute | None) -> Slot | None:
+    async def _prepare_slot(self, key: str, route: ProxyRoute | None) -> RouteSlot | None:
         """Load a route's certificates and return its updated slot; None if it has no slot."""
         slot = self._pool.find(key)
         is_unchanged = slot is not None and slot.route == route
@@ -204,7 +204,7 @@ class HaProxy:
                 self._record_problem(key, route, f"its route is not served: {error}")
                 route = None
         if route is None:
-            return slot and self._pool.make_empty(slot)
+            return slot and self._pool.without_route(slot)
         if (slot := slot or self._pool.find_free(key)) is None:
             self._record_problem(key, route, f"a node serves at most {MAX_POOL_SIZE} routes")
             return None
@@ -216,7 +216,7 @@ class HaProxy:
     def _record_problem(self, key: str, route: ProxyRoute, problem: str) -> None:
         self._problems[key] = f"service {route.service_id[:80]}: {problem}"
 
-    def _store_slot(self, slot: Slot, scope: ChangeScope) -> None:
+    def _store_slot(self, slot: RouteSlot, scope: ChangeScope) -> None:
         self._desired.replace(self._pool[slot.number], slot, scope)
         self._pool.put(slot)
         self._dirty_slots.add(slot.number)
@@ -225,14 +225,14 @@ class HaProxy:
         """Apply a probe result. Results that arrive while the lock is held are batched."""
         self._pending_probe_results.setdefault(slot_number, {})[task_id] = speaks_http1
         async with self._lock:
-            probed, self._pending_probe_results, scope = (
+            pending, self._pending_probe_results, scope = (
                 self._pending_probe_results,
                 {},
                 ChangeScope(),
             )
-            for probed_number, results in probed.items():
-                self._store_slot(self._pool[probed_number].with_probes(results), scope)
-            if probed:
+            for number, results in pending.items():
+                self._store_slot(self._pool[number].with_probes(results), scope)
+            if pending:
                 with _translate_errors("configure"), self._invalidate_on_failure():
                     await run_to_completion(self._load(scope))
 
@@ -251,8 +251,8 @@ class HaProxy:
         self._dirty_slots.clear()
 
     async def _clear_counts(self) -> None:
-        requests, answers = await self._api.run(SHOW_TABLES)
-        await self._api.run(build_clear_commands(requests, answers, self._desired.split_services))
+        requests, responses = await self._api.run(SHOW_TABLES)
+        await self._api.run(build_clear_commands(requests, responses, self._desired.split_services))
 
     async def _synchronize(self) -> HaProxyWorker:
         """Start or reload HAProxy as needed, then read and reconcile its worker's state."""
@@ -302,7 +302,7 @@ class HaProxy:
         while True:
             worker = self._worker
             try:
-                if worker is not None and not await _has_exited(worker.pid):
+                if worker is not None and not await _wait_for_exit(worker.pid):
                     continue
                 async with self._lock:
                     if self._worker is None or self._worker is worker:
@@ -328,7 +328,7 @@ class HaProxy:
             raise
 
 
-async def _has_exited(pid: int) -> bool:
+async def _wait_for_exit(pid: int) -> bool:
     """Wait up to `_RETRY_S` for a process to exit, and return whether it did.
 
     The timeout lets the caller notice that a reload has replaced the worker.

@@ -14,7 +14,7 @@ import pytest
 from api.types.networks import NetworkCreateRequest
 from engine.adapters.network.netlink_socket import NetlinkSocket
 from engine.core.networks.link_names import mac_from_ipv4
-from engine.core.overlay.overlay import TunnelPortTaken, TunnelTaken, VxlanTunnel
+from engine.core.overlay.overlay import VniInUse, VxlanPortInUse, VxlanTunnel
 from engine.networks.create import create
 from engine.networks.inspect import inspect
 from engine.overlay.networks import put_overlay
@@ -217,13 +217,13 @@ def test_conflicting_vni_or_port_is_reported() -> None:
         file.touch()
         foreign_vxlan = ("type", "vxlan", "id", "4097", "dstport", "4789", "local", node.address)
         node.run_on_host("ip", "link", "add", "theirs", *foreign_vxlan)
-        with pytest.raises(TunnelTaken, match="the VXLAN id 4097 on UDP port 4789 is in use by"):
+        with pytest.raises(VniInUse, match="the VXLAN id 4097 on UDP port 4789 is in use by"):
             node.start("a", "10.0.7.2")
         node.run_on_host("ip", "link", "del", "theirs")
 
         with in_namespace(node.netns_path, lambda: socket.socket(type=socket.SOCK_DGRAM)) as node2:
             node2.bind(("", 4789))
-            with pytest.raises(TunnelPortTaken, match="UDP port 4789, which overlay networks need"):
+            with pytest.raises(VxlanPortInUse, match="UDP port 4789, which overlay networks need"):
                 node.start("a", "10.0.7.2")
 
         assert set() == node.run(namespaces.keys()) | node.run(node.env.links.namespaces())

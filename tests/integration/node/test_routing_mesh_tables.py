@@ -38,10 +38,10 @@ async def test_kernel_accepts_each_incremental_change(netns: str) -> None:
 
     await nft.run("k", netns, mesh.rebuild({}))
     for size in sizes:
-        await nft.run("k", netns, mesh.change(make_targets(*size)))
+        await nft.run("k", netns, mesh.update(make_targets(*size)))
 
     target_count = count_targets(netns)
-    await nft.run("k", netns, mesh.change({}, PORTS))
+    await nft.run("k", netns, mesh.update({}, PORTS))
     nft.close("k")
     assert 2 * len(PORTS) * len(sizes[-1]) == target_count
     assert 0 == count_targets(netns)

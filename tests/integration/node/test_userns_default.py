@@ -15,7 +15,7 @@ from api.errors import SkepError
 from engine.settings import Settings
 try:
     settings = apply_userns_remap(Settings(userns_remap=sys.argv[1]))
-    print("=", settings.id_maps and settings.id_maps.text(), settings.data_root.name)
+    print("=", settings.id_maps and settings.id_maps.to_text(), settings.data_root.name)
 except SkepError as error:
     print("=", error.message)
 """

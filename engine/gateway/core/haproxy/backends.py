@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from api.types.gateway import Side, TaskProtocol
-from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
 
 _BACKEND_SUFFIXES: Final = ("stable", "stable.grpc", "canary", "canary.grpc", "grpc")
@@ -54,7 +54,7 @@ def list_side_tasks(route: ProxyRoute, side: Side) -> list[str]:
     return [task_id for task_id in route.tasks if (task_id in canaries) == (side is Side.CANARY)]
 
 
-def get_side_backends(slot: Slot, side: Side) -> tuple[str, str]:
+def get_side_backends(slot: RouteSlot, side: Side) -> tuple[str, str]:
     """Return the names of a side's backends for plain HTTP and for gRPC."""
     http_backend = f"{slot.number}.{side}"
     if slot.route is None or slot.route.http.protocol is TaskProtocol.HTTP1:
@@ -62,7 +62,7 @@ def get_side_backends(slot: Slot, side: Side) -> tuple[str, str]:
     return http_backend, f"{http_backend}.grpc" if slot.route.http.split else f"{slot.number}.grpc"
 
 
-def build_servers(slot: Slot) -> dict[str, dict[str, str]]:
+def build_servers(slot: RouteSlot) -> dict[str, dict[str, str]]:
     """Return the settings of each server, by backend and name, for all of a slot's backends.
 
     A server's name includes its task, address, port and protocol, so servers are immutable.

@@ -15,7 +15,7 @@ CERTIFICATE_LIST: Final = "certificates.list"
 MAX_PEM_BYTES: Final = 24 * 1024
 """A command and its payload must fit into one of HAProxy's buffers."""
 _MAX_NAMES: Final = 200
-_BLOCK = re.compile(
+_PEM_BLOCK = re.compile(
     rb"-----BEGIN (CERTIFICATE|(?:RSA |EC )?PRIVATE KEY)-----([A-Za-z0-9+/=\s]++)-----END \1-----"
 )
 
@@ -56,7 +56,7 @@ def normalize(certificate: HostCertificate) -> NormalizedCertificate:
         raise ValueError(f"it needs 1 to {_MAX_NAMES} valid host names")
     blocks = [
         (kind.decode(), "".join(body.decode().split()))
-        for kind, body in _BLOCK.findall(certificate.pem)
+        for kind, body in _PEM_BLOCK.findall(certificate.pem)
     ]
     if {kind == "CERTIFICATE" for kind, _ in blocks} != {True, False}:
         raise ValueError("it needs a certificate and an unencrypted private key in PEM form")

@@ -24,7 +24,7 @@ from engine.gateway.core.haproxy.certificates import (
 )
 from engine.gateway.core.haproxy.entries import MAPS, SAMPLE_RANGE, build_entries
 from engine.gateway.core.haproxy.rules import LATENCIES, render_host_rules, render_route_port_rules
-from engine.gateway.core.haproxy.slots import FIRST_PORT, Slot
+from engine.gateway.core.haproxy.slots import FIRST_PORT, RouteSlot
 
 CONFIG: Final = "haproxy.cfg"
 SCRIPT: Final = "run.sh"
@@ -80,7 +80,7 @@ def render_static_files(host: HostCapabilities, pool_size: int) -> tuple[dict[st
     return files, description
 
 
-def render_slot_file(slot: Slot) -> str:
+def render_slot_file(slot: RouteSlot) -> str:
     """Render a slot's configuration file.
 
     The file defines the slot's backends. Its state, map entries and crt-list lines are included as
@@ -89,9 +89,11 @@ def render_slot_file(slot: Slot) -> str:
     lines = [_STATE_PREFIX + msgspec.json.encode(slot).decode()]
     lines += [f"#{name} {key} {value}" for (name, key), value in build_entries(slot).items()]
     for certificate in slot.route.http.certificates if slot.route else ():
-        if (name := compute_certificate_id(certificate)) in slot.certificates:
+        if (certificate_id := compute_certificate_id(certificate)) in slot.certificates:
             lines.append(
-                " ".join((f"#{CERTIFICATE_LIST}", certificate_path(name), *certificate.names))
+                " ".join(
+                    (f"#{CERTIFICATE_LIST}", certificate_path(certificate_id), *certificate.names)
+                )
             )
     for backend, servers in build_servers(slot).items():
         lines.append(f"backend {backend}")
@@ -100,9 +102,9 @@ def render_slot_file(slot: Slot) -> str:
     return "\n".join(lines) + "\n"
 
 
-def parse_slot_file(text: str) -> Slot:
+def parse_slot_file(text: str) -> RouteSlot:
     """Parse the slot's state from the first line of its file. Errors: msgspec.MsgspecError."""
-    return msgspec.json.decode(text.partition("\n")[0].removeprefix(_STATE_PREFIX), type=Slot)
+    return msgspec.json.decode(text.partition("\n")[0].removeprefix(_STATE_PREFIX), type=RouteSlot)
 
 
 def _render_latency_map() -> str:

@@ -31,7 +31,7 @@ _ROW = re.compile(r" key=(\S+) (.*)")
 
 
 def parse_counts(
-    requests_table: str, answers_table: str, services: Container[str]
+    requests_table: str, responses_table: str, services: Container[str]
 ) -> tuple[SideCount, ...]:
     """Return the counts of these services, from the responses to `SHOW_TABLES`."""
     counts: defaultdict[tuple[str, ...], RequestCount] = defaultdict(RequestCount)
@@ -39,7 +39,7 @@ def parse_counts(
         dropped = max(counters["conn_cnt"] - counters["conn_cur"] - counters["gpc0"], 0)
         unanswered = dropped + counters["gpc1"]
         counts[key] += RequestCount(unanswered, unanswered, (), counters["gpc0"] - counters["gpc1"])
-    for key, counters in _parse_rows(answers_table, services):
+    for key, counters in _parse_rows(responses_table, services):
         # The row counts the responses of one latency bucket, whose index is `key[0]`.
         latencies = (0,) * int(key[0]) + (counters["conn_cnt"],)
         counts[key[1:]] += RequestCount(
@@ -59,12 +59,12 @@ def parse_counts(
 
 
 def build_clear_commands(
-    requests_table: str, answers_table: str, services: Container[str]
+    requests_table: str, responses_table: str, services: Container[str]
 ) -> list[str]:
     """Return the commands that delete the counts of every service that is not in `services`."""
     return [
         f"clear table {table} key {key}"
-        for table, response in zip(TABLES, (requests_table, answers_table), strict=True)
+        for table, response in zip(TABLES, (requests_table, responses_table), strict=True)
         for key, _ in _ROW.findall(response)
         if key.split("/")[-3] not in services
     ]

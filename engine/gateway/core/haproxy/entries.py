@@ -11,7 +11,7 @@ proxies  SERIAL/DIGITS/HEX   1: addresses with this prefix are trusted proxies
 Each route occupies a slot (a port and its backends; see `slots.py`), and has a serial number that
 is never reused. A plan is a string that encodes everything the rules need to route a request, so
 one lookup is enough and updates are atomic. It consists of the `PlanField` fields followed by a
-`Mode`, separated by `|`.
+`SplitMode`, separated by `|`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from typing import Final, NamedTuple
 from api.types.gateway import HostRule, RequestField, Side, Split
 from engine.gateway.core.haproxy.backends import get_side_backends, list_side_tasks
 from engine.gateway.core.haproxy.certificates import compute_certificate_id
-from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 from engine.gateway.core.route import ProxyRoute
 
@@ -34,7 +34,7 @@ HOSTS: Final = "hosts.map"
 PROXIES: Final = "proxies.map"
 MAPS: Final = (ROUTES, HOSTS, PROXIES)
 SAMPLE_RANGE: Final = 2**32
-"""Each request gets a number in this range. It goes to the canary if the number is below LIMIT."""
+"""Each request gets a number in this range; numbers below THRESHOLD go to the canary."""
 
 
 class EntryKey(NamedTuple):
@@ -45,17 +45,17 @@ class EntryKey(NamedTuple):
 
 
 class PlanField(IntEnum):
-    """The positions of the fields in a plan. In `Mode.STEADY`, STABLE is the last field.
+    """The positions of the fields in a plan. In `SplitMode.STEADY`, STABLE is the last field.
 
     Short fields come first, since HAProxy scans a plan from its start for each field. STABLE,
-    CANARY and CHOSEN are destinations: the backend for plain requests, the backend for gRPC, and
-    the key under which the request is counted, delimited by `~`. CHOSEN is the canary
+    CANARY and MATCHED are destinations: the backend for plain requests, the backend for gRPC, and
+    the key under which the request is counted, delimited by `~`. MATCHED is the canary
     destination for requests that match a header or cookie.
     """
 
     TRUST = 1
     """`nobody`, `everybody`, or the serial under which the trusted proxies are listed."""
-    LIMIT = 2
+    THRESHOLD = 2
     """The canary weight, scaled to `SAMPLE_RANGE`."""
     SEQUENCE = 3
     """The id of the counter from which each request's number is derived."""
@@ -63,7 +63,7 @@ class PlanField(IntEnum):
     """1 if the route is limited to a path prefix."""
     STABLE = 5
     CANARY = 6
-    CHOSEN = 7
+    MATCHED = 7
     SALT = 8
     """Mixed into the hash of a sticky session, so that each rollout selects different users."""
     STICKY = 9
@@ -74,19 +74,19 @@ class PlanField(IntEnum):
     """From here on, each match has two fields: its name and its value."""
 
 
-class Mode(StrEnum):
-    """How a plan routes requests to the canary.
+class SplitMode(StrEnum):
+    """How a plan splits requests between the stable and the canary tasks.
 
-    STEADY: never, since there is no rollout. SHARE: by weight. FIELDS: by weight, and also by
-    headers and cookies.
+    STEADY: no split, since there is no rollout. WEIGHTED: by weight. MATCHING: by weight, and also
+    by headers and cookies.
     """
 
     STEADY = "steady"
-    SHARE = "share"
-    FIELDS = "fields"
+    WEIGHTED = "share"
+    MATCHING = "fields"
 
 
-def build_entries(slot: Slot) -> dict[EntryKey, str]:
+def build_entries(slot: RouteSlot) -> dict[EntryKey, str]:
     """Return a slot's map entries, ordered so that referenced entries come first."""
     if (route := slot.route) is None:
         return {}
@@ -110,7 +110,7 @@ def build_entries(slot: Slot) -> dict[EntryKey, str]:
     }
 
 
-def _list_https_names(slot: Slot, route: ProxyRoute) -> list[str]:
+def _list_https_names(slot: RouteSlot, route: ProxyRoute) -> list[str]:
     """Return the names of a route's certificates, and its host names that their wildcards cover."""
     accepted = (
         certificate
@@ -122,7 +122,7 @@ def _list_https_names(slot: Slot, route: ProxyRoute) -> list[str]:
     return names + [name for name in hosts if f"*.{name.partition('.')[2]}" in names]
 
 
-def _encode_plan(slot: Slot, route: ProxyRoute, rule: HostRule | None) -> str:
+def _encode_plan(slot: RouteSlot, route: ProxyRoute, rule: HostRule | None) -> str:
     """Encode the plan for a host rule, or for the route's own port if `rule` is None."""
     trust = str(slot.serial) if route.http.trusted_proxies else "nobody"
     if route.has_internal_clients and rule is None:
@@ -130,23 +130,23 @@ def _encode_plan(slot: Slot, route: ProxyRoute, rule: HostRule | None) -> str:
     has_prefix = int(rule is not None and bool(rule.path))
     if (split := route.http.split) is None:
         return _join(
-            [trust, 0, 0, has_prefix, _encode_destination(slot, Side.STABLE, ""), Mode.STEADY]
+            [trust, 0, 0, has_prefix, _encode_destination(slot, Side.STABLE, ""), SplitMode.STEADY]
         )
     key = f"{route.service_id}/{split.period}"
     stable = _encode_destination(slot, Side.STABLE, f"{key}/stable")
     canary = _encode_destination(slot, Side.CANARY, f"{key}/canary")
-    chosen = _encode_destination(slot, Side.CANARY, f"{key}/chosen")
+    matched = _encode_destination(slot, Side.CANARY, f"{key}/chosen")
     has_canaries = bool(list_side_tasks(route, Side.CANARY))
     if rule is not None and rule.is_preview and has_canaries:
         # No route uses counter 0, so preview requests do not skew the route's canary weight.
-        return _join([trust, SAMPLE_RANGE, 0, has_prefix, stable, chosen, Mode.SHARE])
-    limit = _compute_canary_threshold(route, split) if has_canaries else 0
-    fields = [trust, limit, slot.serial, has_prefix, stable, canary]
+        return _join([trust, SAMPLE_RANGE, 0, has_prefix, stable, matched, SplitMode.WEIGHTED])
+    threshold = _compute_canary_threshold(route, split) if has_canaries else 0
+    fields = [trust, threshold, slot.serial, has_prefix, stable, canary]
     matches = split.matches if has_canaries else ()
     if not matches and split.sticky is None:
-        return _join([*fields, Mode.SHARE])
+        return _join([*fields, SplitMode.WEIGHTED])
     fields += [
-        chosen,
+        matched,
         int.from_bytes(hashlib.sha256(split.salt.encode()).digest()[:4]),
         _encode_field_name(split.sticky) if split.sticky else "-",
         int(split.sets_sticky_cookie and split.sticky is not None),
@@ -154,14 +154,14 @@ def _encode_plan(slot: Slot, route: ProxyRoute, rule: HostRule | None) -> str:
     for match in matches:
         fields += [_encode_field_name(match), _encode_field_value(match)]
     fields += ["-", "-"] * (MAX_MATCHES - len(matches))
-    return _join([*fields, Mode.FIELDS])
+    return _join([*fields, SplitMode.MATCHING])
 
 
 def _join(fields: list[object]) -> str:
     return "|".join(map(str, fields))
 
 
-def _encode_destination(slot: Slot, side: Side, key: str) -> str:
+def _encode_destination(slot: RouteSlot, side: Side, key: str) -> str:
     return "~".join(("", *get_side_backends(slot, side), key, ""))
 
 

@@ -16,8 +16,8 @@ from engine.gateway.core.haproxy.entries import (
     PROXIES,
     ROUTES,
     SAMPLE_RANGE,
-    Mode,
     PlanField,
+    SplitMode,
 )
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 
@@ -51,8 +51,8 @@ tcp-request session set-var(sess.route) dst,concat(:,sess.port),map({ROUTES})
 tcp-request session reject unless {_is_set("sess.route")}
 {_render_session_rules("http")}
 http-request set-var(txn.plan) var(sess.route),map({ROUTES})
-{_drop_forged_headers()}
-{_forward("http", "reject")}
+{_render_header_trust_rules()}
+{_render_backend_rules("http", "reject")}
 """
 
 
@@ -69,9 +69,9 @@ http-request set-var(txn.plan) \
     unless {_is_set("txn.plan")}
 http-request return status 400 {_PLAIN_TEXT} string "the path has a .. segment\n" \
     if {{ path_reg -- '{_DOT_SEGMENT}' }} {{ {_field(PlanField.HAS_PREFIX)} -m str 1 }}
-{_drop_forged_headers()}
+{_render_header_trust_rules()}
 {_render_acme_and_redirect_rules() if scheme == "http" else ""}
-{_forward(scheme, f'return status 404 {_PLAIN_TEXT} string "unknown host or path"')}
+{_render_backend_rules(scheme, f'return status 404 {_PLAIN_TEXT} string "unknown host or path"')}
 """
 
 
@@ -103,7 +103,7 @@ http-request redirect code 308 location https://%[var(txn.host)]%[pathq] \
 """
 
 
-def _drop_forged_headers() -> str:
+def _render_header_trust_rules() -> str:
     """Return the rules that delete forwarding headers, unless the client is a trusted proxy."""
     trust = _field(PlanField.TRUST)
     return rf"""
@@ -114,7 +114,7 @@ http-request del-header '(?i)^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$)' 
 """
 
 
-def _forward(scheme: str, reject_action: str) -> str:
+def _render_backend_rules(scheme: str, reject_action: str) -> str:
     """Return the rules that select a backend. `reject_action` runs if there is no plan."""
     return rf"""
 http-request set-header x-forwarded-for '{_join_header_lines("x-forwarded-for")}%[var(sess.client)]'
@@ -126,14 +126,14 @@ http-request add-header x-forwarded-host %[req.fhdr(host)] \
 # A connection that a task upgraded to HTTP/2 would be a tunnel past all rules.
 http-request del-header upgrade if {{ req.hdr(upgrade) -i h2c }}
 http-request set-log-level silent
-http-request allow if {_has_mode(Mode.STEADY)}
+http-request allow if {_has_mode(SplitMode.STEADY)}
 http-request {reject_action} unless {_is_set("txn.plan")}
 http-request set-log-level info
 http-request set-var(txn.start) date(0,us)
-http-request set-var(txn.limit) {_field(PlanField.LIMIT)}
-{_split_by_weight()}
-{_split_by_fields()}
-{_count_responses()}
+http-request set-var(txn.limit) {_field(PlanField.THRESHOLD)}
+{_render_weight_rules()}
+{_render_match_rules()}
+{_render_counting_rules()}
 use_backend successor unless {_is_set("txn.plan")}
 use_backend %[var(txn.plan),field(3,~)] \
     if {{ req.fhdr(content-type) -m reg '^application/grpc($|[+;])' }}
@@ -149,13 +149,14 @@ def _join_header_lines(header: str) -> str:
     return "".join(f'%[req.fhdr({header},{line}),concat(", ")]' for line in (-3, -2, -1))
 
 
-def _split_by_weight() -> str:
+def _render_weight_rules() -> str:
     """Return the rules that split by canary weight.
 
     After these rules, the first destination in `txn.plan` is the one selected for the request.
     """
+    is_weighted = _has_mode(SplitMode.WEIGHTED)
     return rf"""
-http-request track-sc0 {_field(PlanField.SEQUENCE)} table sequences if {_has_mode(Mode.SHARE)}
+http-request track-sc0 {_field(PlanField.SEQUENCE)} table sequences if {is_weighted}
 http-request set-var(txn.plan) {_field(PlanField.CANARY)} \
     if {{ sc0_inc_gpc0,mul({_GOLDEN_STEP}),{_MASK32},sub(txn.limit) lt 0 }}
 {_COUNT_REQUEST} if {{ sc0_tracked }}
@@ -163,15 +164,19 @@ http-request allow if {{ sc0_tracked }}
 """
 
 
-def _split_by_fields() -> str:
-    """Return the rules that split by header, cookie or sticky session, and otherwise by weight."""
+def _render_match_rules() -> str:
+    """Return the rules that split by header, cookie or sticky session, and otherwise by weight.
+
+    `txn.wanted` is a match's expected value, and `txn.chosen` is the destination after a match.
+    `txn.place` is the user's sequence number, and `txn.draw` is compared with the threshold.
+    """
     matches = ""
     for index in range(MAX_MATCHES):
         position, variable = PlanField.MATCHES + 2 * index, f"txn.match{index}"
         matches += rf"""
-{_find_field(position, variable)}
+{_render_field_lookup(position, variable)}
 http-request set-var(txn.wanted) {_field(position + 1)} if {_is_set(variable)}
-http-request set-var(txn.chosen) {_field(PlanField.CHOSEN)} \
+http-request set-var(txn.chosen) {_field(PlanField.MATCHED)} \
     if {_is_set(variable)} {{ var(txn.wanted) -m str any }} \
     || {{ var({variable}),hex,strcmp(txn.wanted) eq 0 }}
 """
@@ -179,7 +184,7 @@ http-request set-var(txn.chosen) {_field(PlanField.CHOSEN)} \
     return rf"""
 http-request set-var-fmt(txn.headers) "\r\n%[req.hdrs]"
 {matches}
-{_find_field(PlanField.STICKY, "txn.user")}
+{_render_field_lookup(PlanField.STICKY, "txn.user")}
 http-request set-var(txn.salt) {_field(PlanField.SALT)}
 # The gateway's own cookie holds the user's place in the sequence, so new users keep the share.
 http-request set-var(txn.place) var(txn.user),ltrim(=) \
@@ -201,7 +206,7 @@ http-after-response add-header set-cookie '%[var(txn.cookie)]; Path=/; HttpOnly;
 """
 
 
-def _find_field(position: int, variable: str) -> str:
+def _render_field_lookup(position: int, variable: str) -> str:
     return rf"""
 http-request set-var({variable},ifnotempty) \
     '{_field(position)},url_dec,concat(,txn.headers),regsub("{_FIND_FIELD}","\2\4")' \
@@ -209,7 +214,7 @@ http-request set-var({variable},ifnotempty) \
 """
 
 
-def _count_responses() -> str:
+def _render_counting_rules() -> str:
     """Return the rules that fill the stick tables which `counts.py` parses."""
     faults = " ".join(map(str, GRPC_SERVER_FAULTS))
     return rf"""
@@ -230,7 +235,7 @@ def _field(position: int) -> str:
     return f"var(txn.plan),field({position},|)"
 
 
-def _has_mode(mode: Mode) -> str:
+def _has_mode(mode: SplitMode) -> str:
     return f"{{ var(txn.plan) -m end {mode} }}"
 
 

@@ -19,11 +19,11 @@ MAX_POOL_SIZE: Final = 8192
 """Keeps all ports below the kernel's ephemeral port range."""
 
 
-class Slot(Struct, frozen=True, kw_only=True):
+class RouteSlot(Struct, frozen=True, kw_only=True):
     """A slot and its route, if it has one.
 
-    serial:       changes when the slot is reassigned, so that a keep-alive connection to the
-                  previous route never reaches the new route.
+    serial:       a generation number. It changes when the slot is reassigned, so that a keep-alive
+                  connection to the previous route never reaches the new route.
     key:          identifies the route that occupies the slot.
     certificates: the ids of the route's certificates that HAProxy has accepted.
     speaks_http1: the probe result by task id; False if the task speaks only HTTP/2.
@@ -41,31 +41,33 @@ class Slot(Struct, frozen=True, kw_only=True):
         """Return the port on which the slot accepts connections."""
         return FIRST_PORT + self.number
 
-    def with_route(self, route: ProxyRoute, certificates: frozenset[str]) -> Slot:
+    def with_route(self, route: ProxyRoute, certificates: frozenset[str]) -> RouteSlot:
         """Return a copy with an updated route, keeping the probe results that are still valid."""
-        previous = (
+        old_results = (
             self.speaks_http1 if self.route and self.route.http.port == route.http.port else {}
         )
         # Keep the results of removed tasks as a default until a current task has been probed.
-        probed = {task: previous[task] for task in previous.keys() & route.tasks.keys()} or previous
-        return replace(self, route=route, certificates=certificates, speaks_http1=probed)
+        results = {
+            task: old_results[task] for task in old_results.keys() & route.tasks.keys()
+        } or old_results
+        return replace(self, route=route, certificates=certificates, speaks_http1=results)
 
-    def with_probes(self, results: dict[str, bool]) -> Slot:
+    def with_probes(self, results: dict[str, bool]) -> RouteSlot:
         """Return a copy with these probe results added, and results of removed tasks dropped."""
-        previous = self.speaks_http1 | results
-        tasks = previous.keys() & self.route.tasks.keys() if self.route else ()
-        return replace(self, speaks_http1={task: previous[task] for task in tasks})
+        merged = self.speaks_http1 | results
+        tasks = merged.keys() & self.route.tasks.keys() if self.route else ()
+        return replace(self, speaks_http1={task: merged[task] for task in tasks})
 
 
 class SlotPool:
     """Allocates slots to routes, least recently freed first."""
 
-    def __init__(self, stored: Iterable[Slot] = ()) -> None:
+    def __init__(self, stored: Iterable[RouteSlot] = ()) -> None:
         slots = {slot.number: slot for slot in stored}
-        self._slots: list[Slot] = []
-        self._by_key: dict[str, Slot] = {}
+        self._slots: list[RouteSlot] = []
+        self._by_key: dict[str, RouteSlot] = {}
         self._free: dict[int, None] = {}
-        self._serial = 0
+        self._last_serial = 0
         while len(self._slots) <= max(slots, default=0):
             self._grow()
         for slot in sorted(slots.values(), key=lambda slot: slot.serial):
@@ -74,38 +76,38 @@ class SlotPool:
     def __len__(self) -> int:
         return len(self._slots)
 
-    def __iter__(self) -> Iterator[Slot]:
+    def __iter__(self) -> Iterator[RouteSlot]:
         return iter(self._slots)
 
-    def __getitem__(self, number: int) -> Slot:
+    def __getitem__(self, number: int) -> RouteSlot:
         return self._slots[number]
 
     def keys(self) -> set[str]:
         """Return the keys of all routes."""
         return set(self._by_key)
 
-    def find(self, key: str) -> Slot | None:
+    def find(self, key: str) -> RouteSlot | None:
         """Return the slot of a route."""
         return self._by_key.get(key)
 
-    def find_free(self, key: str) -> Slot | None:
+    def find_free(self, key: str) -> RouteSlot | None:
         """Return a free slot for a new route; None if the pool is full. Call `put` to store it."""
         if not self._free and len(self._slots) < MAX_POOL_SIZE:
             self._grow()
         if not self._free:
             return None
-        return Slot(number=next(iter(self._free)), serial=self._serial + 1, key=key)
+        return RouteSlot(number=next(iter(self._free)), serial=self._last_serial + 1, key=key)
 
-    def make_empty(self, slot: Slot) -> Slot:
+    def without_route(self, slot: RouteSlot) -> RouteSlot:
         """Return a copy of the slot without its route. Call `put` to store it."""
-        return Slot(number=slot.number, serial=self._serial + 1)
+        return RouteSlot(number=slot.number, serial=self._last_serial + 1)
 
-    def put(self, slot: Slot) -> None:
+    def put(self, slot: RouteSlot) -> None:
         """Replace the slot of the same number."""
         if (old := self._slots[slot.number]).route is not None:
             del self._by_key[old.key]
         self._slots[slot.number] = slot
-        self._serial = max(self._serial, slot.serial)
+        self._last_serial = max(self._last_serial, slot.serial)
         self._free.pop(slot.number, None)
         if slot.route is None:
             self._free[slot.number] = None
@@ -115,5 +117,5 @@ class SlotPool:
     def _grow(self) -> None:
         size = len(self._slots)
         for number in range(size, 2 * size or INITIAL_POOL_SIZE):
-            self._slots.append(Slot(number=number))
+            self._slots.append(RouteSlot(number=number))
             self._free[number] = None

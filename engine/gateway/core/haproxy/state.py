@@ -18,7 +18,7 @@ from engine.gateway.core.haproxy.backends import (
     parse_task_id,
 )
 from engine.gateway.core.haproxy.entries import MAPS, EntryKey, build_entries
-from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.slots import RouteSlot
 
 SHOW_STATE: Final = (*(f"show map {name}" for name in MAPS), "show servers state")
 # A synchronization barrier: `del server` waits until no thread is running rules, even if the server
@@ -48,7 +48,7 @@ class DesiredState:
         self.split_services: Counter[str] = Counter()
         self._entries: dict[EntryKey, dict[int, str]] = {}
 
-    def replace(self, old: Slot, new: Slot, scope: ChangeScope) -> None:
+    def replace(self, old: RouteSlot, new: RouteSlot, scope: ChangeScope) -> None:
         """Replace a slot's part of the state, and add that part to the scope."""
         old_entries, new_entries = build_entries(old), build_entries(new)
         for key in old_entries:
@@ -105,8 +105,8 @@ class LoadedState:
             servers = desired.servers.get(backend, {})
             before_maps += self._enable(backend, servers)
             (before_maps if servers else after_maps).extend(self._disable(backend, servers, now_s))
-        entries = self._set_entries(desired, scope.entries)
-        return [*before_maps, *entries, *([BARRIER, *after_maps] if after_maps else [])]
+        map_commands = self._set_entries(desired, scope.entries)
+        return [*before_maps, *map_commands, *([BARRIER, *after_maps] if after_maps else [])]
 
     def _enable(self, backend: str, servers: dict[str, str]) -> Iterator[str]:
         for name, settings in servers.items():
@@ -126,7 +126,7 @@ class LoadedState:
             yield f"disable server {backend}/{name}"
 
     def _set_entries(self, desired: DesiredState, keys: Iterable[EntryKey]) -> list[str]:
-        puts, deletions = [], []
+        upserts, deletions = [], []
         for key in keys:
             old, new = self.entries.get(key), desired.value(key)
             if new is None and old is not None:
@@ -134,8 +134,8 @@ class LoadedState:
                 deletions.append(f"del map {key.map} {key.key}")
             elif new is not None and new != old:
                 self.entries[key] = new
-                puts.append(f"{'add' if old is None else 'set'} map {key.map} {key.key} {new}")
-        return [*puts, *reversed(deletions)]
+                upserts.append(f"{'add' if old is None else 'set'} map {key.map} {key.key} {new}")
+        return [*upserts, *reversed(deletions)]
 
 
 def parse_state(responses: list[str], now_s: float) -> LoadedState:
@@ -169,7 +169,7 @@ def _parse_rows(response: str, columns: int) -> Iterator[list[str]]:
             yield row[:columns]
 
 
-def _list_split_services(slot: Slot) -> list[str]:
+def _list_split_services(slot: RouteSlot) -> list[str]:
     return [slot.route.service_id] if slot.route and slot.route.http.split else []
 
 

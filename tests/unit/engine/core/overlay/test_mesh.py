@@ -11,7 +11,7 @@ def test_new_target_adds_one_slot_and_updates_the_size() -> None:
     mesh = MeshTable("t", is_host=True)
     mesh.rebuild({WEB: {"172.18.0.3 . 80": 1}, ("udp", 53): {"172.18.0.2 . 53": 2}})
 
-    text = mesh.change({WEB: {"172.18.0.3 . 80": 1, "172.18.0.2 . 8080": 1}})
+    text = mesh.update({WEB: {"172.18.0.3 . 80": 1, "172.18.0.2 . 8080": 1}})
 
     assert text.splitlines() == [
         "delete element inet t ports4 { tcp . 8080 }",
@@ -24,9 +24,9 @@ def test_port_without_targets_or_unpublished_is_removed() -> None:
     mesh = MeshTable("t", is_host=False)
     mesh.rebuild({WEB: {"10.0.0.3 . 80": 1}})
 
-    assert "delete element inet t ports4 { tcp . 8080 }" in mesh.change({WEB: {}})
-    mesh.change({}, removed=[WEB])
-    assert "8080" not in mesh.change({}, removed=[WEB])
+    assert "delete element inet t ports4 { tcp . 8080 }" in mesh.update({WEB: {}})
+    mesh.update({}, removed=[WEB])
+    assert "8080" not in mesh.update({}, removed=[WEB])
 
 
 def test_table_is_rebuilt_with_twice_the_chains_when_it_needs_more() -> None:
@@ -34,21 +34,21 @@ def test_table_is_rebuilt_with_twice_the_chains_when_it_needs_more() -> None:
     mesh = MeshTable("t", is_host=True)
     mesh.rebuild({WEB: {f"172.18.0.{number} . 80": 1 for number in range(3, 11)}})
 
-    text = mesh.change({WEB: {f"172.18.0.{number} . 80": 1 for number in range(3, 12)}})
+    text = mesh.update({WEB: {f"172.18.0.{number} . 80": 1 for number in range(3, 12)}})
 
     assert text.startswith("add table inet t\ndelete table inet t\n")
     assert "chain of16v4" in text
     assert "chain of17v4" not in text
     assert "goto of9v4" in text
     assert "tcp . 8080 . 8 : 172.18.0.11 . 80" in text
-    assert "delete" not in mesh.change({WEB: {"172.18.0.3 . 80": 17}}).split("\n", 2)[2]
+    assert "delete" not in mesh.update({WEB: {"172.18.0.3 . 80": 17}}).split("\n", 2)[2]
 
 
 def test_each_ip_family_has_its_own_targets() -> None:
     mesh = MeshTable("t", is_host=True)
     mesh.rebuild({WEB: {"172.18.0.3 . 80": 1}})
 
-    text = mesh.change({WEB: {"172.18.0.3 . 80": 1, "fd00::3 . 80": 1}})
+    text = mesh.update({WEB: {"172.18.0.3 . 80": 1, "fd00::3 . 80": 1}})
 
     assert text.splitlines() == [
         "add element inet t ports6 { tcp . 8080 : goto of1v6 }",

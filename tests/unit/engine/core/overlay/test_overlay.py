@@ -42,10 +42,10 @@ def test_incremental_changes_add_up_to_the_full_tables(
     kernel = KernelTables()
 
     for step in steps:
-        kernel = apply_change(kernel, table.change(step))
+        kernel = apply_change(kernel, table.update(step))
         assert kernel == table.tables()
 
-    kernel = apply_change(kernel, table.change(dict.fromkeys("abc")))
+    kernel = apply_change(kernel, table.update(dict.fromkeys("abc")))
     assert kernel == KernelTables()
 
 
@@ -53,7 +53,7 @@ def test_peer_uses_the_tunnel_of_its_first_address() -> None:
     """That tunnel answers for its other addresses too."""
     table = PeerTable(TUNNELS)
 
-    table.change({"a": OverlayPeer(("10.0.7.3", "fd07::3"), "02:42:00:00:00:01", "198.51.100.1")})
+    table.update({"a": OverlayPeer(("10.0.7.3", "fd07::3"), "02:42:00:00:00:01", "198.51.100.1")})
 
     mac = "02:42:00:00:00:01"
     assert table.tables() == KernelTables(
@@ -66,10 +66,10 @@ def test_reused_address_stays_when_its_old_owner_is_removed() -> None:
     """The new task may be announced before the old one is removed."""
     table = PeerTable(TUNNELS)
     mac = "02:42:0a:00:07:02"
-    table.change({"old": OverlayPeer(("10.0.7.2",), mac, "198.51.100.1")})
+    table.update({"old": OverlayPeer(("10.0.7.2",), mac, "198.51.100.1")})
 
-    table.change({"new": OverlayPeer(("10.0.7.2",), mac, "198.51.100.2")})
-    change = table.change({"old": None})
+    table.update({"new": OverlayPeer(("10.0.7.2",), mac, "198.51.100.2")})
+    change = table.update({"old": None})
 
     assert not change
     assert table.tables().forwarding == {(4097, mac): "198.51.100.2"}

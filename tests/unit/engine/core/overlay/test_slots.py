@@ -20,7 +20,7 @@ def test_slots_match_weights_and_changes_report_every_move(
     mirror: dict[int, str] = {}
 
     for desired in steps:
-        change = slots.change(desired)
+        change = slots.set_targets(desired)
         assert change.size_before == len(mirror)
         for number in change.cleared:
             del mirror[number]
@@ -48,9 +48,9 @@ def test_partial_update_keeps_other_targets(steps: list[dict[str, int]]) -> None
 def test_new_target_writes_one_slot_regardless_of_service_size() -> None:
     slots = Slots()
     many = {f"10.0.0.{number}": 1 for number in range(1, 201)}
-    slots.change(many)
+    slots.set_targets(many)
 
-    change = slots.change({**many, "10.0.1.1": 1})
+    change = slots.set_targets({**many, "10.0.1.1": 1})
 
     assert (dict(change.written), change.cleared) == ({200: "10.0.1.1"}, ())
 
@@ -58,9 +58,9 @@ def test_new_target_writes_one_slot_regardless_of_service_size() -> None:
 def test_removed_target_is_replaced_by_the_last_slot() -> None:
     """One slot is written and one cleared."""
     slots = Slots()
-    slots.change({"a": 1, "b": 1, "c": 1, "d": 1})
+    slots.set_targets({"a": 1, "b": 1, "c": 1, "d": 1})
 
-    change = slots.change({"a": 1, "c": 1, "d": 1})
+    change = slots.set_targets({"a": 1, "c": 1, "d": 1})
 
     assert (dict(change.written), change.cleared) == ({1: "d"}, (3,))
 
@@ -68,8 +68,8 @@ def test_removed_target_is_replaced_by_the_last_slot() -> None:
 def test_replacement_target_takes_the_freed_slot() -> None:
     """Every step of a rolling update does this."""
     slots = Slots()
-    slots.change({"a": 1, "b": 1})
+    slots.set_targets({"a": 1, "b": 1})
 
-    change = slots.change({"a": 1, "c": 1})
+    change = slots.set_targets({"a": 1, "c": 1})
 
     assert (dict(change.written), change.cleared) == ({1: "c"}, ())

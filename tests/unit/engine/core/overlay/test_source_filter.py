@@ -12,11 +12,11 @@ def test_change_touches_only_changed_links() -> None:
     source_filter = SourceFilter(["10.0.7.0/24", "fd07::/64"])
     source_filter.rebuild({"veth1": A})
 
-    assert source_filter.change({"veth1": A}) == ""
-    assert source_filter.change(
+    assert source_filter.update({"veth1": A}) == ""
+    assert source_filter.update(
         {"veth1": A, "veth2": PermittedSource("02:42:0a:00:07:03", ("10.0.7.3",))}
     ) == ('add element bridge skep-sources own4 { "veth2" . 02:42:0a:00:07:03 . 10.0.7.3 }')
-    removal = source_filter.change({})
+    removal = source_filter.update({})
     assert removal.count("delete element") == 3
     assert removal.count(MAC) == 3
     assert "add" not in removal
@@ -26,7 +26,7 @@ def test_link_with_new_address_loses_the_old_one() -> None:
     source_filter = SourceFilter(["10.0.7.0/24"])
     source_filter.rebuild({"veth1": PermittedSource(MAC, ("10.0.7.2",))})
 
-    text = source_filter.change({"veth1": PermittedSource("02:42:0a:00:07:04", ("10.0.7.4",))})
+    text = source_filter.update({"veth1": PermittedSource("02:42:0a:00:07:04", ("10.0.7.4",))})
 
     assert text.splitlines() == [
         f'delete element bridge skep-sources own4 {{ "veth1" . {MAC} . 10.0.7.2 }}',

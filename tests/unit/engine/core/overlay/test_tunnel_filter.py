@@ -7,9 +7,9 @@ from engine.core.overlay.tunnel_filter import TunnelFilter
 
 def test_new_peer_adds_one_set_element_per_vni() -> None:
     tunnel_filter = TunnelFilter("t")
-    tunnel_filter.change("n1", 4789, [4097, 4098], ["10.1.0.1"])
+    tunnel_filter.update_network("n1", 4789, [4097, 4098], ["10.1.0.1"])
 
-    text = tunnel_filter.change("n1", 4789, [4097, 4098], ["10.1.0.1", "fd00::2"])
+    text = tunnel_filter.update_network("n1", 4789, [4097, 4098], ["10.1.0.1", "fd00::2"])
 
     assert text.splitlines() == [
         "add element inet t senders6 { 4789 . 4097 . fd00::2, 4789 . 4098 . fd00::2 }"
@@ -17,7 +17,7 @@ def test_new_peer_adds_one_set_element_per_vni() -> None:
 
 
 def test_network_without_peers_is_guarded_and_accepts_no_sender() -> None:
-    text = TunnelFilter("t").change("n1", 4789, [4097], [])
+    text = TunnelFilter("t").update_network("n1", 4789, [4097], [])
 
     assert text == "add element inet t tunnels { 4789 . 4097 }"
 
@@ -25,8 +25,8 @@ def test_network_without_peers_is_guarded_and_accepts_no_sender() -> None:
 def test_vni_shared_by_two_networks_stays_with_the_second() -> None:
     """Managers may reuse a VNI before a node has removed the old network."""
     tunnel_filter = TunnelFilter("t")
-    tunnel_filter.change("old", 4789, [4097], ["10.1.0.1", "10.1.0.2"])
-    tunnel_filter.change("new", 4789, [4097], ["10.1.0.1"])
+    tunnel_filter.update_network("old", 4789, [4097], ["10.1.0.1", "10.1.0.2"])
+    tunnel_filter.update_network("new", 4789, [4097], ["10.1.0.1"])
 
     assert (
         tunnel_filter.remove_network("old")

@@ -10,7 +10,7 @@ from engine.core.runtime.id_maps import (
     OVERFLOW_ID,
     IdMap,
     IdMaps,
-    NotMapped,
+    UnmappedId,
 )
 
 MAP = IdMap.from_subordinate_ranges([(100_000, 1000), (300_000, 500)])
@@ -19,7 +19,7 @@ MAPS = IdMaps(MAP, IdMap.from_subordinate_ranges([(700_000, 10)]))
 
 def test_subordinate_ranges_are_contiguous_in_the_container() -> None:
     assert ((0, 100_000, 1000), (1000, 300_000, 500)) == MAP.ranges
-    assert "0 100000 1000\n1000 300000 500\n" == MAP.table()
+    assert "0 100000 1000\n1000 300000 500\n" == MAP.to_proc_format()
     assert 1500 == MAP.count
 
 
@@ -29,18 +29,18 @@ def test_container_ids_round_trip_through_the_host(number: int) -> None:
 
 
 def test_unmapped_container_id_is_refused() -> None:
-    with pytest.raises(NotMapped, match="Container ID 1500 cannot be mapped to a host ID"):
+    with pytest.raises(UnmappedId, match="Container ID 1500 cannot be mapped to a host ID"):
         MAP.to_host(1500)
 
 
 def test_unmapped_host_id_becomes_the_overflow_id() -> None:
     assert (OVERFLOW_ID, 0) == MAPS.to_container(5, 700_000)
-    assert (5, 0) == MAPS.keeping_unmapped().to_container(5, 700_000)
+    assert (5, 0) == MAPS.with_keep_unmapped().to_container(5, 700_000)
 
 
-@pytest.mark.parametrize("maps", [MAPS, MAPS.keeping_unmapped()])
+@pytest.mark.parametrize("maps", [MAPS, MAPS.with_keep_unmapped()])
 def test_maps_round_trip_through_text(maps: IdMaps) -> None:
-    assert maps == IdMaps.from_text(maps.text())
+    assert maps == IdMaps.from_text(maps.to_text())
     assert None is IdMaps.from_text("")
 
 

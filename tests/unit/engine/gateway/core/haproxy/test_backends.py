@@ -6,17 +6,17 @@ import pytest
 
 from api.types.gateway import HttpRoute, Split, TaskProtocol
 from engine.gateway.core.haproxy.backends import build_servers, needs_trailer_filter
-from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
 
 
-def slot_with(slot: Slot, *tasks: str, **http: object) -> Slot:
+def slot_with(slot: RouteSlot, *tasks: str, **http: object) -> RouteSlot:
     addresses = dict.fromkeys(tasks, "10.0.0.1")
     route = ProxyRoute(service_id="web", http=HttpRoute(port=80, **http), tasks=addresses)
     return slot.with_route(route, frozenset())
 
 
-def protocols(slot: Slot) -> dict[str, list[str]]:
+def protocols(slot: RouteSlot) -> dict[str, list[str]]:
     servers = build_servers(slot).items()
     return {backend: [name[-2:] for name in names] for backend, names in servers if names}
 
@@ -30,12 +30,12 @@ def protocols(slot: Slot) -> dict[str, list[str]]:
     ],
 )
 def test_protocol_decides_the_servers(protocol: TaskProtocol, expected: object) -> None:
-    assert protocols(slot_with(Slot(number=7), "a", protocol=protocol)) == expected
+    assert protocols(slot_with(RouteSlot(number=7), "a", protocol=protocol)) == expected
 
 
 def test_only_a_split_uses_backends_that_read_trailers() -> None:
     split = Split(period="p", share=5, canaries=("b",))
-    steady, divided = (slot_with(Slot(number=7), "a", "b", split=s) for s in (None, split))
+    steady, divided = (slot_with(RouteSlot(number=7), "a", "b", split=s) for s in (None, split))
 
     assert list(filter(needs_trailer_filter, protocols(steady))) == []
     assert list(filter(needs_trailer_filter, protocols(divided))) == [
@@ -45,7 +45,7 @@ def test_only_a_split_uses_backends_that_read_trailers() -> None:
 
 
 def test_new_task_inherits_its_predecessors_protocol_until_probed() -> None:
-    probed = slot_with(Slot(number=7), "a").with_probes({"a": False})
+    probed = slot_with(RouteSlot(number=7), "a").with_probes({"a": False})
     replaced = slot_with(slot_with(probed), "b")
 
     assert protocols(replaced)["7.stable"] == ["h2"]

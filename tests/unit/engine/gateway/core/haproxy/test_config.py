@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from api.types.gateway import HostRule, HttpRoute, RequestField, Split
 from engine.gateway.core.haproxy.config import parse_slot_file, render_slot_file
-from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.validation import check_route
 from engine.gateway.core.route import ProxyRoute
 
@@ -32,7 +32,7 @@ _ENTRY = re.compile(r"#\w+\.map [\w.:/*~@+=%-]+ [\w.:/~|%-]+", re.ASCII)
 _SYNTAX = re.compile(r"backend [\w.]+|filter lua\.trailers|server [\w.:-]+ [\w.:@ -]+", re.ASCII)
 
 
-def slot_of(texts: dict[str, str]) -> Slot:
+def slot_of(texts: dict[str, str]) -> RouteSlot:
     field = RequestField(name=texts["name"], value=texts["value"])
     split = Split(
         period=texts["period"],
@@ -55,7 +55,7 @@ def slot_of(texts: dict[str, str]) -> Slot:
         tasks={texts["task"]: texts["address"]},
         addresses=(texts["own address"],),
     )
-    return Slot(number=0, serial=1, key=texts["key"], route=route)
+    return RouteSlot(number=0, serial=1, key=texts["key"], route=route)
 
 
 @given(st.text("\n\r\t\0 ;#'\"\\$%|~<,/aé", min_size=1, max_size=3))

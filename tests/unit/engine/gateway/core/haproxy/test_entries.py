@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from api.types.gateway import HttpRoute
 from engine.gateway.core.haproxy.entries import PROXIES, build_entries
-from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
 
 
@@ -22,7 +22,7 @@ def test_prefixes_match_exactly_the_addresses_of_a_trusted_subnet(
     client = type(address)(int(address) ^ 1 << flipped_bit % bits)
     route = ProxyRoute(service_id="web", http=HttpRoute(port=80, trusted_proxies=(str(subnet),)))
 
-    entries = build_entries(Slot(number=0, serial=1, route=route))
+    entries = build_entries(RouteSlot(number=0, serial=1, route=route))
 
     prefixes = tuple(key for name, key in entries if name == PROXIES)
     assert f"1/{bits // 4}/{client.packed.hex().upper()}".startswith(prefixes) == (client in subnet)

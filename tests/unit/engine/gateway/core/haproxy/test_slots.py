@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from api.types.gateway import HttpRoute
-from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE, MAX_POOL_SIZE, Slot, SlotPool
+from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE, MAX_POOL_SIZE, RouteSlot, SlotPool
 from engine.gateway.core.route import ProxyRoute
 
 ROUTE = ProxyRoute(service_id="web", http=HttpRoute(port=80))
 
 
-def add(pool: SlotPool, key: str) -> Slot:
+def add(pool: SlotPool, key: str) -> RouteSlot:
     slot = pool.find_free(key).with_route(ROUTE, frozenset())
     pool.put(slot)
     return slot
@@ -18,7 +18,7 @@ def add(pool: SlotPool, key: str) -> Slot:
 def test_freed_slot_is_taken_last_and_with_a_new_serial_also_after_a_restart() -> None:
     pool = SlotPool()
     first = add(pool, "first")
-    pool.put(pool.make_empty(first))
+    pool.put(pool.without_route(first))
 
     for continued in (SlotPool(reversed(list(pool))), pool):
         slots = [add(continued, str(n)) for n in range(INITIAL_POOL_SIZE)]
@@ -41,4 +41,4 @@ def test_full_pool_doubles_up_to_its_limit() -> None:
 
 
 def test_partly_written_pool_is_restored_to_its_full_size() -> None:
-    assert len(SlotPool([Slot(number=INITIAL_POOL_SIZE)])) == 2 * INITIAL_POOL_SIZE
+    assert len(SlotPool([RouteSlot(number=INITIAL_POOL_SIZE)])) == 2 * INITIAL_POOL_SIZE

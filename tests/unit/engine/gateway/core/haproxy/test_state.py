@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.types.gateway import HostRule, HttpRoute, Split, TaskProtocol
 from engine.gateway.core.haproxy.entries import ROUTES, EntryKey
-from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.state import ChangeScope, DesiredState, LoadedState, parse_state
 from engine.gateway.core.route import ProxyRoute
 
@@ -14,7 +14,7 @@ class StateHarness:
 
     def __init__(self) -> None:
         self.desired, self.loaded = DesiredState(), LoadedState()
-        self._slots: dict[int, Slot] = {}
+        self._slots: dict[int, RouteSlot] = {}
 
     def put(self, number: int, *tasks: str, **http: object) -> list[str]:
         route = ProxyRoute(
@@ -22,8 +22,8 @@ class StateHarness:
             http=HttpRoute(port=80, protocol=TaskProtocol.HTTP1, **http),
             tasks=dict.fromkeys(tasks, "10.0.0.1"),
         )
-        slot, scope = Slot(number=number, serial=number + 1, route=route), ChangeScope()
-        self.desired.replace(self._slots.get(number, Slot(number=number)), slot, scope)
+        slot, scope = RouteSlot(number=number, serial=number + 1, route=route), ChangeScope()
+        self.desired.replace(self._slots.get(number, RouteSlot(number=number)), slot, scope)
         self._slots[number] = slot
         return self.loaded.reconcile(self.desired, scope, 0)
 
