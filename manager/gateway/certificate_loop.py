@@ -184,7 +184,7 @@ class CertificateLoop:
             return
         if progress.status is OrderStatus.READY:
             await self._call(settings, lambda acme: acme.finalize(progress.url, host, order.key))
-        elif orders.is_overdue(order, self._now_ns()):
+        elif orders.has_timed_out(order, self._now_ns()):
             raise AcmeError("the CA did not finish the order in time", is_refusal=True)
         elif progress.status is OrderStatus.CHALLENGED:
             await self._wait_for_nodes(host)

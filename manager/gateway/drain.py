@@ -24,7 +24,7 @@ class DrainTracker:
         self._store = store
         self._clock = clock
         self._has_requests = has_requests
-        self._started_s: dict[str, float] = {}
+        self._started_s_by_task: dict[str, float] = {}
 
     async def is_draining(self, task_id: str, until_s: float, *, is_settled: bool) -> bool:
         """Wait until a task may stop; return True if it is still draining at `until_s`.
@@ -36,14 +36,14 @@ class DrainTracker:
         policy = compute_drain_policy(view, task_id)
         if policy == DrainPolicy():
             return False
-        self._started_s = {
-            id_: time_s for id_, time_s in self._started_s.items() if id_ in view.tasks
+        self._started_s_by_task = {
+            id_: time_s for id_, time_s in self._started_s_by_task.items() if id_ in view.tasks
         }
-        started_s = self._started_s.setdefault(task_id, self._clock.now_s())
+        started_s = self._started_s_by_task.setdefault(task_id, self._clock.now_s())
         while True:
             has_requests = not is_settled or self._has_requests(task_id)
             if policy.is_over(self._clock.now_s() - started_s, has_requests=has_requests):
-                self._started_s.pop(task_id, None)
+                self._started_s_by_task.pop(task_id, None)
                 return False
             if self._clock.now_s() >= until_s:
                 return True

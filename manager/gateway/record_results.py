@@ -29,7 +29,7 @@ class RolloutResultLoop:
         self._clock = clock
         self._monitor = monitor
         # The last known state of each rollout in progress, by (service id, canary revision).
-        self._running: dict[tuple[str, int], Rollout] = {}
+        self._active_rollouts: dict[tuple[str, int], Rollout] = {}
 
     async def run(self) -> None:
         """Record results until cancelled."""
@@ -37,7 +37,7 @@ class RolloutResultLoop:
 
     def resync(self, view: View) -> None:
         """Find the rollouts in progress."""
-        self._running |= {
+        self._active_rollouts |= {
             (rollout.id, rollout.canary): rollout
             for rollout in view.rollouts
             if not rollout.is_finished
@@ -46,11 +46,11 @@ class RolloutResultLoop:
     def on_event(self, event: StoreEvent) -> None:
         """Remember a rollout's latest state, since the next rollout overwrites it in the store."""
         if not event.object.is_finished:
-            self._running[event.object.id, event.object.canary] = event.object
+            self._active_rollouts[event.object.id, event.object.canary] = event.object
 
     async def reconcile(self) -> float:
         """Store the metrics of the rollouts that have ended."""
-        for key, last_seen in [*self._running.items()]:
+        for key, last_seen in [*self._active_rollouts.items()]:
             current = self._store.view().rollouts.get(last_seen.id)
             rollout = (
                 current if current is not None and current.canary == last_seen.canary else last_seen
@@ -58,7 +58,7 @@ class RolloutResultLoop:
             if rollout is current and not rollout.is_finished:
                 continue
             try:
-                sides, checks = self._monitor.measure_ended(rollout)
+                sides, checks = self._monitor.get_final_metrics(rollout)
                 if sides or checks:
                     await self._store.update(
                         partial(store_metrics, rollout=rollout, sides=sides, checks=checks)
@@ -67,7 +67,7 @@ class RolloutResultLoop:
                 raise
             except Exception:  # an error in one rollout must not affect the others
                 log.exception("rollout.recording_failed", service_id=rollout.id)
-            del self._running[key]
+            del self._active_rollouts[key]
             self._monitor.forget(rollout)
             self._monitor.check_results.retain(
                 {rollout.id for rollout in self._store.view().rollouts}

@@ -101,7 +101,7 @@ class ManagerComponents:
                 ]
                 # gRPC serves before the join: the leader sends the log to a new member over it.
                 async with serve_grpc(self.grpc_services, self.options.listen, self.tls):
-                    await wait_first(self._enter_cluster(), stop.wait())
+                    await wait_first(self._join_or_init_cluster(), stop.wait())
                     if not stop.is_set():
                         await serve_api(self.app)
                         if self.options.peers:
@@ -120,7 +120,7 @@ class ManagerComponents:
         await self.clock.sleep(_REJOIN_DELAY_S if may_rejoin else _EXIT_DELAY_S)
         raise RemovedFromCluster
 
-    async def _enter_cluster(self) -> None:
+    async def _join_or_init_cluster(self) -> None:
         """Join or initialise the cluster. A new member then waits to receive the cluster object."""
         raft_log, options = self.bootstrap.log, self.options
         if raft_log.is_joining:

@@ -44,7 +44,7 @@ from process.error_groups import first_error
 log = structlog.get_logger(__name__)
 
 # A node is marked down this long after its connection breaks. A restarting agent reconnects sooner.
-LOST_GRACE_S = 3.5
+DISCONNECT_GRACE_S = 3.5
 _CHECK_INTERVAL_S = 0.5
 _MIN_SLEEP_S = 0.01
 _NS_PER_S = 1_000_000_000
@@ -57,7 +57,7 @@ class NoSession(NotFound):
         super().__init__("the session has ended: register again")
 
 
-async def _is_never_up(address: str) -> bool:
+async def _assume_host_down(address: str) -> bool:
     del address
     return False
 
@@ -71,7 +71,7 @@ class AgentSessions:
         store: ReplicatedStore,
         clock: Clock,
         unreachable_managers: Callable[[], Collection[str]] = tuple,
-        is_host_up: Callable[[str], Awaitable[bool]] = _is_never_up,
+        is_host_up: Callable[[str], Awaitable[bool]] = _assume_host_down,
     ) -> None:
         """Start without sessions.
 
@@ -85,7 +85,7 @@ class AgentSessions:
         self._unreachable_managers = unreachable_managers
         self._store = store
         self._clock = clock
-        self._table = SessionTable(self._configured_period_s(), LOST_GRACE_S)
+        self._table = SessionTable(self._configured_period_s(), DISCONNECT_GRACE_S)
         self._mailboxes: dict[str, _Mailbox] = {}
         self._cluster_info_cache: tuple[object, ClusterSessionInfo] | None = None
         self.connections = ConnectionReports()
@@ -253,10 +253,10 @@ class AgentSessions:
     async def _mark_live_nodes_unknown(self) -> None:
         """Mark live nodes as unknown, and give each a deadline to register with this leader."""
         now_s = self._clock.now_s()
-        expected = [node for node in self._store.view().nodes if is_live(node)]
-        for node in expected:
+        live_nodes = [node for node in self._store.view().nodes if is_live(node)]
+        for node in live_nodes:
             self._table.wait_for(node.id, now_s, is_paused=is_paused(node))
-        await self._update_absent_nodes([node.id for node in expected], mark_unknown)
+        await self._update_absent_nodes([node.id for node in live_nodes], mark_unknown)
 
     async def _probe_host(self, node_id: str, session_id: str) -> None:
         """Extend a node's grace period if its host is up: its containers are still running."""
@@ -268,8 +268,8 @@ class AgentSessions:
     async def _expire_sessions(self, group: asyncio.TaskGroup) -> None:
         """Mark nodes as down when their sessions expire."""
         while True:
-            broken, self._disconnected = self._disconnected, []
-            for node_id, session_id in broken:
+            disconnected, self._disconnected = self._disconnected, []
+            for node_id, session_id in disconnected:
                 if self._table.is_current(node_id, session_id):
                     group.create_task(self._probe_host(node_id, session_id))
             now_s = self._clock.now_s()

@@ -102,8 +102,8 @@ class AllocateLoop:
         if self._pending_services:
             services, self._pending_services = self._pending_services, {}
             await self._store.batch(self._plan_service_changes(services))
-        if gateways := self._gateways.allocate_pending(self._store.view()):
-            await self._store.batch(gateways)
+        if gateway_changes := self._gateways.allocate_pending(self._store.view()):
+            await self._store.batch(gateway_changes)
         if self._pending_tasks:
             tasks, self._pending_tasks = [*self._pending_tasks], {}
             await self._store.batch(self._build_task_change(chunk) for chunk in _chunks(tasks))
@@ -219,10 +219,12 @@ def _is_new(task: Task) -> bool:
     return task.status.State is TaskState.NEW and task.desired_state <= TaskState.COMPLETE
 
 
-def _build_service_change(planned: Service, endpoint: Endpoint) -> Callable[[Transaction], None]:
+def _build_service_change(
+    planned_service: Service, endpoint: Endpoint
+) -> Callable[[Transaction], None]:
     def change(tx: Transaction) -> None:
-        service = tx.services.get(planned.id)
-        if service is not None and service.spec.EndpointSpec == planned.spec.EndpointSpec:
+        service = tx.services.get(planned_service.id)
+        if service is not None and service.spec.EndpointSpec == planned_service.spec.EndpointSpec:
             tx.services.update(replace(service, endpoint=endpoint))
 
     return change

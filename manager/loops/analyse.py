@@ -83,7 +83,7 @@ class AnalysisLoop:
 
     def resync(self, view: View) -> None:
         """Find the rollouts that currently need analysis; a new step is checked immediately."""
-        watched = [
+        service_ids = [
             rollout.id
             for rollout in view.rollouts
             if rollout.analysis is not None
@@ -92,7 +92,7 @@ class AnalysisLoop:
             # may take a long time.
             and (may_fail_on_checks(rollout) if rollout.is_global else is_monitored(rollout))
         ]
-        self._due_s = {service_id: self._due_s.get(service_id, 0.0) for service_id in watched}
+        self._due_s = {service_id: self._due_s.get(service_id, 0.0) for service_id in service_ids}
 
     def on_event(self, event: StoreEvent) -> None:
         """Make a rollout due immediately if its state or its analysis settings have changed."""
@@ -156,11 +156,12 @@ class AnalysisLoop:
     async def _run_checks(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict:
         """Run all checks, record their results, and return the combined verdict."""
         service = view.services.require(rollout.id)
-        pending = [self._run_check(view, rollout, analysis, check) for check in analysis.checks]
+        check_runs = [self._run_check(view, rollout, analysis, check) for check in analysis.checks]
         if analysis.webhook:
-            pending.append(self._call_webhook(view, service, rollout, analysis))
+            check_runs.append(self._call_webhook(view, service, rollout, analysis))
         outcomes = [
-            apply_failure_tolerance(outcome, rollout) for outcome in await asyncio.gather(*pending)
+            apply_failure_tolerance(outcome, rollout)
+            for outcome in await asyncio.gather(*check_runs)
         ]
         current = self._store.view().rollouts.get(rollout.id)
         if current is not None and current.analysis == analysis:

@@ -103,8 +103,8 @@ class ConnectionAnalysisLoop:
             return
         now_ns = self._now_ns()
         task_groups = _group_tasks(view, rollout, rollout.analysis, now_ns)
-        counts = self._reports.totals.setdefault((service_id, rollout.canary), ConnectionTotals())
-        counts.add(self._reports, task_groups, rollout.share, now_ns)
+        totals = self._reports.totals.setdefault((service_id, rollout.canary), ConnectionTotals())
+        totals.add(self._reports, task_groups, rollout.share, now_ns)
         stats = self._stats.get(service_id)
         if stats is None or stats.since_ns != rollout.since_ns:
             return
@@ -119,8 +119,10 @@ class ConnectionAnalysisLoop:
 def _group_tasks(view: View, rollout: Rollout, analysis: Analysis, now_ns: int) -> RolloutTaskIds:
     """Group a service's tasks into stable, warmed-up canary, and just started canary tasks."""
     canary_tasks, stable_tasks = split_canary_and_stable(view, view.services.require(rollout.id))
-    warmed_up_ns = now_ns - analysis.interval_ns
-    warmed_up = frozenset(task.id for task in canary_tasks if 0 < task.running_ns <= warmed_up_ns)
+    warm_up_cutoff_ns = now_ns - analysis.interval_ns
+    warmed_up = frozenset(
+        task.id for task in canary_tasks if 0 < task.running_ns <= warm_up_cutoff_ns
+    )
     return RolloutTaskIds(
         canary=warmed_up,
         warming_up=frozenset(task.id for task in canary_tasks) - warmed_up,

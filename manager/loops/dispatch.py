@@ -24,7 +24,7 @@ from process.clock import Clock
 _CHUNK_SIZE = 100
 # When more nodes than this wait for changes, the manager is under load and sends fewer, larger
 # updates: a node's changes accumulate for this long after its last update.
-_MANY_NODES = 32
+_HIGH_LOAD_NODE_COUNT = 32
 _MIN_INTERVAL_S = 0.3
 
 StatusReport = tuple[str, TaskStatus]
@@ -71,7 +71,7 @@ class DispatchLoop:
         outbox = self._outboxes.get(node_id)
         if outbox is not None:
             wait_s = outbox.woken_s + _MIN_INTERVAL_S - now_s
-            if wait_s > 0 and len(self._pending_nodes) > _MANY_NODES:
+            if wait_s > 0 and len(self._pending_nodes) > _HIGH_LOAD_NODE_COUNT:
                 return wait_s
             outbox.wake(now_s)
         del self._pending_nodes[node_id]

@@ -20,7 +20,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
-from manager.loops.orchestrate import is_equivalent
+from manager.loops.orchestrate import is_equivalent_for_placement
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
@@ -46,7 +46,7 @@ class ConstraintEnforcerLoop:
     def on_event(self, event: StoreEvent) -> None:
         """Enqueue a node whose state, spec, role or description has changed."""
         node, old = event.object, event.old
-        if event.action is Action.UPDATE and not is_equivalent(old, node):
+        if event.action is Action.UPDATE and not is_equivalent_for_placement(old, node):
             self._changed_nodes[node.id] = None
 
     async def reconcile(self) -> float:

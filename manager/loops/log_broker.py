@@ -120,7 +120,7 @@ class LogBroker:
     def close(self) -> None:
         """End all subscriptions: this manager has lost leadership."""
         for subscription in self._subscriptions.values():
-            subscription.is_deposed = True
+            subscription.is_leadership_lost = True
             subscription.pipe.end()
 
     async def read(
@@ -142,7 +142,7 @@ class LogBroker:
             while (data := await subscription.pipe.read()) is not None:
                 # The pipe is empty, so the reader has everything up to these positions.
                 yield LogChunk(data, subscription.take_new_positions())
-            if subscription.is_deposed:
+            if subscription.is_leadership_lost:
                 raise NotLeader
             if subscription.final_message:
                 yield LogChunk(pack_frame(Stream.SYSTEM, subscription.final_message.encode()))
@@ -193,12 +193,12 @@ class LogBroker:
         if (
             subscription is None
             or node_id not in subscription.tasks_by_node
-            or subscription.is_over
+            or subscription.is_closed
             or not self._is_current_session(node_id, message.session_id)
         ):
             raise NobodyReads
         if message.problem:
-            subscription.problems.append(message.problem)
+            subscription.error_messages.append(message.problem)
         if not message.data:
             return
         try:
@@ -249,7 +249,7 @@ class LogBroker:
         message = SubscriptionMessage(
             subscription.id, subscription.options, tuple(task_ids), positions=positions
         )
-        subscription.pending[node_id] = subscription.pending.get(node_id, 0) + 1
+        subscription.pending_by_node[node_id] = subscription.pending_by_node.get(node_id, 0) + 1
         self._listeners[node_id].send(message)
 
 
@@ -257,11 +257,11 @@ class LogBroker:
 class _Subscription:
     """One client's subscription.
 
-    pending:        the number of subscription messages still being served, by node.
-    positions:      how far each task's log has been written to the pipe.
-    advanced_tasks: tasks whose new position the reader has not received yet.
-    final_message:  an error to send to the reader after the output.
-    is_deposed:     this manager has lost leadership.
+    pending_by_node:    the number of subscription messages still being served.
+    positions:          how far each task's log has been written to the pipe.
+    advanced_tasks:     tasks whose new position the reader has not received yet.
+    final_message:      an error to send to the reader after the output.
+    is_leadership_lost: this manager has lost leadership.
     """
 
     id: str
@@ -269,17 +269,17 @@ class _Subscription:
     options: LogOptions
     pipe: Pipe = field(default_factory=lambda: Pipe(PIPE_BYTES, STALL_TIMEOUT_S))
     tasks_by_node: dict[str, set[str]] = field(default_factory=dict)
-    pending: dict[str, int] = field(default_factory=dict)
+    pending_by_node: dict[str, int] = field(default_factory=dict)
     positions: dict[str, LogPosition] = field(default_factory=dict)
     advanced_tasks: set[str] = field(default_factory=set)
-    problems: list[str] = field(default_factory=list)
+    error_messages: list[str] = field(default_factory=list)
     final_message: str = ""
-    is_deposed: bool = False
+    is_leadership_lost: bool = False
 
     @property
-    def is_over(self) -> bool:
+    def is_closed(self) -> bool:
         """Whether the subscription accepts no more output."""
-        return bool(self.final_message) or self.is_deposed
+        return bool(self.final_message) or self.is_leadership_lost
 
     def take_new_positions(self) -> Mapping[str, LogPosition]:
         """Return the positions that have advanced since the last call."""
@@ -295,27 +295,27 @@ class _Subscription:
     def on_node_unavailable(self, node_id: str) -> None:
         """Record that a node is not connected; in follow mode the reader waits for it."""
         if not self.options.follow:
-            self.problems.append(f"node {node_id} is not available")
+            self.error_messages.append(f"node {node_id} is not available")
 
     def on_node_lost(self, node_id: str) -> None:
         """Record that a node has disconnected; output that it has not sent is lost."""
-        if self.pending.pop(node_id, 0):
+        if self.pending_by_node.pop(node_id, 0):
             self.on_node_unavailable(node_id)
             self.end_if_complete()
 
     def finish(self, node_id: str, problem: str) -> None:
         """Record that a node has finished publishing for one message, or why it failed."""
         if problem:
-            self.problems.append(problem)
-        remaining = self.pending.pop(node_id, 0) - 1
+            self.error_messages.append(problem)
+        remaining = self.pending_by_node.pop(node_id, 0) - 1
         if remaining > 0:
-            self.pending[node_id] = remaining
+            self.pending_by_node[node_id] = remaining
         self.end_if_complete()
 
     def end_if_complete(self) -> None:
-        if not self.options.follow and not self.pending:
-            if self.problems and not self.final_message:
-                self.final_message = describe_incomplete_log(dict.fromkeys(self.problems))
+        if not self.options.follow and not self.pending_by_node:
+            if self.error_messages and not self.final_message:
+                self.final_message = describe_incomplete_log(dict.fromkeys(self.error_messages))
             self.pipe.end()
 
     def fail(self, message: str) -> None:

@@ -34,9 +34,9 @@ from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
 from manager.loops.service_views import (
-    aborted_ns,
     build_service_view,
     default_rebalance_policy,
+    get_abort_time_ns,
     is_rebalanced,
 )
 from manager.store.replicated_store import ReplicatedStore
@@ -120,18 +120,18 @@ class OrchestrateLoop:
             self._have_nodes_changed = False
             self._enqueue_node_dependent_services()
         changes: list[Callable[[Transaction], None]] = []
-        planned: list[str] = []
+        planned_ids: list[str] = []
         due = self._queue.pop_due(self._clock.now_s())
         for position, service_id in enumerate(due):
             with isolate("service", service_id, self._retry):
                 changes += self._plan(service_id)
-                planned.append(service_id)
+                planned_ids.append(service_id)
             if len(changes) * _CHUNK_SIZE >= _MAX_ACTIONS:
                 for remaining_id in due[position + 1 :]:
                     self._queue.add(remaining_id)
                 break
         if changes:
-            await self._commit(changes, planned)
+            await self._commit(changes, planned_ids)
         return self._queue.delay_s(self._clock.now_s())
 
     async def _commit(
@@ -220,10 +220,10 @@ class OrchestrateLoop:
         )
 
     def _tasks_in_slot(self, task: Task) -> list[Task]:
-        rows = self._store.view().tasks
+        tasks = self._store.view().tasks
         if task.slot:
-            return rows.by(slot=slot_key(task.service_id, task.slot))
-        return rows.by(service=task.service_id, node=task.node_id)
+            return tasks.by(slot=slot_key(task.service_id, task.slot))
+        return tasks.by(service=task.service_id, node=task.node_id)
 
     def _is_updating(self, service_id: str) -> bool:
         """Return whether a service is being updated or rebalanced; cached per store version."""
@@ -251,7 +251,11 @@ class OrchestrateLoop:
             self._nodes.pop(node.id, None)
         else:
             self._nodes[node.id] = node
-        if action is StoreAction.UPDATE and old is not None and is_equivalent(old, node):
+        if (
+            action is StoreAction.UPDATE
+            and old is not None
+            and is_equivalent_for_placement(old, node)
+        ):
             return
         self._have_nodes_changed = True
         for task in self._store.view().tasks.by(node=node.id):
@@ -275,7 +279,7 @@ class OrchestrateLoop:
                 self._queue.add(service.id)
 
 
-def is_equivalent(old: Node, new: Node) -> bool:
+def is_equivalent_for_placement(old: Node, new: Node) -> bool:
     """Return whether two versions of a node are equivalent for task placement."""
     return (
         old.status.State == new.status.State
@@ -298,7 +302,7 @@ def _is_updating(view: View, service: Service | None) -> bool:
     status = service.update_status
     if status is not None and status.State not in _FINISHED_STATES and not status.CompletedAt:
         return True
-    return bool(aborted_ns(view, service)) or is_rebalanced(view, service)
+    return bool(get_abort_time_ns(view, service)) or is_rebalanced(view, service)
 
 
 def _chunks(actions: list[Action]) -> Iterator[list[Action]]:
@@ -307,23 +311,23 @@ def _chunks(actions: list[Action]) -> Iterator[list[Action]]:
 
 
 def _build_actions_change(
-    service_id: str, planned: Service | None, actions: list[Action]
+    service_id: str, planned_service: Service | None, actions: list[Action]
 ) -> Callable[[Transaction], None]:
     """Return a change that carries out these actions if the service is unchanged."""
 
     def change(tx: Transaction) -> None:
-        if _is_unchanged(planned, tx.services.get(service_id)):
+        if _is_unchanged(planned_service, tx.services.get(service_id)):
             for action in actions:
                 apply_action(tx, action)
 
     return change
 
 
-def _is_unchanged(planned: Service | None, service: Service | None) -> bool:
-    if planned is None or service is None:
-        return planned is service
+def _is_unchanged(planned_service: Service | None, service: Service | None) -> bool:
+    if planned_service is None or service is None:
+        return planned_service is service
     return (
-        planned.is_removed is service.is_removed
-        and planned.spec_version == service.spec_version
-        and planned.spec == service.spec
+        planned_service.is_removed is service.is_removed
+        and planned_service.spec_version == service.spec_version
+        and planned_service.spec == service.spec
     )

@@ -76,13 +76,13 @@ class OrphanLoop:
         now_s = self._clock.now_s()
         for node_id in [down_id for down_id, at_s in self._deadlines_s.items() if at_s <= now_s]:
             del self._deadlines_s[node_id]
-            with isolate("node", node_id, lambda failed: self._set_deadline(failed, RETRY_S)):
+            with isolate("node", node_id, lambda failed_id: self._set_deadline(failed_id, RETRY_S)):
                 if count := await self._store.update(_build_orphan_change(node_id)):
                     log.warning("tasks.orphaned", node_id=node_id, tasks=count)
         return min(self._deadlines_s.values(), default=NEVER) - now_s
 
-    def _set_deadline(self, node_id: str, seconds: float) -> None:
-        self._deadlines_s[node_id] = self._clock.now_s() + seconds
+    def _set_deadline(self, node_id: str, delay_s: float) -> None:
+        self._deadlines_s[node_id] = self._clock.now_s() + delay_s
 
 
 def _may_still_be_running(task: Task) -> bool:
@@ -96,8 +96,8 @@ def _build_orphan_change(node_id: str) -> Callable[[Transaction], int]:
         node = tx.nodes.get(node_id)
         if node is not None and node.status.State != NodeState.DOWN:
             return 0
-        lost = [task for task in tx.tasks.by(node=node_id) if _may_still_be_running(task)]
-        for task in lost:
+        lost_tasks = [task for task in tx.tasks.by(node=node_id) if _may_still_be_running(task)]
+        for task in lost_tasks:
             status = replace(
                 task.status,
                 Timestamp=to_api_time(tx.now_ns),
@@ -105,6 +105,6 @@ def _build_orphan_change(node_id: str) -> Callable[[Transaction], int]:
                 Message=ORPHANED_MESSAGE,
             )
             tx.tasks.update(apply_status(task, status, tx.now_ns))
-        return len(lost)
+        return len(lost_tasks)
 
     return change

@@ -151,8 +151,8 @@ class OverlayLoop:
         """Wait, without a timeout, until all nodes have confirmed the current state."""
         # Let changes that were just committed reach the outboxes first.
         await self._clock.sleep(_QUEUE_DELAY_S)
-        nodes = [node.id for node in self._store.view().nodes]
-        await asyncio.gather(*(self._wait_node_confirmed(node) for node in nodes))
+        node_ids = [node.id for node in self._store.view().nodes]
+        await asyncio.gather(*(self._wait_node_confirmed(node_id) for node_id in node_ids))
 
     async def _wait_node_confirmed(self, node_id: str) -> None:
         # A node without a stream keeps routing traffic by its old state. So also wait for nodes
@@ -168,11 +168,11 @@ class OverlayLoop:
             await self._clock.sleep(_POLL_S)
 
     async def changes(
-        self, node_id: str, session_id: str, *, takes_targets: bool = True
+        self, node_id: str, session_id: str, *, supports_target_deltas: bool = True
     ) -> AsyncIterator[OverlayUpdate]:
         """Yield the full state of the node's networks, then incremental updates.
 
-        takes_targets:  False for older nodes, which need whole services instead of target deltas.
+        supports_target_deltas:  False for older nodes, which need whole services.
 
         Errors:  NoSession when the session ends; NotLeader when leadership is lost.
         """
@@ -182,7 +182,7 @@ class OverlayLoop:
         try:
             while True:
                 outbox.assignments = OverlayAssignments(
-                    node_id, supports_target_deltas=takes_targets
+                    node_id, supports_target_deltas=supports_target_deltas
                 )
                 yield outbox.next_update({}, self._store.view(), is_complete=True)
                 while (dirty := await outbox.next_batch()) is not None:
@@ -261,13 +261,13 @@ class _Outbox:
 
     async def wait_confirmed(self) -> bool:
         """Wait until the node has confirmed all updates queued so far; False if its stream ends."""
-        queued = self._enqueued_count
+        enqueued_count = self._enqueued_count
         while not self._sent_sequence and not self._has_ended:
             await self._changed.wait()
-        while self._dequeued_count < queued and not self._has_ended:
+        while self._dequeued_count < enqueued_count and not self._has_ended:
             await self._changed.wait()
-        sent = self._sent_sequence
-        while self._confirmed_sequence < sent and not self._has_ended:
+        sent_sequence = self._sent_sequence
+        while self._confirmed_sequence < sent_sequence and not self._has_ended:
             await self._changed.wait()
         return not self._has_ended
 

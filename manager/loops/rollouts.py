@@ -49,7 +49,7 @@ class RolloutLoop:
         self._clock = clock
         self._now_ns = now_ns
         self._reports = reports
-        self._active: dict[str, None] = {}
+        self._active_service_ids: dict[str, None] = {}
 
     async def run(self) -> None:
         """Advance rollouts until cancelled."""
@@ -63,7 +63,9 @@ class RolloutLoop:
 
     def resync(self, view: View) -> None:
         """Find the rollouts in progress."""
-        self._active = {rollout.id: None for rollout in view.rollouts if not rollout.is_finished}
+        self._active_service_ids = {
+            rollout.id: None for rollout in view.rollouts if not rollout.is_finished
+        }
 
     def on_event(self, event: StoreEvent) -> None:
         """Resync after a rollout has changed. Other events only wake the loop."""
@@ -73,7 +75,7 @@ class RolloutLoop:
     async def reconcile(self) -> float:
         """Advance each rollout as far as possible."""
         delay_s = NEVER
-        for service_id in self._active:
+        for service_id in self._active_service_ids:
             try:
                 delay_s = min(delay_s, await self._advance(service_id))
             except Unavailable:

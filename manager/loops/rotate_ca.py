@@ -53,10 +53,12 @@ class RootRotationLoop:
                 await self.reconcile(())
                 async for events in changes:
                     await asyncio.sleep(_DEBOUNCE_S)
-                    more = (event for batch in iter(changes.poll, []) for event in batch)
-                    changed = {event.object.id for event in (*events, *more) if _is_relevant(event)}
-                    if changed:
-                        await self.reconcile(changed)
+                    later_events = (event for batch in iter(changes.poll, []) for event in batch)
+                    changed_ids = {
+                        event.object.id for event in (*events, *later_events) if _is_relevant(event)
+                    }
+                    if changed_ids:
+                        await self.reconcile(changed_ids)
 
     async def reconcile(self, changed_node_ids: Iterable[str]) -> None:
         """Advance the rotation after the nodes in `changed_node_ids`, or the root CA, have changed.
@@ -103,10 +105,10 @@ class RootRotationLoop:
 
         def change(tx: Transaction) -> bool:
             cluster = get_cluster(tx.clusters)
-            is_due = cluster.root == root and not self._check_progress(tx.nodes, root).waiting
-            if is_due:
+            can_finish = cluster.root == root and not self._check_progress(tx.nodes, root).waiting
+            if can_finish:
                 tx.clusters.update(replace(cluster, root=new_root))
-            return is_due
+            return can_finish
 
         if await self._store.update(change):
             log.info("rotation.finished", digest=new_root.digest)

@@ -87,11 +87,11 @@ class ScheduleLoop:
             decisions[start : start + _CHUNK_SIZE]
             for start in range(0, len(decisions), _CHUNK_SIZE)
         ]
-        stale = await self._store.batch(
+        stale_ids = await self._store.batch(
             _build_decisions_change(chunk, self._scheduler.node) for chunk in chunks
         )
         view = self._store.view()
-        for task_id in (stale_id for chunk in stale for stale_id in chunk):
+        for task_id in (stale_id for chunk in stale_ids for stale_id in chunk):
             task = view.tasks.get(task_id)
             if task is None:
                 self._scheduler.remove_task(task_id)
@@ -108,7 +108,7 @@ def _build_decisions_change(
     """
 
     def change(tx: Transaction) -> list[str]:
-        stale = []
+        stale_ids = []
         recheck = Recheck(cached_node)
         for decision in decisions:
             task = tx.tasks.get(decision.task_id)
@@ -120,8 +120,8 @@ def _build_decisions_change(
                 assert task is not None, "a valid decision implies that the task exists"
                 tx.tasks.update(_assign(task, decision, tx.now_ns))
             else:
-                stale.append(decision.task_id)
-        return stale
+                stale_ids.append(decision.task_id)
+        return stale_ids
 
     return change
 

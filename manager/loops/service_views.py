@@ -37,11 +37,11 @@ def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -
         unmet_dependencies="" if service.is_removed else describe_unmet_dependencies(view, service),
         rollout=rollout,
         stable=None if rollout is None else stable_service(view, service, rollout),
-        aborted_ns=aborted_ns(view, service),
+        aborted_ns=get_abort_time_ns(view, service),
     )
 
 
-def aborted_ns(view: View, service: Service) -> int:
+def get_abort_time_ns(view: View, service: Service) -> int:
     """Return the time at which the rollout of a global service was aborted.
 
     Returns 0 unless that rollout was the service's last update.

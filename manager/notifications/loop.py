@@ -32,11 +32,11 @@ class NotificationLoop:
         self._clock = clock
         self._http = http
         self._group = asyncio.TaskGroup()
-        self._sending: set[str] = set()
+        self._sending_ids: set[str] = set()
 
     async def run(self) -> None:
         """Send notifications until cancelled."""
-        self._group, self._sending = asyncio.TaskGroup(), set()
+        self._group, self._sending_ids = asyncio.TaskGroup(), set()
         async with self._group:
             await run_controller(self, self._store, self._clock, WatchFilter(ROLLOUTS))
 
@@ -57,18 +57,18 @@ class NotificationLoop:
         return NEVER
 
     def _start_sender(self, service_id: str) -> None:
-        if service_id not in self._sending and self._has_queue(service_id):
-            self._sending.add(service_id)
+        if service_id not in self._sending_ids and self._has_queued_notifications(service_id):
+            self._sending_ids.add(service_id)
             self._group.create_task(self._send(service_id))
 
-    def _has_queue(self, service_id: str) -> bool:
+    def _has_queued_notifications(self, service_id: str) -> bool:
         rollout = self._store.view().rollouts.get(service_id)
         return rollout is not None and bool(rollout.notifications)
 
     async def _send(self, service_id: str) -> None:
         from manager.notifications.sender import NotificationSender  # noqa: PLC0415 - lazy import
 
-        while self._has_queue(service_id):
+        while self._has_queued_notifications(service_id):
             try:
                 await NotificationSender(self._store, self._clock, self._http, service_id).run()
             except Unavailable:
@@ -76,4 +76,4 @@ class NotificationLoop:
             except Exception:  # an error in one rollout must not affect the others
                 log.exception("rollout.notification_failed", service_id=service_id)
                 await self._clock.sleep(_RETRY_S)
-        self._sending.discard(service_id)
+        self._sending_ids.discard(service_id)

@@ -58,7 +58,7 @@ class OverlayRpcService(OverlayServicer):
         """
         loop = self._require_loop()
         changes = loop.changes(
-            caller().node_id, request.session_id, takes_targets=request.takes_targets
+            caller().node_id, request.session_id, supports_target_deltas=request.takes_targets
         )
         async for update in changes:
             for message in split_update(update):

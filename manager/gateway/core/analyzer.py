@@ -19,7 +19,7 @@ from manager.gateway.core.comparison import ErrorComparison, LatencyComparison
 from manager.gateway.core.criteria import ERRORS, LATENCY, read_criteria
 from manager.gateway.core.histogram import count_responses
 from manager.gateway.core.limits import RequestLimit, build_limits
-from manager.gateway.core.request_counts import RequestBatch, RequestCounter
+from manager.gateway.core.request_counts import RequestCounter, RolloutRequestCounts
 from manager.gateway.core.split import current_period, is_period_of, is_sticky
 
 _FULL_WEIGHT: Final = 100
@@ -66,7 +66,7 @@ class RequestAnalyzer:
         )
         if batch is None or self._list_failing_checks():
             return
-        canary = batch.canary + batch.chosen_canary
+        canary = batch.canary + batch.matched_canary
         if canary.requests and self._first_request_ns is None:
             self._first_request_ns = now_ns
         first_ns = self._first_request_ns
@@ -117,8 +117,8 @@ class RequestAnalyzer:
     def _start_period(self) -> None:
         self._limits = build_limits(self._criteria)
         # Each node's requests accumulate here until it has seen both canary and stable requests.
-        self._unpaired_batches: dict[str, RequestBatch] = {}
-        self._latency_batch = RequestBatch()
+        self._unpaired_batches: dict[str, RolloutRequestCounts] = {}
+        self._latency_batch = RolloutRequestCounts()
         self._latency_due_ns = 0
         self._first_request_ns = None
 
@@ -135,18 +135,18 @@ class RequestAnalyzer:
             for new in build_limits(self._criteria)
         ]
 
-    def _compare_errors(self, node_id: str, batch: RequestBatch) -> None:
+    def _compare_errors(self, node_id: str, batch: RolloutRequestCounts) -> None:
         """Compare errors per node, so that a faulty node affects both sides equally."""
         if self._is_canary_only(batch):
             self._errors.add_canary_only(batch.canary, self.counter.total.stable)
             return
-        pending = self._unpaired_batches.setdefault(node_id, RequestBatch())
+        pending = self._unpaired_batches.setdefault(node_id, RolloutRequestCounts())
         pending.add(batch)
         if all(side.requests or side.abandoned for side in (pending.canary, pending.stable)):
             self._errors.add(pending.canary, pending.stable)
             del self._unpaired_batches[node_id]
 
-    def _compare_latency(self, batch: RequestBatch, now_ns: int) -> None:
+    def _compare_latency(self, batch: RolloutRequestCounts, now_ns: int) -> None:
         """Compare latency across all nodes, in at most one batch per second."""
         pending = self._latency_batch
         pending.add(batch)
@@ -158,9 +158,12 @@ class RequestAnalyzer:
             self._latency.add(pending.canary, pending.stable)
         else:
             return
-        self._latency_batch, self._latency_due_ns = RequestBatch(), now_ns + _LATENCY_BATCH_NS
+        self._latency_batch, self._latency_due_ns = (
+            RolloutRequestCounts(),
+            now_ns + _LATENCY_BATCH_NS,
+        )
 
-    def _is_canary_only(self, batch: RequestBatch) -> bool:
+    def _is_canary_only(self, batch: RolloutRequestCounts) -> bool:
         """Return whether the canary gets all traffic: at 100 %, or in a single-node rollout."""
         has_replaced_stable = self.rollout.is_single_node and not batch.stable.requests
         return has_replaced_stable or self.rollout.share == _FULL_WEIGHT
@@ -182,7 +185,7 @@ class RequestAnalyzer:
         """Return the number of canary requests in this step that every check has evaluated."""
         step_counts = self.counter.periods[current_period(self.rollout)]
         matched_requests = (
-            step_counts.chosen_canary.requests if self.rollout.share == _FULL_WEIGHT else 0
+            step_counts.matched_canary.requests if self.rollout.share == _FULL_WEIGHT else 0
         )
         return min(
             [

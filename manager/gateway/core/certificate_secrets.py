@@ -20,7 +20,7 @@ from manager.core.secret_labels import find_secret
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import CertificateSettings
-from manager.gateway.core.pem import Bundle, KeyMismatch, UnusablePem, read_bundle
+from manager.gateway.core.pem import CertificateBundle, KeyMismatch, UnusablePem, read_bundle
 from process.times import to_api_time
 
 _MAX_LISTED_NAMES: Final = 5
@@ -35,7 +35,7 @@ class SecretCertificate(Struct, frozen=True, kw_only=True):
     """
 
     secret_names: tuple[str, ...]
-    bundle: Bundle | None = None
+    bundle: CertificateBundle | None = None
     secret_ids: tuple[str, ...] = ()
     problem: str = ""
 
@@ -56,7 +56,7 @@ def format_time(time_ns: int) -> str:
     return to_api_time(time_ns - time_ns % 10**9)
 
 
-def describe_validity_error(bundle: Bundle, now_ns: int) -> str:
+def describe_validity_error(bundle: CertificateBundle, now_ns: int) -> str:
     """Return a message if the certificate has expired or is not yet valid, and "" otherwise."""
     if now_ns >= bundle.not_after_ns:
         return f"expired at {format_time(bundle.not_after_ns)}"
@@ -83,7 +83,7 @@ def load_secret_certificate(
         latest_versions.append(secret)
     names = tuple(secret.spec.Name for secret in latest_versions)
     result = _read_bundle(latest_versions, settings.hosts)
-    if isinstance(result, Bundle):
+    if isinstance(result, CertificateBundle):
         return SecretCertificate(
             secret_names=names, bundle=result, secret_ids=_list_ids(latest_versions)
         )
@@ -92,7 +92,7 @@ def load_secret_certificate(
         for pair in product(
             *(_find_last_two_versions(state, secret) for secret in latest_versions)
         ):
-            if isinstance(previous_bundle := _read_bundle(pair, settings.hosts), Bundle):
+            if isinstance(previous_bundle := _read_bundle(pair, settings.hosts), CertificateBundle):
                 return SecretCertificate(
                     secret_names=names,
                     bundle=previous_bundle,
@@ -112,10 +112,14 @@ def _find_last_two_versions(state: View | Transaction, newest: Secret) -> list[S
     return [newest, *older[-1:]]
 
 
-def _read_bundle(secrets: Sequence[Secret], hosts: Sequence[str]) -> Bundle | UnusablePem:
+def _read_bundle(
+    secrets: Sequence[Secret], hosts: Sequence[str]
+) -> CertificateBundle | UnusablePem:
     """Parse the secrets and verify that the certificate covers `hosts`. Errors are returned."""
     result = _parse_pem(*(secret.spec.Data for secret in secrets))
-    if isinstance(result, Bundle) and (missing := [h for h in hosts if not result.covers(h)]):
+    if isinstance(result, CertificateBundle) and (
+        missing := [h for h in hosts if not result.covers(h)]
+    ):
         names = (
             ", ".join(ascii(name)[1:-1] for name in result.names[:_MAX_LISTED_NAMES]) or "no name"
         )
@@ -125,7 +129,7 @@ def _read_bundle(secrets: Sequence[Secret], hosts: Sequence[str]) -> Bundle | Un
 
 
 @lru_cache(maxsize=1024)
-def _parse_pem(*texts: bytes) -> Bundle | UnusablePem:
+def _parse_pem(*texts: bytes) -> CertificateBundle | UnusablePem:
     """Parse PEM data. Cached, because routes are recomputed for every node on every change."""
     try:
         return read_bundle(*texts)

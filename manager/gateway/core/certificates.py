@@ -38,7 +38,7 @@ from manager.gateway.core.certificate_label import (
 )
 from manager.gateway.core.certificate_secrets import load_secret_certificate
 from manager.gateway.core.networks import select_host_route_network
-from manager.gateway.core.pem import Bundle
+from manager.gateway.core.pem import CertificateBundle
 
 
 class ServedCertificate(Struct, frozen=True):
@@ -49,7 +49,7 @@ class ServedCertificate(Struct, frozen=True):
     """
 
     location: str
-    bundle: Bundle | IssuedCertificate
+    bundle: CertificateBundle | IssuedCertificate
 
 
 def list_https_services(state: View | Transaction, host: str) -> list[Service]:

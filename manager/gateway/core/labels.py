@@ -28,7 +28,7 @@ _MAX_NAME_LENGTH: Final = 253
 _DEFAULT_DRAIN_NS: Final = 30 * 10**9
 _MAX_DRAIN_NS: Final = 3600 * 10**9
 _MAX_PORT: Final = 65535
-_NAME_PART = re.compile(r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?")
+_DNS_LABEL = re.compile(r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?")
 _PATH = re.compile(r"(?:/(?:[A-Za-z0-9._~@+=-]|%[0-9A-Fa-f]{2}|(?!))++|(?!))*+")
 _SCHEME = re.compile(r"https?://", re.IGNORECASE)
 
@@ -135,7 +135,7 @@ def _parse_host_name(label: str, text: str) -> str:
     if not name.isascii():
         raise label_error(label, f"{text!r} is not ASCII: write the name in Punycode (xn--…)")
     parts = name.removeprefix("*.").split(".")
-    if len(name) > _MAX_NAME_LENGTH or not all(map(_NAME_PART.fullmatch, parts)):
+    if len(name) > _MAX_NAME_LENGTH or not all(map(_DNS_LABEL.fullmatch, parts)):
         raise label_error(
             label,
             f"{text!r} is not a host name: write shop.example.com or shop.example.com/api, "

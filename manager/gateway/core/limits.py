@@ -32,13 +32,13 @@ class RequestLimit:
         self.requests = 0
         self._bad_requests = 0
         self._evidence = Evidence()
-        self._is_exceeded_at_end = False
+        self._is_exceeded_at_step_end = False
 
     @property
     def is_failing(self) -> bool:
         """Whether the limit is exceeded."""
         is_significant = self._evidence.is_conclusive and self._bad_requests >= _MIN_BAD_REQUESTS
-        return is_significant or self._is_exceeded_at_end
+        return is_significant or self._is_exceeded_at_step_end
 
     def add(self, batch: RequestCount) -> None:
         """Add a batch of canary requests."""
@@ -52,7 +52,7 @@ class RequestLimit:
     def end_step(self) -> None:
         """Compare the step's observed ratio with the limit, without a significance test."""
         is_exceeded = self._bad_requests * _PERCENT > self.percent * self.requests
-        self._is_exceeded_at_end = is_exceeded and self._bad_requests >= _MIN_BAD_REQUESTS
+        self._is_exceeded_at_step_end = is_exceeded and self._bad_requests >= _MIN_BAD_REQUESTS
 
     def result(self) -> CheckResult:
         """Return the state and the metrics of the limit."""

@@ -44,10 +44,10 @@ class RolloutMonitor:
     def measure(self, view: View, rollout: Rollout) -> RolloutMetrics:
         """Return a rollout's current metrics, or its final metrics if it has just ended."""
         if rollout.is_finished:
-            return self.measure_ended(rollout)
+            return self.get_final_metrics(rollout)
         return self._build_metrics(rollout, self.reports.ensure_analyzer(view, rollout))
 
-    def measure_ended(self, rollout: Rollout) -> RolloutMetrics:
+    def get_final_metrics(self, rollout: Rollout) -> RolloutMetrics:
         """Return a rollout's final metrics; empty if it ended before this leader's term."""
         key = rollout.id, rollout.canary
         analyzer = self.reports.analyzers.get(key)
@@ -127,10 +127,10 @@ def _build_request_metrics(analyzer: RequestAnalyzer) -> list[RolloutSide]:
     target_share = analyzer.rollout.share
     return [
         _build_side_metrics(
-            Side.STABLE, _PERCENT - target_share, stable_share, total.stable, total.chosen_stable
+            Side.STABLE, _PERCENT - target_share, stable_share, total.stable, total.matched_stable
         ),
         _build_side_metrics(
-            Side.CANARY, target_share, canary_share, total.canary, total.chosen_canary
+            Side.CANARY, target_share, canary_share, total.canary, total.matched_canary
         ),
     ]
 

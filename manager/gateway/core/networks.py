@@ -63,8 +63,8 @@ class GatewayNetworks:
     def __init__(self, view: View, ingress_id: str) -> None:
         self._ingress_id = ingress_id
         self._required: dict[str, _RequiredNetworks] = {}
-        self._all_nodes: Counter[str] = Counter()
-        self._client_nodes: Counter[str] = Counter()
+        self._all_node_networks: Counter[str] = Counter()
+        self._client_node_networks: Counter[str] = Counter()
         for service in view.services:
             self.record_service(view, service)
 
@@ -76,10 +76,10 @@ class GatewayNetworks:
             self._required[service.id] = current
         if current == previous:
             return False
-        self._all_nodes.update(current.all_nodes)
-        self._all_nodes -= Counter(previous.all_nodes)
-        self._client_nodes.update(current.client_nodes)
-        self._client_nodes -= Counter(previous.client_nodes)
+        self._all_node_networks.update(current.all_nodes)
+        self._all_node_networks -= Counter(previous.all_nodes)
+        self._client_node_networks.update(current.client_nodes)
+        self._client_node_networks -= Counter(previous.client_nodes)
         return True
 
     def service_networks(self, service_id: str) -> frozenset[str]:
@@ -89,16 +89,18 @@ class GatewayNetworks:
 
     def is_client(self, task: Task) -> bool:
         """Return whether a task is on a network that has the VIP of an HTTP service."""
-        return any(network.network_id in self._client_nodes for network in task.networks)
+        return any(network.network_id in self._client_node_networks for network in task.networks)
 
     def node_networks(self, node: Node, tasks: Iterable[Task]) -> list[str]:
         """Return the networks that a node's gateway must join, given the node's live tasks."""
-        network_ids = set(self._all_nodes)
-        if self._client_nodes:
+        network_ids = set(self._all_node_networks)
+        if self._client_node_networks:
             local_networks = {network.network_id for task in tasks for network in task.networks}
             local_networks.update(network.network_id for network in node.gateway_networks)
             network_ids.update(
-                network_id for network_id in local_networks if network_id in self._client_nodes
+                network_id
+                for network_id in local_networks
+                if network_id in self._client_node_networks
             )
         return sorted(network_ids)
 

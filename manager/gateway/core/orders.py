@@ -133,7 +133,7 @@ def compute_retry_time_ns(
     )
 
 
-def is_overdue(order: PendingOrder, now_ns: int) -> bool:
+def has_timed_out(order: PendingOrder, now_ns: int) -> bool:
     """Return whether a pending order has timed out."""
     return now_ns > order.placed_ns + _ORDER_TIMEOUT_NS
 
@@ -156,9 +156,9 @@ def with_chain(certificate: Certificate, chain: bytes, now_ns: int) -> Certifica
         not_after_ns=bundle.not_after_ns,
         renew_ns=0,
     )
-    two_thirds_ns = bundle.not_before_ns + _lifetime_ns(issued) * 2 // 3
+    default_renew_ns = bundle.not_before_ns + _lifetime_ns(issued) * 2 // 3
     return replace(
-        certificate, issued=_with_renewal_time(issued, two_thirds_ns), order=None, failure=None
+        certificate, issued=_with_renewal_time(issued, default_renew_ns), order=None, failure=None
     )
 
 
@@ -192,10 +192,10 @@ def with_failure(
         retry_after_ns=now_ns + min(int(error.retry_after_s * _SECOND_NS), _MAX_RETRY_AFTER_NS),
     )
     order = certificate.order
-    discards_order = error.is_refusal or (
+    should_discard_order = error.is_refusal or (
         order is not None and now_ns > order.placed_ns + 24 * _HOUR_NS
     )
-    return replace(certificate, order=None if discards_order else order, failure=failure)
+    return replace(certificate, order=None if should_discard_order else order, failure=failure)
 
 
 def _lifetime_ns(issued: IssuedCertificate) -> int:

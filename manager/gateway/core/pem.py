@@ -48,7 +48,7 @@ class KeyMismatch(UnusablePem):
     """The private key matches none of the certificates."""
 
 
-class Bundle(Struct, frozen=True, kw_only=True):
+class CertificateBundle(Struct, frozen=True, kw_only=True):
     """A certificate chain (leaf first) and its private key in PEM.
 
     The other fields are the subject names and the validity period of the leaf certificate.
@@ -60,14 +60,14 @@ class Bundle(Struct, frozen=True, kw_only=True):
     not_after_ns: int
 
     def __repr__(self) -> str:
-        return f"Bundle(names={self.names})"
+        return f"CertificateBundle(names={self.names})"
 
     def covers(self, host: str) -> bool:
         """Return whether the certificate is valid for a host name, which may be a wildcard."""
         return host in self.names or f"*.{host.partition('.')[2]}" in self.names
 
 
-def read_bundle(*texts: bytes) -> Bundle:
+def read_bundle(*texts: bytes) -> CertificateBundle:
     """Parse a certificate chain and its private key, given in any order. Errors: UnusablePem."""
     certificates = read_certificates(*texts)
     keys = _read_keys(texts)
@@ -87,7 +87,7 @@ def read_bundle(*texts: bytes) -> Bundle:
 
 
 def read_certificates(*texts: bytes) -> list[x509.Certificate]:
-    """Parse and deduplicate certificates. Errors: UnusablePem, also if there are none."""
+    """Parse and deduplicate certificates. Errors: UnusablePem if invalid or absent."""
     blocks = dict.fromkeys(block for kind, block in _iter_blocks(texts) if kind == "CERTIFICATE")
     if not blocks:
         raise UnusablePem("has no certificate in PEM form (BEGIN CERTIFICATE)")
@@ -104,8 +104,8 @@ def _iter_blocks(texts: Sequence[bytes]) -> Iterator[tuple[str, bytes]]:
             raise UnusablePem(f"has {len(data)} bytes; the limit is {MAX_BYTES}")
         is_utf16 = data.startswith((BOM_UTF16_LE, BOM_UTF16_BE))  # as PowerShell writes files
         for kind, body in _BLOCK.findall(data.decode("utf-16" if is_utf16 else "ascii", "replace")):
-            lines = "\n".join([f"-----BEGIN {kind}-----", *body.split(), f"-----END {kind}-----"])
-            yield kind, lines.encode()
+            block = "\n".join([f"-----BEGIN {kind}-----", *body.split(), f"-----END {kind}-----"])
+            yield kind, block.encode()
 
 
 def _read_keys(texts: Sequence[bytes]) -> list[PrivateKeyTypes]:
@@ -152,11 +152,11 @@ def _build_chain(
     return chain + rest
 
 
-def _build_bundle(chain: Sequence[x509.Certificate], key: PrivateKeyTypes) -> Bundle:
+def _build_bundle(chain: Sequence[x509.Certificate], key: PrivateKeyTypes) -> CertificateBundle:
     for certificate in chain:
         _check_strength(certificate)
     leaf = chain[0]
-    return Bundle(
+    return CertificateBundle(
         pem=b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
         + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
         names=tuple(name.lower() for name in _read_subject_names(leaf)),

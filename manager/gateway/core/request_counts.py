@@ -24,20 +24,20 @@ _MAX_INSTANCES_PER_NODE: Final = 3
 _ReportedCounts = dict[tuple[str, Side, bool], RequestCount]
 
 
-class RequestBatch(Struct):
+class RolloutRequestCounts(Struct):
     """Request counts of the canary and the stable tasks.
 
-    `canary` and `stable` count the requests that were routed by weight. `chosen_canary` and
-    `chosen_stable` count the requests that matched a header, cookie or preview host.
+    `canary` and `stable` count the requests that were routed by weight. `matched_canary` and
+    `matched_stable` count the requests that matched a header, cookie or preview host.
     """
 
     canary: RequestCount = _ZERO_COUNT
     stable: RequestCount = _ZERO_COUNT
-    chosen_canary: RequestCount = _ZERO_COUNT
-    chosen_stable: RequestCount = _ZERO_COUNT
+    matched_canary: RequestCount = _ZERO_COUNT
+    matched_stable: RequestCount = _ZERO_COUNT
 
-    def add(self, other: RequestBatch) -> None:
-        """Add another batch to this one."""
+    def add(self, other: RolloutRequestCounts) -> None:
+        """Add the counts of `other` to these counts."""
         for name in self.__struct_fields__:
             count = getattr(other, name)
             if count.requests or count.abandoned:
@@ -48,19 +48,19 @@ class RequestCounter:
     """Sums a rollout's request counts, in total and by period, across proxy and node restarts."""
 
     def __init__(self) -> None:
-        self.total = RequestBatch()
-        self.periods: defaultdict[str, RequestBatch] = defaultdict(RequestBatch)
+        self.total = RolloutRequestCounts()
+        self.periods: defaultdict[str, RolloutRequestCounts] = defaultdict(RolloutRequestCounts)
         self._reported: defaultdict[str, dict[str, _ReportedCounts]] = defaultdict(dict)
 
     def add(
         self, node_id: str, instance: str, counts: Iterable[SideCount]
-    ) -> dict[str, RequestBatch]:
+    ) -> dict[str, RolloutRequestCounts]:
         """Record a node's counts; return the increase since its last report, by period."""
         instances = self._reported[node_id]
         reported = instances.setdefault(instance, {})
         if len(instances) > _MAX_INSTANCES_PER_NODE:
             del instances[next(iter(instances))]
-        batches: defaultdict[str, RequestBatch] = defaultdict(RequestBatch)
+        batches: defaultdict[str, RolloutRequestCounts] = defaultdict(RolloutRequestCounts)
         for entry in counts:
             key = entry.period, entry.side, entry.is_chosen
             previous = reported.get(key, _ZERO_COUNT)
@@ -71,7 +71,7 @@ class RequestCounter:
                 delta = compute_increase(entry.count, previous)
                 # Proxies do not read their counters atomically, so a value may briefly decrease.
                 reported[key] = previous + delta
-                field_name = f"chosen_{entry.side}" if entry.is_chosen else entry.side
+                field_name = f"matched_{entry.side}" if entry.is_chosen else entry.side
                 setattr(batches[entry.period], field_name, delta)
         for period, batch in batches.items():
             self.total.add(batch)

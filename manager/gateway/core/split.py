@@ -28,8 +28,8 @@ _DEFAULT_STICKY_COOKIE: Final = RequestField(name="skep-rollout", is_cookie=True
 _NAME: Final = r"[A-Za-z0-9_.-]{1,100}"
 _MATCH = re.compile(rf"({_NAME})(?: *+[:=] *+([ -~]{{1,200}}))?")
 _STICKY = re.compile(rf"(cookie|header) *+[:=] *+({_NAME})", re.IGNORECASE)
-_ON: Final = frozenset({"true", "on", "yes", "1", "cookie"})
-_OFF: Final = frozenset({"false", "off", "no", "0"})
+_STICKY_ON_VALUES: Final = frozenset({"true", "on", "yes", "1", "cookie"})
+_STICKY_OFF_VALUES: Final = frozenset({"false", "off", "no", "0"})
 
 
 class SplitRules(Struct, frozen=True, kw_only=True):
@@ -64,7 +64,7 @@ def is_period_of(rollout: Rollout, period: str) -> bool:
 
 def is_sticky(labels: Mapping[str, str]) -> bool:
     """Return whether sticky sessions are on, which pin each user to the canary or stable side."""
-    return unquote(labels.get(STICKY, "off")).lower() not in _OFF
+    return unquote(labels.get(STICKY, "off")).lower() not in _STICKY_OFF_VALUES
 
 
 def build_split(rollout: Rollout, labels: Mapping[str, str], canaries: Collection[str]) -> Split:
@@ -101,9 +101,9 @@ def _parse_match(label: str, text: str) -> RequestField:
 
 
 def _parse_sticky(text: str) -> RequestField | None:
-    if text.lower() in _OFF:
+    if text.lower() in _STICKY_OFF_VALUES:
         return None
-    if text.lower() in _ON:
+    if text.lower() in _STICKY_ON_VALUES:
         return _DEFAULT_STICKY_COOKIE
     match = _STICKY.fullmatch(text)
     if match is None:

@@ -46,11 +46,15 @@ def build_gateway_status(
         route for service in services for route in _iter_route_statuses(view, service, served)
     ]
     problems = [
-        *(line for service in services for line in _iter_secret_problems(view, service, now_ns)),
         *(
-            line
+            problem
+            for service in services
+            for problem in _iter_secret_problems(view, service, now_ns)
+        ),
+        *(
+            problem
             for host in _list_https_hosts(view)
-            for line in _iter_acme_problems(view, host, now_ns)
+            for problem in _iter_acme_problems(view, host, now_ns)
         ),
         *_iter_node_problems(view, reports or {}),
     ]

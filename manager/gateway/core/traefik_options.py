@@ -51,7 +51,7 @@ def _parse_section(value: str) -> Document | bool:
     return {} if is_true(value) else False
 
 
-_COOKIE: Final = "loadbalancer.sticky.cookie"
+_STICKY_COOKIE: Final = "loadbalancer.sticky.cookie"
 # Maps each option to its path in the document and its parser. A parser returns None for an invalid
 # value. An empty path marks an option that the caller handles itself.
 SERVICE_OPTIONS: Final[_OptionTable] = {
@@ -60,11 +60,11 @@ SERVICE_OPTIONS: Final[_OptionTable] = {
     "loadbalancer.passhostheader": ("passHostHeader", is_true),
     "loadbalancer.serverstransport": ("serversTransport", _parse_reference),
     "loadbalancer.sticky": ("sticky.cookie", _parse_section),
-    _COOKIE: ("sticky.cookie", _parse_section),
-    f"{_COOKIE}.name": ("sticky.cookie.name", _parse_text),
-    f"{_COOKIE}.secure": ("sticky.cookie.secure", is_true),
-    f"{_COOKIE}.httponly": ("sticky.cookie.httpOnly", is_true),
-    f"{_COOKIE}.samesite": ("sticky.cookie.sameSite", _parse_text),
+    _STICKY_COOKIE: ("sticky.cookie", _parse_section),
+    f"{_STICKY_COOKIE}.name": ("sticky.cookie.name", _parse_text),
+    f"{_STICKY_COOKIE}.secure": ("sticky.cookie.secure", is_true),
+    f"{_STICKY_COOKIE}.httponly": ("sticky.cookie.httpOnly", is_true),
+    f"{_STICKY_COOKIE}.samesite": ("sticky.cookie.sameSite", _parse_text),
 }
 ROUTER_OPTIONS: Final[_OptionTable] = {
     "service": ("", _parse_text),

@@ -95,8 +95,8 @@ def _choose_network(view: View, service: Service, name: str) -> str:
     networks = [
         view.networks.get(network_id) for network_id in list_service_networks(service.spec, "")
     ]
-    names = {network.spec.Name: network.id for network in networks if network is not None}
-    return names.get(name) or next(iter(names.values()), "")
+    ids_by_name = {network.spec.Name: network.id for network in networks if network is not None}
+    return ids_by_name.get(name) or next(iter(ids_by_name.values()), "")
 
 
 def _build_split(view: View, service: Service, targets: Iterable[str]) -> Split | None:
@@ -112,15 +112,17 @@ def _iter_backends(
     service_name: str, traefik: TraefikLabels, settings: HttpSettings | None
 ) -> Iterator[tuple[str, Options, str]]:
     """Yield the name, options and server URL template of each Traefik service."""
-    defined = {name: options for name, options in traefik.services.items() if _NAME.fullmatch(name)}
+    services = {
+        name: options for name, options in traefik.services.items() if _NAME.fullmatch(name)
+    }
     is_h2c = settings is not None and settings.protocol == "h2c"
-    for name, options in (defined or {"": {}}).items():
+    for name, options in (services or {"": {}}).items():
         port = get_server_port(options) or (0 if settings is None else settings.port)
         scheme = options.get(SCHEME_OPTION)
         if scheme not in ("http", "https", "h2c"):
             scheme = "h2c" if is_h2c else "http"
         if port:
-            full_name = f"{service_name}.{name}" if len(defined) > 1 else service_name
+            full_name = f"{service_name}.{name}" if len(services) > 1 else service_name
             yield full_name, options, f"{scheme}://{{}}:{port}"
 
 
@@ -168,8 +170,8 @@ def _build_canary_routers(
     for router_name, options in traefik.routers.items() if condition else ():
         router, skipped = translate(options, ROUTER_OPTIONS)
         # A skipped option could be an access control, so such a router is not copied.
-        is_copied = not skipped and "rule" in router and _NAME.fullmatch(router_name)
-        if is_copied and options.get("service") == f"{name}{HTTP_PROVIDER}":
+        can_copy = not skipped and "rule" in router and _NAME.fullmatch(router_name)
+        if can_copy and options.get("service") == f"{name}{HTTP_PROVIDER}":
             rule = router["rule"]
             routers[f"{name}.{router_name}"] = router | {
                 "rule": f"({rule.strip()}) && ({condition})",

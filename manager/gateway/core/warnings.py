@@ -35,12 +35,12 @@ _RELEASES_WITHOUT_GATEWAY: Final = ("0.1.", "0.2.")
 
 
 def iter_canary_weight_warnings(
-    tx: Transaction, service: Service, stable: ServiceSpec, rollout: Rollout
+    tx: Transaction, service: Service, stable_spec: ServiceSpec, rollout: Rollout
 ) -> Iterator[str]:
     """Yield a warning, with a remedy, for each reason why traffic will ignore the canary weight."""
     spec = service.spec
     if not rollout.is_global:  # a global rollout applies the share to nodes as well
-        yield from _iter_host_port_warnings(tx, spec, stable)
+        yield from _iter_host_port_warnings(tx, spec, stable_spec)
     traefik = traefik_labels(spec.Labels)
     if traefik is not None and traefik.uses_http_provider:
         yield from _iter_provider_warnings(spec, traefik)
@@ -71,8 +71,8 @@ def iter_outage_warnings(previous: ServiceSpec, spec: ServiceSpec) -> Iterator[s
     is_http = PORT in spec.Labels or traefik_labels(spec.Labels) is not None
     is_replacing = previous.TaskTemplate != spec.TaskTemplate
     policy = update_policy(spec, is_rollback=False)
-    replaces_all = not 0 < policy.parallelism < get_replicas(spec)
-    if is_http and is_replacing and replaces_all and not policy.is_start_first:
+    is_replacing_all = not 0 < policy.parallelism < get_replicas(spec)
+    if is_http and is_replacing and is_replacing_all and not policy.is_start_first:
         yield (
             "requests will fail, because this update stops all tasks before it starts new ones: "
             "use --update-order start-first, or more replicas than --update-parallelism"
@@ -119,7 +119,7 @@ def _iter_client_warnings(spec: ServiceSpec, traefik: TraefikLabels | None) -> I
 
 
 def _iter_host_port_warnings(
-    tx: Transaction, spec: ServiceSpec, stable: ServiceSpec
+    tx: Transaction, spec: ServiceSpec, stable_spec: ServiceSpec
 ) -> Iterator[str]:
     ports = _list_host_ports(spec)
     if not ports:
@@ -129,7 +129,7 @@ def _iter_host_port_warnings(
         "node, even at 0 %: publish them with mode=ingress"
     )
     has_port_conflict = any(
-        port and (port, protocol) in _list_host_ports(stable) for port, protocol in ports
+        port and (port, protocol) in _list_host_ports(stable_spec) for port, protocol in ports
     )
     node_count = sum(is_up(n) and n.spec.Availability != NodeAvailability.DRAIN for n in tx.nodes)
     required_nodes = 2 * get_replicas(spec)
@@ -195,13 +195,13 @@ def _find_dnsrr_clients(tx: Transaction, service: Service) -> list[str]:
     )
     names = "|".join(map(re.escape, {service.spec.Name, *aliases}))
     pattern = re.compile(rf"tasks\.(?:{names})(?![\w-])".encode())
-    in_config: dict[str, bool] = {}
+    matches_by_config: dict[str, bool] = {}
 
     def is_in_config(config_id: str) -> bool:
-        if config_id not in in_config:
+        if config_id not in matches_by_config:
             config = tx.configs.get(config_id)
-            in_config[config_id] = bool(config and pattern.search(config.spec.Data))
-        return in_config[config_id]
+            matches_by_config[config_id] = bool(config and pattern.search(config.spec.Data))
+        return matches_by_config[config_id]
 
     clients = []
     for other in tx.services:

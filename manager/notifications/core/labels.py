@@ -22,7 +22,7 @@ SECRET: Final = "skep.rollout.notify.secret"  # noqa: S105 - not a password
 FORMAT: Final = "skep.rollout.notify.format"
 LABELS: Final = (ADDRESS, SECRET, FORMAT)
 
-_OFF: Final = frozenset({"off", "false", "no", "none"})
+_OFF_VALUES: Final = frozenset({"off", "false", "no", "none"})
 _MAX_LENGTH: Final = 4096
 
 
@@ -78,4 +78,4 @@ def parse_webhook_secret(data: bytes, labels: Mapping[str, str]) -> HttpCredenti
 
 
 def _is_off(labels: Mapping[str, str]) -> bool:
-    return get_label(labels, ADDRESS).lower() in _OFF
+    return get_label(labels, ADDRESS).lower() in _OFF_VALUES

@@ -86,9 +86,9 @@ class NodeView:
 class OverlayHarness:
     """A cluster with a network, and nodes that receive updates."""
 
-    def __init__(self, cluster: ServiceCluster, *, takes_targets: bool) -> None:
+    def __init__(self, cluster: ServiceCluster, *, supports_target_deltas: bool) -> None:
         self.cluster = cluster
-        self.takes_targets = takes_targets
+        self.supports_target_deltas = supports_target_deltas
         self.loop = OverlayLoop(cluster.store, cluster.clock, cluster.sessions)
         self.views = {node_id: NodeView() for node_id in cluster.agents}
         self._listening: dict[str, asyncio.Task[None]] = {}
@@ -113,7 +113,9 @@ class OverlayHarness:
         session_id = self.cluster.agents[node_id].session_id
         view = self.views[node_id]
         with suppress(SkepError):
-            updates = self.loop.changes(node_id, session_id, takes_targets=self.takes_targets)
+            updates = self.loop.changes(
+                node_id, session_id, supports_target_deltas=self.supports_target_deltas
+            )
             async for update in updates:
                 if update.is_complete:
                     view.networks.clear()
@@ -125,12 +127,12 @@ class OverlayHarness:
 
 
 @asynccontextmanager
-async def overlay_harness(*, takes_targets: bool = True) -> AsyncIterator[OverlayHarness]:
+async def overlay_harness(*, supports_target_deltas: bool = True) -> AsyncIterator[OverlayHarness]:
     """Yield a cluster of two workers with a network `net`."""
     async with service_cluster(workers=2) as cluster:
         network = Network(id="net", spec=NetworkSpec(Name="net_name", Attachable=True))
         await cluster.store.update(lambda tx: add_network(tx, network))
-        harness = OverlayHarness(cluster, takes_targets=takes_targets)
+        harness = OverlayHarness(cluster, supports_target_deltas=supports_target_deltas)
         running = asyncio.ensure_future(harness.loop.run())
         for node_id in harness.views:
             harness.connect(node_id)
@@ -469,7 +471,7 @@ async def test_scaling_sends_only_the_changed_targets() -> None:
 
 async def test_older_node_receives_whole_services() -> None:
     """It cannot read changes of single targets, and would miss them."""
-    async with overlay_harness(takes_targets=False) as harness:
+    async with overlay_harness(supports_target_deltas=False) as harness:
         service_id = await harness.cluster.create(on_net(2))
         view = harness.views["w1"]
         await harness.cluster.settle(lambda: len(view.targets("net", service_id)) == 2)
