@@ -37,6 +37,6 @@ class ManagerAttachments:
             raise StaticAddressUnsupported
         return AssignedAddresses(attachment.network.ID, ips)
 
-    def detached(self) -> None:
+    def release_unused(self) -> None:
         """Notify the overlay sync that a container left a network, so its address is released."""
         self._overlays.on_detached()

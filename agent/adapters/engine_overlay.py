@@ -21,7 +21,7 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import age_flows, delete_unanswered_flows
 from engine.overlay.gateway import prepare_routes
 from engine.overlay.ingress import close_ingress
-from engine.overlay.networks import drop_overlay, put_overlay
+from engine.overlay.networks import put_overlay, remove_overlay
 from engine.overlay.record import build_overlay_record
 from engine.overlay.update import apply_update
 from engine.overlay.zero_weight import reset_zero_weight_connections
@@ -66,7 +66,7 @@ class EngineOverlay:
         record = self._env.store.find(network_id)
         if record is not None and record.is_ingress:
             await self._leave_ingress(network_id)
-        return await drop_overlay(self._env, network_id)
+        return await remove_overlay(self._env, network_id)
 
     async def _leave_ingress(self, network_id: str) -> None:
         """Stop publishing ports, unless a newer ingress network has taken over."""
@@ -120,7 +120,7 @@ class EngineOverlay:
     async def list_draining_tasks(self) -> frozenset[str]:
         """Return the ids of removed targets that still serve requests from the HTTP gateway."""
         gateway = self._env.state.gateway
-        return frozenset() if gateway is None else await gateway.draining()
+        return frozenset() if gateway is None else await gateway.list_draining_tasks()
 
     async def gateway_report(self) -> GatewayReport | None:
         """Return the gateway's request counts and problems; None if this node needs no gateway."""

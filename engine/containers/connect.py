@@ -14,7 +14,7 @@ from engine.core.containers.create_checks import joined_container
 from engine.networks.connect import connect as plug
 from engine.networks.connect import ensure_network_known
 from engine.networks.endpoint import check_endpoint_settings
-from engine.networks.host_and_none import NoneNetwork
+from engine.networks.host_and_none import NoneNetworkConflict
 from process.tasks import run_to_completion
 
 
@@ -41,8 +41,8 @@ class MarkedForRemoval(Conflict):
 async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) -> None:
     """Connect a container: immediately if it is running, otherwise at its next start.
 
-    Errors:  NoSuchNetwork, NoSuchContainer, SharedNetworkNamespace, HostNetwork, NoneNetwork,
-             MarkedForRemoval, and the errors of `engine.networks.connect`.
+    Errors:  NoSuchNetwork, NoSuchContainer, SharedNetworkNamespace, HostNetworkChangeRefused,
+             NoneNetworkConflict, MarkedForRemoval, and the errors of `engine.networks.connect`.
     """
     container = env.store.resolve(request.Container)
     await ensure_network_known(env.networks, container.id, container.name, ref)
@@ -53,7 +53,7 @@ async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) 
         check_networks_can_change(record)
         check_endpoint_settings(env.networks, network, settings)
         if set(record.requested_endpoints) == {"none"}:
-            raise NoneNetwork
+            raise NoneNetworkConflict
         name = env.networks.store.reference(network)
         requested = {**record.requested_endpoints, name: settings}
         updated = replace(record, requested_endpoints=requested)

@@ -285,7 +285,7 @@ async def _prepare_bind_sources(env: ContainersEnv, mounts: list[MountRecord]) -
     data_root = str(env.settings.current.data_root)
     hints = {mount.source: data_root_hint(mount.source, data_root) for mount in binds}
     must_exist = [mount.source for mount in binds if not mount.make_source]
-    for path in await env.files.missing_paths(must_exist) if must_exist else []:
+    for path in await env.files.find_missing_paths(must_exist) if must_exist else []:
         raise InvalidArgument(
             f'invalid mount config for type "bind": bind source path does not exist: {path}'
             + (f" ({hints[path]})" if hints[path] else "")

@@ -12,7 +12,7 @@ from engine.containers.connect import check_networks_can_change
 from engine.containers.env import ContainersEnv
 from engine.containers.network_changes import save_network_change, sync_record_with_sandbox
 from engine.networks.disconnect import disconnect as unplug
-from engine.networks.host_and_none import HostNetwork
+from engine.networks.host_and_none import HostNetworkChangeRefused
 from process.tasks import run_to_completion
 
 
@@ -27,8 +27,8 @@ async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectReq
     """Disconnect a container: immediately if it is running, otherwise at its next start.
 
     With `Force`, a network that no longer exists is removed from the container's configuration.
-    Errors:  NoSuchNetwork, NoSuchContainer, HostNetwork, SharedNetworkNamespace, MarkedForRemoval,
-             NotOnNetwork, and the errors of `engine.networks.disconnect`.
+    Errors:  NoSuchNetwork, NoSuchContainer, HostNetworkChangeRefused, SharedNetworkNamespace,
+             MarkedForRemoval, NotOnNetwork, and the errors of `engine.networks.disconnect`.
     """
     container = env.store.resolve(request.Container)
     try:
@@ -41,7 +41,7 @@ async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectReq
     async with env.live.get_or_create(container.id).lock:
         record = env.store.get(container.id)
         if record.host_config.NetworkMode == name == "host":
-            raise HostNetwork
+            raise HostNetworkChangeRefused
         check_networks_can_change(record)
         updated = replace(
             record,

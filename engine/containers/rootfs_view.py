@@ -13,7 +13,7 @@ from engine.containers.mounts import prepare_mounts, release_mounts, resolve_sou
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import get_export_id_maps, get_id_maps
 from engine.core.containers.container_state import Status
-from engine.ports.archiver import BindMount, Chunks, RootfsView, RunningRootfs, StoppedRootfs
+from engine.ports.archiver import BindMount, ByteStream, RootfsView, RunningRootfs, StoppedRootfs
 from engine.volumes.unmount import unmount as unmount_volume
 from process.tasks import run_to_completion
 
@@ -107,7 +107,7 @@ async def _unmount_stopped(env: ContainersEnv, record: ContainerRecord, *, mount
 class RootfsStream:
     """A stream read from a rootfs; releases the rootfs after the last chunk or on `aclose`."""
 
-    def __init__(self, chunks: Chunks, cleanup: AsyncExitStack) -> None:
+    def __init__(self, chunks: ByteStream, cleanup: AsyncExitStack) -> None:
         self._chunks = chunks
         self._cleanup = cleanup
 

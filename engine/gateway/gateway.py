@@ -144,7 +144,7 @@ class Gateway:
         self._holds.forget(container_id)
         self._steering.forget(container_id)
 
-    async def draining(self) -> frozenset[str]:
+    async def list_draining_tasks(self) -> frozenset[str]:
         """Return the tasks that were removed from their routes but have in-flight requests."""
         try:
             self._draining = (

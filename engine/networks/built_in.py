@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from engine.networks.bridge import BridgeDriver
 from engine.networks.env import NetworksEnv
-from engine.networks.host_and_none import HostNetwork, NoEndpointDriver, NoneNetwork
+from engine.networks.host_and_none import (
+    HostNetworkChangeRefused,
+    NoEndpointDriver,
+    NoneNetworkConflict,
+)
 from engine.networks.macvlan import SubinterfaceDriver
 from engine.ports.flows import TrackedFlows
 
@@ -14,5 +18,5 @@ def add_builtin_drivers(env: NetworksEnv, flows: TrackedFlows) -> None:
     env.drivers.add("bridge", BridgeDriver(env, flows))
     env.drivers.add("macvlan", SubinterfaceDriver(env, "macvlan"))
     env.drivers.add("ipvlan", SubinterfaceDriver(env, "ipvlan"))
-    env.drivers.add("host", NoEndpointDriver(HostNetwork))
-    env.drivers.add("null", NoEndpointDriver(NoneNetwork))
+    env.drivers.add("host", NoEndpointDriver(HostNetworkChangeRefused))
+    env.drivers.add("null", NoEndpointDriver(NoneNetworkConflict))

@@ -39,7 +39,7 @@ def build_dns_entries(record: SandboxRecord) -> dict[str, DnsEntry]:
 
 def build_dns_view(record: SandboxRecord, networks: Mapping[str, NetworkRecord]) -> DnsView:
     """Return the networks and `--link` aliases in which a container may resolve names."""
-    pairs = [
+    resolvable_endpoints = [
         (networks[endpoint.network_id], endpoint)
         for endpoint in record.endpoints
         if endpoint.network_id in networks
@@ -48,13 +48,17 @@ def build_dns_view(record: SandboxRecord, networks: Mapping[str, NetworkRecord])
         and not networks[endpoint.network_id].is_ingress
     ]
     links: dict[str, str] = {}
-    for _, endpoint in pairs:
+    for _, endpoint in resolvable_endpoints:
         for link in endpoint.settings.Links or []:
             target, _, alias = link.partition(":")
             links[(alias or target).lower()] = target.lower()
     return DnsView(
-        networks=tuple((network.id, network.name) for network, _ in sort_by_priority(pairs)),
-        subnets=tuple(subnet.subnet for network, _ in pairs for subnet in network.subnets),
+        networks=tuple(
+            (network.id, network.name) for network, _ in sort_by_priority(resolvable_endpoints)
+        ),
+        subnets=tuple(
+            subnet.subnet for network, _ in resolvable_endpoints for subnet in network.subnets
+        ),
         links=links,
         may_forward=any(
             endpoint.network_id in networks and not networks[endpoint.network_id].internal

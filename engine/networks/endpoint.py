@@ -26,7 +26,7 @@ class StaticAddressForbidden(InvalidArgument):
         super().__init__("user specified IP address is supported on user defined networks only")
 
 
-class ConfigOnlyNetwork(Forbidden):
+class ConfigOnlyConnectRefused(Forbidden):
     """Containers cannot connect to a config-only network."""
 
     def __init__(self) -> None:
@@ -60,12 +60,12 @@ async def create_endpoint(
 
     `name` is the interface's name in the container. If no address is free, this waits until closing
     sandboxes have released their addresses.
-    Errors:  ConfigOnlyNetwork, StaticAddressForbidden, AddressTaken, AddressOutside, SubnetFull,
-             InvalidArgument; errors of the network's driver.
+    Errors:  ConfigOnlyConnectRefused, StaticAddressForbidden, AddressTaken, AddressOutside,
+             SubnetFull, InvalidArgument; errors of the network's driver.
     """
     while True:
         try:
-            return _create(env, network, owner, name, requested)
+            return _try_create_endpoint(env, network, owner, name, requested)
         except (AddressTaken, SubnetFull):
             if not await env.store.wait_for_release():
                 raise
@@ -76,7 +76,7 @@ def check_endpoint_settings(
 ) -> None:
     """Reject settings that would make every start fail. Errors: as `create_endpoint`."""
     if network.configuration is not None:
-        raise ConfigOnlyNetwork
+        raise ConfigOnlyConnectRefused
     if network.name == DEFAULT_BRIDGE and requested.Aliases:
         raise AliasesUnsupported
     if requested.MacAddress:
@@ -109,7 +109,7 @@ def claim_endpoint(env: NetworksEnv, endpoint: EndpointRecord) -> None:
             subnet.claim(address)
 
 
-def _create(
+def _try_create_endpoint(
     env: NetworksEnv,
     network: NetworkRecord,
     owner: EndpointOwner,

@@ -23,11 +23,11 @@ from engine.networks.record import EndpointRecord, NetworkRecord
 
 log = structlog.get_logger(__name__)
 
-_BRIDGE = "com.docker.network.bridge."
+_OPTION_PREFIX = "com.docker.network.bridge."
 _OPTIONS = {
-    f"{_BRIDGE}name": GWBRIDGE,
-    f"{_BRIDGE}enable_icc": "false",
-    f"{_BRIDGE}enable_ip_masquerade": "true",
+    f"{_OPTION_PREFIX}name": GWBRIDGE,
+    f"{_OPTION_PREFIX}enable_icc": "false",
+    f"{_OPTION_PREFIX}enable_ip_masquerade": "true",
 }
 
 

@@ -10,7 +10,7 @@ from engine.networks.record import EndpointRecord, NetworkRecord
 from engine.ports.network import LinkSpec
 
 
-class HostNetwork(InvalidArgument):
+class HostNetworkChangeRefused(InvalidArgument):
     """The host network can only be selected when a container is created."""
 
     def __init__(self) -> None:
@@ -19,7 +19,7 @@ class HostNetwork(InvalidArgument):
         )
 
 
-class NoneNetwork(InvalidArgument):
+class NoneNetworkConflict(InvalidArgument):
     """The network `none` cannot be combined with other networks."""
 
     def __init__(self) -> None:
@@ -32,21 +32,21 @@ class NoneNetwork(InvalidArgument):
 class NoEndpointDriver(NetworkDriver):
     """A driver without endpoints; it raises `error` when a container requests one."""
 
-    def __init__(self, error: type[HostNetwork | NoneNetwork]) -> None:
+    def __init__(self, error: type[HostNetworkChangeRefused | NoneNetworkConflict]) -> None:
         self._error = error
 
     def check(self, network: NetworkRecord, requested: EndpointSettings) -> None:
-        """Reject every endpoint. Errors: HostNetwork, NoneNetwork."""
+        """Reject every endpoint. Errors: HostNetworkChangeRefused, NoneNetworkConflict."""
         raise self._error
 
     def assign_addresses(
         self, network: NetworkRecord, requested: EndpointSettings
     ) -> EndpointSettings:
-        """Reject every endpoint. Errors: HostNetwork, NoneNetwork."""
+        """Reject every endpoint. Errors: HostNetworkChangeRefused, NoneNetworkConflict."""
         raise self._error
 
     def link_spec(
         self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
     ) -> LinkSpec:
-        """Reject every endpoint. Errors: HostNetwork, NoneNetwork."""
+        """Reject every endpoint. Errors: HostNetworkChangeRefused, NoneNetworkConflict."""
         raise self._error

@@ -22,7 +22,7 @@ from engine.ports.network import LinkSpec
 log = structlog.get_logger(__name__)
 
 
-class ParentTaken(Forbidden):
+class ParentInUse(Forbidden):
     """In passthru mode, only one network can use the parent."""
 
     def __init__(self, network: str, parent: str) -> None:
@@ -37,12 +37,12 @@ class SubinterfaceDriver(NetworkDriver):
         self._kind = kind
 
     def resolve_options(self, request: NetworkCreateRequest, network_id: str) -> NetworkOptions:
-        """Return the complete options. Errors: InvalidArgument, OptionUnsupported, ParentTaken."""
+        """Return the complete options. Errors: InvalidArgument, OptionUnsupported, ParentInUse."""
         options = parse_options(self._kind, request.Options or {}, network_id, 0)
         for other in self._env.store.all():
             is_exclusive = "passthru" in {options.mode, other.mode} or other.driver != self._kind
             if other.parent == options.parent and is_exclusive:
-                raise ParentTaken(other.name, options.parent)
+                raise ParentInUse(other.name, options.parent)
         return options
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:

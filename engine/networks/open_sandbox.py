@@ -143,11 +143,11 @@ async def _create_endpoints(
     owner = EndpointOwner(request.container_id, request.container_name, request.hostname)
     # The last network may be `docker_gwbridge`, which the request does not name.
     pairs = list(zip_longest(networks, request.endpoints.values()))
-    names = choose_interface_names(
+    interface_names = choose_interface_names(
         (network.prefix, (requested.DriverOpts if requested else None) or {})
         for network, requested in pairs
     )
-    for (network, requested), name in zip(pairs, names, strict=True):
+    for (network, requested), name in zip(pairs, interface_names, strict=True):
         if requested is not None:
             endpoint = await create_endpoint(
                 env, network, owner, name, without_operational_data(requested)
@@ -171,7 +171,7 @@ async def _set_up(
     env: NetworksEnv,
     networks: list[NetworkRecord],
     record: SandboxRecord,
-    owner: UserNamespace | None,
+    user_namespace: UserNamespace | None,
     undo: AsyncExitStack,
 ) -> None:
     """Write the record, set up the kernel and publish ports, concurrently.
@@ -191,7 +191,7 @@ async def _set_up(
     undo.push_async_callback(env.firewall.unpublish, record.port_mappings)
     await _run_concurrently(
         env.store.save(record),
-        env.links.open_namespace(container_id, links, owner),
+        env.links.open_namespace(container_id, links, user_namespace),
         env.firewall.publish(record.port_mappings),
     )
 

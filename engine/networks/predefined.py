@@ -28,10 +28,10 @@ async def ensure_predefined(env: NetworksEnv) -> None:
     """
     for name, driver in _DRIVERS.items():
         if env.store.find(name) is None:
-            now = env.events.now_ns()
+            now_ns = env.events.now_ns()
             network_id = NODE_NETWORKS[name]
             await env.store.put(
-                NetworkRecord(id=network_id, name=name, driver=driver, created_ns=now)
+                NetworkRecord(id=network_id, name=name, driver=driver, created_ns=now_ns)
             )
     stored = env.store.find("bridge")
     if env.settings.current.bridge == NO_BRIDGE:
@@ -109,8 +109,8 @@ async def _choose_ipv4_subnet(env: NetworksEnv, stored: NetworkRecord | None) ->
     settings = env.settings.current
     if settings.bip:
         return _parse_bip(settings.bip, settings.fixed_cidr)
-    used = await env.links.list_host_subnets([settings.bridge])
-    used += [
+    used_subnets = await env.links.list_host_subnets([settings.bridge])
+    used_subnets += [
         subnet.subnet
         for network in env.store.all()
         if network.name != "bridge"
@@ -123,24 +123,24 @@ async def _choose_ipv4_subnet(env: NetworksEnv, stored: NetworkRecord | None) ->
             for sandbox in env.store.all_sandboxes()
             for endpoint in sandbox.endpoints
         )
-        if is_in_use or not overlaps(previous.subnet, used):
+        if is_in_use or not overlaps(previous.subnet, used_subnets):
             return msgspec.structs.replace(previous, ip_range=settings.fixed_cidr)
     for address in await env.links.list_bridge_addresses(settings.bridge):
-        if ip_interface(address).version == 4 and not overlaps(address, used):
+        if ip_interface(address).version == 4 and not overlaps(address, used_subnets):
             return _parse_bip(address, settings.fixed_cidr)
     pools = [(pool.base, pool.size) for pool in settings.address_pools if ":" not in pool.base]
-    subnet = find_free_subnet(pools, used)
+    subnet = find_free_subnet(pools, used_subnets)
     return SubnetRecord(subnet=subnet, gateway=first_address(subnet), ip_range=settings.fixed_cidr)
 
 
 def _choose_ipv6_subnet(env: NetworksEnv, stored: NetworkRecord | None) -> SubnetRecord:
     """Choose the IPv6 subnet: `--fixed-cidr-v6`, else the previous subnet, else a free one."""
-    fixed = env.settings.current.fixed_cidr_v6
-    if fixed:
-        return SubnetRecord(subnet=fixed, gateway=first_address(fixed))
+    fixed_cidr = env.settings.current.fixed_cidr_v6
+    if fixed_cidr:
+        return SubnetRecord(subnet=fixed_cidr, gateway=first_address(fixed_cidr))
     previous = [subnet for subnet in (stored.subnets if stored else ()) if ":" in subnet.subnet]
-    used = [subnet.subnet for network in env.store.all() for subnet in network.subnets]
-    return previous[0] if previous else allocate_subnet(env, 6, used)
+    used_subnets = [subnet.subnet for network in env.store.all() for subnet in network.subnets]
+    return previous[0] if previous else allocate_subnet(env, 6, used_subnets)
 
 
 def _parse_bip(bip: str, ip_range: str) -> SubnetRecord:

@@ -125,11 +125,14 @@ def build_port_map(
 
 
 def _select_bind_addresses(
-    request: PortRequest, endpoint: EndpointSettings, default_ip: str, routed: Collection[int]
+    request: PortRequest,
+    endpoint: EndpointSettings,
+    default_ip: str,
+    routed_families: Collection[int],
 ) -> list[str]:
     addresses = {4: endpoint.IPAddress, 6: endpoint.GlobalIPv6Address}
     families = [family for family, address in addresses.items() if address]
-    return select_host_addresses(request, default_ip, families, routed) if families else []
+    return select_host_addresses(request, default_ip, families, routed_families) if families else []
 
 
 def _reserve_first_free_port(
@@ -141,9 +144,11 @@ def _reserve_first_free_port(
 ) -> list[PortMapping]:
     if not addresses:
         return []
-    ephemeral = env.reservations.ephemeral_range()
+    ephemeral_range = env.reservations.ephemeral_range()
     may_try_next_port = request.first == 0 or request.last > request.first
-    for port in iter_candidate_ports(request, ephemeral, env.store.next_ephemeral(ephemeral)):
+    for port in iter_candidate_ports(
+        request, ephemeral_range, env.store.next_ephemeral_port(ephemeral_range)
+    ):
         try:
             return _reserve_on_addresses(env, request, port, addresses, endpoint, reserved)
         except (PortAllocated, PortInUse):

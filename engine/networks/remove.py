@@ -11,7 +11,7 @@ from engine.networks.predefined import PREDEFINED_NAMES
 from engine.networks.record import NetworkRecord
 
 
-class PredefinedNetwork(Forbidden):
+class PredefinedNetworkNotRemovable(Forbidden):
     """The predefined networks bridge, host and none cannot be removed."""
 
     def __init__(self, name: str) -> None:
@@ -30,13 +30,13 @@ class NetworkInUse(Forbidden):
 async def remove(env: NetworksEnv, ref: str) -> None:
     """Remove a network that no running container uses.
 
-    Errors:  NoSuchNetwork, AmbiguousPrefix, PredefinedNetwork, ConfigNetworkInUse,
+    Errors:  NoSuchNetwork, AmbiguousPrefix, PredefinedNetworkNotRemovable, ConfigNetworkInUse,
              NetworkInUse, Internal.
     """
     async with env.store.change_lock:
         record = env.store.get(ref)
         if record.name in PREDEFINED_NAMES:
-            raise PredefinedNetwork(record.name)
+            raise PredefinedNetworkNotRemovable(record.name)
         check_config_unused(env, record)
         if env.store.sandboxes_on(record.id):
             raise NetworkInUse(record.name, record.id)

@@ -34,9 +34,9 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
     """
     sandboxes = await env.store.load()
     live_ids = {*running}
-    for key in SYSTEM_SANDBOXES:
-        if await env.links.has_namespace(key):
-            live_ids.add(key)
+    for sandbox_id in SYSTEM_SANDBOXES:
+        if await env.links.has_namespace(sandbox_id):
+            live_ids.add(sandbox_id)
     live_sandboxes = [sandbox for sandbox in sandboxes if sandbox.container_id in live_ids]
     # `ensure_predefined` must see the sandboxes: a default bridge in use keeps its subnet.
     for record in live_sandboxes:
@@ -127,7 +127,7 @@ async def _remove_orphaned_namespaces(
     env: NetworksEnv, sandboxes: Collection[SandboxRecord]
 ) -> None:
     """Remove the namespaces that belong to none of these sandboxes."""
-    keys = {record.container_id for record in sandboxes}
-    for key in await env.links.namespaces() - keys:
-        await env.links.close_namespace(key, [])
-        log.info("network.namespace_removed", container_id=key)
+    live_ids = {record.container_id for record in sandboxes}
+    for container_id in await env.links.namespaces() - live_ids:
+        await env.links.close_namespace(container_id, [])
+        log.info("network.namespace_removed", container_id=container_id)

@@ -11,7 +11,7 @@ async def shut_down(env: NetworksEnv) -> None:
     """Remove our nftables table, and our rules in other tables, if no sandbox is open.
 
     `restore` recreates them at the next startup. With `live-restore`, the HTTP gateway keeps
-    running, so its sandbox counts like a container's.
+    running, so its sandbox is treated like a container's.
     Errors:  Internal.
     """
     removable_ids = {INGRESS_SANDBOX} if env.settings.current.live_restore else SYSTEM_SANDBOXES

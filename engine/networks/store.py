@@ -32,10 +32,10 @@ class NetworkStore:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._addresses_released = asyncio.Condition()
         self._closing_count = 0
-        self._last_ephemeral = 0
+        self._last_ephemeral_port = 0
         self.change_lock = asyncio.Lock()
         self.dns = DnsDirectory()
-        self._views: dict[str, DnsView] = {}
+        self._dns_views: dict[str, DnsView] = {}
 
     async def load(self) -> list[SandboxRecord]:
         """Read all networks; return the stored sandboxes, which are not registered yet."""
@@ -116,20 +116,20 @@ class NetworkStore:
         container_id = record.container_id
         self._sandboxes[container_id] = record
         self.dns.put(container_id, build_dns_entries(record))
-        self._views[container_id] = build_dns_view(record, self._networks)
+        self._dns_views[container_id] = build_dns_view(record, self._networks)
 
-    async def replace_sandbox(self, before: SandboxRecord, after: SandboxRecord) -> None:
+    async def replace_sandbox(self, old_sandbox: SandboxRecord, new_sandbox: SandboxRecord) -> None:
         """Replace a sandbox in memory and on disk; restore the old record on failure."""
-        self.register(after)
+        self.register(new_sandbox)
         try:
-            await self.save(after)
+            await self.save(new_sandbox)
         except BaseException:
-            self.register(before)
+            self.register(old_sandbox)
             raise
 
     def view(self, container_id: str) -> DnsView:
         """Return the DNS view of a container, or an empty view if it has no sandbox."""
-        return self._views.get(container_id, _EMPTY_VIEW)
+        return self._dns_views.get(container_id, _EMPTY_VIEW)
 
     async def save(self, record: SandboxRecord) -> None:
         """Write a sandbox's record to disk."""
@@ -140,18 +140,18 @@ class NetworkStore:
         """Remove a sandbox from memory, if it is there."""
         self._sandboxes.pop(container_id, None)
         self.dns.drop(container_id)
-        self._views.pop(container_id, None)
+        self._dns_views.pop(container_id, None)
 
     async def delete_record(self, container_id: str) -> None:
         """Delete a sandbox's record, if there is one."""
         await self._records.apply([RecordChange("endpoint", container_id, None)])
 
-    def next_ephemeral(self, limits: tuple[int, int]) -> int:
+    def next_ephemeral_port(self, port_range: tuple[int, int]) -> int:
         """Return the port at which to start searching for a free ephemeral port."""
-        low, high = limits
-        last = self._last_ephemeral
-        self._last_ephemeral = last + 1 if low <= last < high else low
-        return self._last_ephemeral
+        low, high = port_range
+        last = self._last_ephemeral_port
+        self._last_ephemeral_port = last + 1 if low <= last < high else low
+        return self._last_ephemeral_port
 
     def lock(self, container_id: str) -> asyncio.Lock:
         """Return the lock that serializes changes to a container's sandbox."""

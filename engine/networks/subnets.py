@@ -14,7 +14,7 @@ from api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 from engine.networks.env import NetworksEnv
 from engine.networks.record import SubnetRecord
 
-_FAMILY = {4: "IPv4", 6: "IPv6"}
+_FAMILY_NAMES = {4: "IPv4", 6: "IPv6"}
 
 
 class PoolOverlaps(Forbidden):
@@ -33,7 +33,7 @@ class InvalidPool(InvalidArgument):
 
 def check_pools(request: NetworkCreateRequest) -> None:
     """Reject invalid pools, without checking whether they are free. Errors: InvalidPool."""
-    versions = _enabled_versions(request)
+    versions = _get_enabled_ip_versions(request)
     for pool in (request.IPAM or IPAM()).Config or []:
         if pool.Subnet:
             _parse_pool(pool, versions)
@@ -47,7 +47,7 @@ async def choose_subnets(
     For the IP versions in `without_gateway`, no gateway address is reserved unless it is requested.
     Errors:  InvalidPool, PoolOverlaps, PoolsExhausted.
     """
-    versions = _enabled_versions(request)
+    versions = _get_enabled_ip_versions(request)
     used = [subnet.subnet for network in env.store.all() for subnet in network.subnets]
     subnets = []
     subnets_with_explicit_gateway: set[str] = set()
@@ -74,7 +74,7 @@ async def choose_subnets(
     return sorted(subnets, key=lambda subnet: ip_network(subnet.subnet).version)
 
 
-def _enabled_versions(request: NetworkCreateRequest) -> set[int]:
+def _get_enabled_ip_versions(request: NetworkCreateRequest) -> set[int]:
     versions = {
         *([4] if request.EnableIPv4 is not False else []),
         *([6] if request.EnableIPv6 else []),
@@ -101,13 +101,13 @@ def allocate_subnet(env: NetworksEnv, version: int, used: list[str]) -> SubnetRe
 def _parse_pool(pool: IPAMConfig, versions: set[int]) -> SubnetRecord:
     network = _parse_cidr_block("subnet", str(pool.Subnet))
     if network.version not in versions:
-        family = _FAMILY[network.version]
+        family = _FAMILY_NAMES[network.version]
         raise InvalidPool("subnet", str(network), f"{family} has not been enabled for this network")
     ip_range = ""
     if pool.IPRange:
         block = _parse_cidr_block("ip-range", pool.IPRange)
         if block.version != network.version:
-            family = _FAMILY[network.version]
+            family = _FAMILY_NAMES[network.version]
             raise InvalidPool("ip-range", str(block), f"parent subnet is an {family} block")
         if block.network_address not in network or block.prefixlen < network.prefixlen:
             reason = f"parent subnet {network} doesn't contain ip-range"
@@ -154,7 +154,9 @@ def _parse_address(field: str, text: str, network: IPv4Network | IPv6Network) ->
     except ValueError as error:
         raise InvalidPool(field, text, "invalid address") from error
     if address.version != network.version:
-        raise InvalidPool(field, text, f"parent subnet is an {_FAMILY[network.version]} block")
+        raise InvalidPool(
+            field, text, f"parent subnet is an {_FAMILY_NAMES[network.version]} block"
+        )
     if address not in network:
         raise InvalidPool(field, text, f"parent subnet {network} doesn't contain this address")
     return str(address)

@@ -1,7 +1,7 @@
 """Reserve and release the addresses of standalone containers on overlay networks.
 
 The managers assign these addresses. A grant is their response to an attachment request. Calling
-`attachments.detached()` makes the agent release every grant that no sandbox uses.
+`attachments.release_unused()` makes the agent release every grant that no sandbox uses.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from engine.ports.attachments import AssignedAddresses
 
 
 class AddressMissing(Unavailable):
-    """The managers have assigned no address on the network to a container."""
+    """The managers have not assigned the container an address on the network."""
 
     def __init__(self, network: str) -> None:
         super().__init__(
@@ -72,11 +72,11 @@ async def reserve_addresses(
             reserved[grant.network_id] = replace(settings, IPAMConfig=_to_ipam_config(grant))
         yield reserved
     except BaseException:
-        state.attachments.detached()
+        state.attachments.release_unused()
         raise
     else:
         if not grants <= _list_attachments(env, container_id):
-            state.attachments.detached()
+            state.attachments.release_unused()
     finally:
         state.pending_grants -= grants
 
@@ -88,12 +88,14 @@ def release_addresses(
     if container_id in env.state.preallocated:
         return
     networks = [env.store.find(endpoint.network_id) for endpoint in endpoints]
-    overlays = {
+    overlay_ids = {
         network.id for network in networks if network is not None and network.overlay is not None
     }
     # Pending grants are released by `reserve_addresses` when its context exits.
-    if any((container_id, network_id) not in env.state.pending_grants for network_id in overlays):
-        env.state.attachments.detached()
+    if any(
+        (container_id, network_id) not in env.state.pending_grants for network_id in overlay_ids
+    ):
+        env.state.attachments.release_unused()
 
 
 def _list_attachments(env: OverlayEnv, container_id: str) -> set[tuple[str, str]]:

@@ -43,7 +43,7 @@ def remove_balancer(env: OverlayEnv, container_id: str) -> None:
 
 async def update_balancers(
     env: OverlayEnv,
-    records: Iterable[SandboxRecord],
+    sandboxes: Iterable[SandboxRecord],
     services: Mapping[str, Mapping[str, int]],
     removed_vips: Iterable[str] = (),
     weights: Mapping[str, Mapping[str, int]] = _NO_WEIGHTS,
@@ -55,12 +55,12 @@ async def update_balancers(
     """
     removed = tuple(removed_vips)
     transactions = []
-    without_table = []
-    for record in records:
+    sandboxes_without_table = []
+    for record in sandboxes:
         container_id = record.container_id
         table = env.state.balancers.get(container_id)
         if table is None:
-            without_table.append(record)
+            sandboxes_without_table.append(record)
         elif script := table.change(services, removed, weights):
             path = env.links.namespace_path(container_id)
             transactions.append(NftTransaction(container_id, path, script))
@@ -68,7 +68,7 @@ async def update_balancers(
     for container_id, error in errors.items():
         log.warning("network.balance_change_failed", container_id=container_id, error=error.message)
         await _rebuild(env, container_id)
-    for record in without_table:
+    for record in sandboxes_without_table:
         await _rebuild_restored(env, record)
 
 

@@ -30,42 +30,42 @@ _HOST_KEY = "host"
 class CountingState(Struct):
     """The node's nftables counting tables, by network id or "host". Not thread-safe.
 
-    `failed` holds the keys of the tables that could not be read.
-    `is_clean` is set once the tables of earlier daemon runs are removed.
+    `failed_keys` holds the keys of the tables that could not be read.
+    `stale_tables_removed` is set once the tables of earlier daemon runs are removed.
     """
 
     tables: dict[str, ConnectionTable] = field(default_factory=dict)
-    failed: set[str] = field(default_factory=set)
-    is_clean: bool = False
+    failed_keys: set[str] = field(default_factory=set)
+    stale_tables_removed: bool = False
 
 
 async def count_connections(
-    env: OverlayEnv, counting: CountingState, services: Collection[str]
+    env: OverlayEnv, counting: CountingState, service_ids: Collection[str]
 ) -> dict[Key, ConnectionCount] | None:
     """Return the connections opened from this node, by target and port, since counting started.
 
     Only the services with these ids are counted; counting stops for all others. Returns None if
     the kernel cannot count. Call this every few seconds.
     """
-    if not counting.is_clean:
+    if not counting.stale_tables_removed:
         await _remove_stale_tables(env)
-        counting.is_clean = True
-    targets_by_key = _group_targets_by_table(env, services) if services else {}
+        counting.stale_tables_removed = True
+    targets_by_key = _group_targets_by_table(env, service_ids) if service_ids else {}
     for key in counting.tables.keys() - targets_by_key.keys():
         await _remove_table(env, key, counting.tables.pop(key))
-    total: dict[Key, ConnectionCount] = {}
+    totals: dict[Key, ConnectionCount] = {}
     for key, targets in targets_by_key.items():
         try:
             counts = await _read_counts(env, counting, key, targets)
         except SkepError as error:
-            if key not in counting.failed:
+            if key not in counting.failed_keys:
                 log.warning("network.connections_not_counted", place=key, error=error.message)
-                counting.failed.add(key)
+                counting.failed_keys.add(key)
             continue
-        counting.failed.discard(key)
+        counting.failed_keys.discard(key)
         for target, count in counts.items():
-            total[target] = total.get(target, ConnectionCount()) + count
-    return None if targets_by_key.keys() & counting.failed else total
+            totals[target] = totals.get(target, ConnectionCount()) + count
+    return None if targets_by_key.keys() & counting.failed_keys else totals
 
 
 async def stop_counting_host(env: OverlayEnv) -> None:
@@ -98,7 +98,7 @@ async def _read_counts(
 
 
 def _group_targets_by_table(
-    env: OverlayEnv, services: Collection[str]
+    env: OverlayEnv, service_ids: Collection[str]
 ) -> dict[str, dict[str, str]]:
     """Return a map from target address to member id, for each network and for the host."""
     targets_by_key: dict[str, dict[str, str]] = {}
@@ -106,18 +106,18 @@ def _group_targets_by_table(
         net_state = env.state.find(network.id)
         if net_state is None or not net_state.is_open:
             continue
-        targets = _find_network_targets(net_state, services)
+        targets = _find_network_targets(net_state, service_ids)
         if targets:
             targets_by_key[network.id] = targets
-        if network.is_ingress and (local := _find_local_targets(env, network, targets)):
-            targets_by_key[_HOST_KEY] = local
+        if network.is_ingress and (local_targets := _find_local_targets(env, network, targets)):
+            targets_by_key[_HOST_KEY] = local_targets
     return targets_by_key
 
 
-def _find_network_targets(net_state: NetworkState, services: Collection[str]) -> dict[str, str]:
+def _find_network_targets(net_state: NetworkState, service_ids: Collection[str]) -> dict[str, str]:
     return {
         address: member_id
-        for service_id in services
+        for service_id in service_ids
         if service_id in net_state.services
         for member_id in net_state.services[service_id].targets
         if member_id in net_state.members
@@ -129,8 +129,12 @@ def _find_local_targets(
     env: OverlayEnv, ingress: NetworkRecord, targets: Mapping[str, str]
 ) -> dict[str, str]:
     """Return the member ids of this node's targets, keyed by their `docker_gwbridge` address."""
-    gwbridge = map_gwbridge_addresses(env, ingress.id)
-    return {gwbridge[address]: member for address, member in targets.items() if address in gwbridge}
+    gwbridge_addresses = map_gwbridge_addresses(env, ingress.id)
+    return {
+        gwbridge_addresses[address]: member
+        for address, member in targets.items()
+        if address in gwbridge_addresses
+    }
 
 
 def _is_open(env: OverlayEnv, network_id: str) -> bool:

@@ -30,35 +30,35 @@ async def diagnose(env: OverlayEnv) -> list[str]:
     filters out differences caused by concurrent updates.
     Errors:  Internal.
     """
-    gateway_lines = [] if env.state.gateway is None else await env.state.gateway.diagnose()
-    lines = await _find_differences(env)
-    if not lines:
-        return gateway_lines
+    gateway_problems = [] if env.state.gateway is None else await env.state.gateway.diagnose()
+    differences = await _find_differences(env)
+    if not differences:
+        return gateway_problems
     async with AsyncExitStack() as stack:
         for network_id in sorted(network.id for network in list_overlay_networks(env)):
             await stack.enter_async_context(env.state.lock(network_id))
         confirmed = set(await _find_differences(env))
-    return [line for line in lines if line in confirmed] + gateway_lines
+    return [difference for difference in differences if difference in confirmed] + gateway_problems
 
 
 async def _find_differences(env: OverlayEnv) -> list[str]:
-    lines: list[str] = []
+    differences: list[str] = []
     namespaces = await env.namespaces.keys()
     networks = list_overlay_networks(env)
     for network in networks:
-        lines += await _diff_namespace(env, network, has_namespace=network.id in namespaces)
-        lines += _diff_dns_entries(env, network, get_network_state(env, network))
+        differences += await _diff_namespace(env, network, has_namespace=network.id in namespaces)
+        differences += _diff_dns_entries(env, network, get_network_state(env, network))
         if network.is_ingress:
-            lines += await diff_ingress(env, network)
-    lines += await diff_tunnel_filter(env)
+            differences += await diff_ingress(env, network)
+    differences += await diff_tunnel_filter(env)
     orphans = namespaces - {network.id for network in networks}
-    lines += [f"namespace {key}: belongs to no known network" for key in sorted(orphans)]
+    differences += [f"namespace {key}: belongs to no known network" for key in sorted(orphans)]
     for sandbox in env.store.all_sandboxes():
-        lines += await _diff_balancer(env, sandbox)
-        lines += await _check_resolver(env, sandbox)
+        differences += await _diff_balancer(env, sandbox)
+        differences += await _check_resolver(env, sandbox)
     if any(map(is_encrypted, networks)):
-        lines += await _diff_encryption(env)
-    return lines
+        differences += await _diff_encryption(env)
+    return differences
 
 
 async def _diff_namespace(
@@ -75,21 +75,21 @@ async def _diff_namespace(
     assert network.overlay is not None
     vnis = await env.namespaces.tunnels(network.id)
     desired = {tunnel.vni for tunnel in network.overlay.tunnels}
-    lines = format_differences(desired, vnis, "tunnel ")
-    ports = await env.namespaces.ports(network.id)
-    lines += [
+    differences = format_differences(desired, vnis, "tunnel ")
+    bridge_ports = await env.namespaces.ports(network.id)
+    differences += [
         f"the link of container {sandbox.container_name} is missing"
         for sandbox in env.store.sandboxes_on(network.id)
         for endpoint in sandbox.endpoints
-        if endpoint.network_id == network.id and endpoint.link not in ports
+        if endpoint.network_id == network.id and endpoint.link not in bridge_ports
     ]
-    present = await env.namespaces.tables(network.id)
+    actual = await env.namespaces.tables(network.id)
     if _is_awaiting_first_update(net_state):
-        lines.append("no update from the managers since the daemon started")
+        differences.append("no update from the managers since the daemon started")
     else:
-        lines += _format_table_changes(diff_tables(present, net_state.peers.tables()))
-    lines += await diff_source_filter(env, network, net_state)
-    return [f"network {network.name}: {line}" for line in lines]
+        differences += _format_table_changes(diff_tables(actual, net_state.peers.tables()))
+    differences += await diff_source_filter(env, network, net_state)
+    return [f"network {network.name}: {difference}" for difference in differences]
 
 
 def _is_awaiting_first_update(net_state: NetworkState) -> bool:
@@ -111,15 +111,19 @@ def _format_table_changes(change: TablesChange) -> Iterator[str]:
 async def _diff_encryption(env: OverlayEnv) -> list[str]:
     desired = build_encryption_spec(env)
     enforced = await env.encryption.read_encrypted_vnis()
-    lines = [f"tunnel {vni} accepts unencrypted packets" for vni in sorted(desired.vnis - enforced)]
-    lines += [
+    differences = [
+        f"tunnel {vni} accepts unencrypted packets" for vni in sorted(desired.vnis - enforced)
+    ]
+    differences += [
         f"unexpected encryption filter for tunnel {vni}" for vni in sorted(enforced - desired.vnis)
     ]
     if desired.tunnels and desired.keys is None:
-        lines.append("the managers have sent no keys")
+        differences.append("the managers have sent no keys")
     change = await compute_encryption_change(env, desired)
-    lines += _format_xfrm_changes(change) if desired.keys is not None or not desired.tunnels else []
-    return [f"encryption: {line}" for line in lines]
+    differences += (
+        _format_xfrm_changes(change) if desired.keys is not None or not desired.tunnels else []
+    )
+    return [f"encryption: {difference}" for difference in differences]
 
 
 def _format_xfrm_changes(change: esp.AssociationsChange) -> Iterator[str]:
@@ -145,8 +149,8 @@ async def _diff_balancer(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
     for net_state in net_states:
         desired |= net_state.targets_by_address()
     path = env.links.namespace_path(sandbox.container_id)
-    present = await env.nft.slots(path, TABLE)
-    return [*diff_targets(f"container {sandbox.container_name}", desired, present)]
+    actual = await env.nft.slots(path, TABLE)
+    return [*diff_targets(f"container {sandbox.container_name}", desired, actual)]
 
 
 async def _check_resolver(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
@@ -154,10 +158,10 @@ async def _check_resolver(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
     if sandbox.has_exited or not needs_resolver(sandbox):
         return []
     path = env.links.namespace_path(sandbox.container_id)
-    protocols = await env.name_servers.probe(path)
+    failed_protocols = await env.name_servers.probe(path)
     return [
         f"container {sandbox.container_name}: the resolver does not answer over {protocol}"
-        for protocol in protocols
+        for protocol in failed_protocols
     ]
 
 

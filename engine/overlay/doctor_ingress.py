@@ -51,21 +51,26 @@ async def _diff_known_ports(
     The kernel rejects packets to the ports in this set if they were not forwarded to a target.
     """
     elements = await env.nft.elements(path, table)
-    present = {element for element in elements if element.startswith("known ")}
+    actual = {element for element in elements if element.startswith("known ")}
     desired = {f"known {protocol} . {port}" for protocol, port in ports}
-    lines = format_differences(desired, present)
-    return [f"published ports {location}: {line.removeprefix('known ')}" for line in lines]
+    differences = format_differences(desired, actual)
+    return [
+        f"published ports {location}: {difference.removeprefix('known ')}"
+        for difference in differences
+    ]
 
 
-def diff_targets(location: str, desired: TargetWeights, present: TargetWeights) -> Iterator[str]:
+def diff_targets(location: str, desired: TargetWeights, actual: TargetWeights) -> Iterator[str]:
     """Yield one message for each VIP or published port whose targets differ."""
-    for key in sorted(desired.keys() | present.keys()):
-        expected = {target: weight for target, weight in desired.get(key, {}).items() if weight}
-        actual = present.get(key, {})
-        if expected != actual:
+    for key in sorted(desired.keys() | actual.keys()):
+        desired_targets = {
+            target: weight for target, weight in desired.get(key, {}).items() if weight
+        }
+        actual_targets = actual.get(key, {})
+        if desired_targets != actual_targets:
             yield (
-                f"{location}: {key} forwards to {_format_targets(actual)}, "
-                f"should forward to {_format_targets(expected)}"
+                f"{location}: {key} forwards to {_format_targets(actual_targets)}, "
+                f"should forward to {_format_targets(desired_targets)}"
             )
 
 

@@ -127,9 +127,11 @@ class OverlayDriver(NetworkDriver):
     async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
         """Adopt the networks' existing namespaces, create missing ones, remove unused ones."""
         self._env.state.restored |= {sandbox.container_id for sandbox in sandboxes}
-        used = {endpoint.network_id for record in sandboxes for endpoint in record.endpoints}
+        used_network_ids = {
+            endpoint.network_id for record in sandboxes for endpoint in record.endpoints
+        }
         for network in self._env.store.all():
-            if network.overlay is None or network.id not in used:
+            if network.overlay is None or network.id not in used_network_ids:
                 continue
             try:
                 if not await adopt_namespace(self._env, network):

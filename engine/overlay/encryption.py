@@ -107,12 +107,12 @@ async def sync_encryption(env: OverlayEnv) -> None:
 
 async def compute_encryption_change(env: OverlayEnv, desired: EncryptionSpec) -> AssociationsChange:
     """Diff the kernel's security associations against the spec. Errors: Internal."""
-    present = await env.encryption.read_associations()
+    actual = await env.encryption.read_associations()
     # Deriving the keys for a thousand peers takes 0.1 s.
     desired_associations = await asyncio.to_thread(
         derive_associations, desired.paths, desired.keys or ()
     )
-    return diff_associations(present, desired_associations)
+    return diff_associations(actual, desired_associations)
 
 
 def build_encryption_spec(env: OverlayEnv) -> EncryptionSpec:

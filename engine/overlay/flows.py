@@ -33,7 +33,7 @@ from engine.core.overlay.mesh import Port
 from engine.networks.record import EndpointRecord, SandboxRecord
 from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX, SYSTEM_SANDBOXES
 from engine.overlay.env import OverlayEnv
-from engine.overlay.state import Flow
+from engine.overlay.state import FlowTarget
 from engine.overlay.zero_weight import record_weights
 from engine.ports.flows import FlowKind
 
@@ -51,8 +51,8 @@ async def delete_flows(env: OverlayEnv, network_id: str, addresses: Collection[s
     """
     state = env.state
     for address in addresses:
-        state.retired.pop(Flow(network_id, address), None)
-        state.deleted[Flow(network_id, address)] = 0
+        state.retired_ages.pop(FlowTarget(network_id, address), None)
+        state.deleted_ages[FlowTarget(network_id, address)] = 0
     await _delete_on_network(env, network_id, addresses, FlowKind.ALL, skip_idle=True)
 
 
@@ -75,9 +75,9 @@ def retire_targets(
     """Record the targets that left their services. `previous` and `current` are keyed by VIP."""
     old_targets = {target for targets in previous.values() for target in targets}
     new_targets = {target for targets in current.values() for target in targets}
-    _retire(env, (Flow(network_id, address) for address in old_targets - new_targets))
+    _retire(env, (FlowTarget(network_id, address) for address in old_targets - new_targets))
     record_weights(env, network_id, old_targets - new_targets, current.values())
-    env.state.cancel_expiry(Flow(network_id, address) for address in new_targets)
+    env.state.cancel_expiry(FlowTarget(network_id, address) for address in new_targets)
 
 
 async def retire_published_targets(
@@ -87,19 +87,25 @@ async def retire_published_targets(
 
     Flows to containers that no longer exist are deleted immediately.
     """
-    protocol, number = port
-    flows = [_parse_host_flow(target) for target in {*previous} - {*current}]
-    env.state.cancel_expiry(_parse_host_flow(target) for target in current)
+    protocol, port_number = port
+    removed_targets = [_parse_host_target(target) for target in {*previous} - {*current}]
+    env.state.cancel_expiry(_parse_host_target(target) for target in current)
     live_addresses = {
-        address for sandbox in env.store.all_sandboxes() for address in _addresses(sandbox)
+        address for sandbox in env.store.all_sandboxes() for address in _list_addresses(sandbox)
     }
     # A container that still exists finishes or closes its TCP connections itself.
     if protocol == "udp":
-        _retire(env, (flow for flow in flows if flow.address in live_addresses))
-    elif via_ingress := [flow.address for flow in flows if flow.address in _ingress_addresses(env)]:
+        _retire(env, (target for target in removed_targets if target.address in live_addresses))
+    elif via_ingress := [
+        target.address
+        for target in removed_targets
+        if target.address in _list_ingress_addresses(env)
+    ]:
         # The ingress sandbox would refuse pending connections, but local tasks may accept them.
-        await _delete(env, [HOST_NETNS], via_ingress, FlowKind.UNANSWERED, number)
-    deleted_addresses = [flow.address for flow in flows if flow.address not in live_addresses]
+        await _delete(env, [HOST_NETNS], via_ingress, FlowKind.UNANSWERED, port_number)
+    deleted_addresses = [
+        target.address for target in removed_targets if target.address not in live_addresses
+    ]
     if deleted_addresses:
         await _delete(env, [HOST_NETNS], deleted_addresses, _to_flow_kinds({protocol}))
 
@@ -107,10 +113,10 @@ async def retire_published_targets(
 async def delete_unanswered_flows(env: OverlayEnv) -> None:
     """Delete stuck TCP flows to recently retired targets, and TCP flows to deleted targets."""
     state = env.state
-    recent = [flow for flow, age in state.retired.items() if age <= _GRACE_AGE]
+    recent = [target for target, age in state.retired_ages.items() if age <= _GRACE_AGE]
     for network_id, addresses in _group_by_network(recent).items():
         await _delete_on_network(env, network_id, addresses, FlowKind.STUCK, skip_idle=True)
-    for network_id, addresses in _group_by_network(state.deleted).items():
+    for network_id, addresses in _group_by_network(state.deleted_ages).items():
         await _delete_on_network(env, network_id, addresses, FlowKind.STREAMS, skip_idle=True)
 
 
@@ -120,15 +126,17 @@ async def age_flows(env: OverlayEnv) -> None:
     For retired targets these are UDP flows and stuck TCP flows; for deleted targets, all flows.
     """
     state = env.state
-    grace_ended = [flow for flow, age in state.retired.items() if age == _GRACE_AGE]
-    past_grace = [flow for flow, age in state.retired.items() if age > _GRACE_AGE]
-    deleted = [flow for flow, age in state.deleted.items() if age == _GRACE_AGE]
-    state.retired = {flow: age + 1 for flow, age in state.retired.items()}
-    state.deleted = {flow: age + 1 for flow, age in state.deleted.items() if flow not in deleted}
-    for flow in grace_ended:
-        if not flow.network_id:
-            state.retired.pop(flow, None)
-            await _delete(env, [HOST_NETNS], [flow.address], FlowKind.DATAGRAMS, flow.port)
+    grace_ended = [target for target, age in state.retired_ages.items() if age == _GRACE_AGE]
+    past_grace = [target for target, age in state.retired_ages.items() if age > _GRACE_AGE]
+    deleted = [target for target, age in state.deleted_ages.items() if age == _GRACE_AGE]
+    state.retired_ages = {target: age + 1 for target, age in state.retired_ages.items()}
+    state.deleted_ages = {
+        target: age + 1 for target, age in state.deleted_ages.items() if target not in deleted
+    }
+    for target in grace_ended:
+        if not target.network_id:
+            state.retired_ages.pop(target, None)
+            await _delete(env, [HOST_NETNS], [target.address], FlowKind.DATAGRAMS, target.port)
     for network_id, addresses in _group_by_network(grace_ended).items():
         await _delete_on_network(env, network_id, addresses, FlowKind.DATAGRAMS | FlowKind.STUCK)
     for network_id, addresses in _group_by_network(past_grace).items():
@@ -137,26 +145,26 @@ async def age_flows(env: OverlayEnv) -> None:
         await _delete_on_network(env, network_id, addresses, FlowKind.ALL)
 
 
-def _ingress_addresses(env: OverlayEnv) -> list[str]:
+def _list_ingress_addresses(env: OverlayEnv) -> list[str]:
     sandbox = env.store.sandbox(INGRESS_SANDBOX)
-    return _addresses(sandbox) if sandbox is not None else []
+    return _list_addresses(sandbox) if sandbox is not None else []
 
 
-def _addresses(sandbox: SandboxRecord) -> list[str]:
+def _list_addresses(sandbox: SandboxRecord) -> list[str]:
     return [address for endpoint in sandbox.endpoints for address in endpoint.addresses]
 
 
-def _retire(env: OverlayEnv, flows: Iterable[Flow]) -> None:
-    for flow in flows:
-        env.state.retired.setdefault(flow, 0)
+def _retire(env: OverlayEnv, targets: Iterable[FlowTarget]) -> None:
+    for target in targets:
+        env.state.retired_ages.setdefault(target, 0)
 
 
-def _group_by_network(flows: Iterable[Flow]) -> dict[str, list[str]]:
-    """Return the addresses by network, without flows from the host to published ports."""
+def _group_by_network(targets: Iterable[FlowTarget]) -> dict[str, list[str]]:
+    """Return the addresses by network, without the targets of the host's published ports."""
     addresses: dict[str, list[str]] = {}
-    for flow in flows:
-        if flow.network_id:
-            addresses.setdefault(flow.network_id, []).append(flow.address)
+    for target in targets:
+        if target.network_id:
+            addresses.setdefault(target.network_id, []).append(target.address)
     return addresses
 
 
@@ -165,9 +173,9 @@ def _to_flow_kinds(protocols: Collection[str]) -> FlowKind:
     return datagrams | (FlowKind.STREAMS if {*protocols} - {"udp"} else FlowKind(0))
 
 
-def _parse_host_flow(target: str) -> Flow:
+def _parse_host_target(target: str) -> FlowTarget:
     address, _, port = target.partition(" . ")
-    return Flow("", address, int(port))
+    return FlowTarget("", address, int(port))
 
 
 async def _delete_on_network(
@@ -179,14 +187,14 @@ async def _delete_on_network(
     skip_idle: bool = False,
 ) -> None:
     """Delete flows in the namespaces of a network's containers, and in the ingress sandbox."""
-    ids = [sandbox.container_id for sandbox in env.store.sandboxes_on(network_id)]
+    container_ids = [sandbox.container_id for sandbox in env.store.sandboxes_on(network_id)]
     client_paths = [
         env.links.namespace_path(container_id)
-        for container_id in ids
+        for container_id in container_ids
         if container_id not in SYSTEM_SANDBOXES
     ]
     await _delete(env, client_paths, addresses, kinds, skip_idle=skip_idle)
-    if INGRESS_SANDBOX in ids and env.state.published_ports:
+    if INGRESS_SANDBOX in container_ids and env.state.published_ports:
         ingress_paths = [env.links.namespace_path(INGRESS_SANDBOX)]
         await _delete(env, ingress_paths, addresses, kinds)
 

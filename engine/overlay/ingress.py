@@ -84,11 +84,11 @@ async def close_ingress(env: OverlayEnv) -> None:
     for port in state.published_ports:
         release_port(env, port)
     state.published_ports.clear()
-    host = state.host_mesh or new_host_mesh(env)
+    host_mesh = state.host_mesh or new_host_mesh(env)
     state.host_mesh = state.sandbox_mesh = None
     state.published.clear()
     await env.health.set_counts({})
-    await env.nft.run("host", HOST_NETNS, host.delete_table())
+    await env.nft.run("host", HOST_NETNS, host_mesh.delete_table())
     await close_sandbox(env.networks, INGRESS_SANDBOX)
 
 
@@ -159,7 +159,7 @@ async def _apply_tables(
         else {}
     )
     if host_mesh and state.sandbox_mesh and sandbox:
-        interim = compute_interim_targets(
+        interim_targets = compute_interim_targets(
             host_mesh,
             state.sandbox_mesh,
             host_targets,
@@ -170,7 +170,7 @@ async def _apply_tables(
             env,
             "host",
             HOST_NETNS,
-            host_mesh.update(interim),
+            host_mesh.update(interim_targets),
             host_mesh,
             lambda: compute_all_targets().host,
         )
@@ -210,7 +210,7 @@ async def _run_or_rebuild(
     path: str,
     script: str,
     mesh: MeshTable,
-    published: Callable[[], TargetsByPort],
+    get_all_targets: Callable[[], TargetsByPort],
 ) -> None:
     if not script:
         return
@@ -218,7 +218,7 @@ async def _run_or_rebuild(
         await env.nft.run(key, path, script)
     except SkepError as error:
         log.warning("network.mesh_rebuilt", key=key, error=error.message)
-        await env.nft.run(key, path, mesh.rebuild(published()))
+        await env.nft.run(key, path, mesh.rebuild(get_all_targets()))
 
 
 def compute_published_targets(
@@ -226,7 +226,7 @@ def compute_published_targets(
 ) -> PublishedTargets:
     """Return the targets for the host's table and for the sandbox's, by published port."""
     members = get_network_state(env, network).members
-    gwbridge = map_gwbridge_addresses(env, network.id)
+    gwbridge_addresses = map_gwbridge_addresses(env, network.id)
     sandbox = env.store.sandbox(INGRESS_SANDBOX)
     sandbox_ips = _get_gwbridge_ips(sandbox) if sandbox is not None else {}
     host_targets: dict[Port, dict[str, int]] = {}
@@ -234,18 +234,21 @@ def compute_published_targets(
     for service in services:
         for config in service.ports:
             port, target_port = _to_port(config), config.TargetPort
-            local, remote = host_targets.setdefault(port, {}), sandbox_targets.setdefault(port, {})
-            remote_weights: dict[int, int] = {}
+            host_weights, sandbox_weights = (
+                host_targets.setdefault(port, {}),
+                sandbox_targets.setdefault(port, {}),
+            )
+            remote_totals: dict[int, int] = {}
             for address, weight in _iter_eligible_targets(env, service, members):
-                if address in gwbridge:
-                    local[f"{gwbridge[address]} . {target_port}"] = weight
+                if address in gwbridge_addresses:
+                    host_weights[f"{gwbridge_addresses[address]} . {target_port}"] = weight
                 else:
-                    remote[f"{address} . {target_port}"] = weight
+                    sandbox_weights[f"{address} . {target_port}"] = weight
                     family = get_ip_version(address)
-                    remote_weights[family] = remote_weights.get(family, 0) + weight
-            for version, total in remote_weights.items():
+                    remote_totals[family] = remote_totals.get(family, 0) + weight
+            for version, total in remote_totals.items():
                 if version in sandbox_ips:
-                    local[f"{sandbox_ips[version]} . {config.PublishedPort}"] = total
+                    host_weights[f"{sandbox_ips[version]} . {config.PublishedPort}"] = total
     return PublishedTargets(host_targets, sandbox_targets)
 
 
@@ -266,12 +269,12 @@ def map_gwbridge_addresses(env: OverlayEnv, network_id: str) -> dict[str, str]:
     Covers this node's containers; both addresses belong to the same IP family.
     """
     return {
-        address: gwbridge[version]
+        address: gwbridge_ips[version]
         for sandbox in env.store.sandboxes_on(network_id)
         if sandbox.container_id != INGRESS_SANDBOX
-        for gwbridge in [_get_gwbridge_ips(sandbox)]
+        for gwbridge_ips in [_get_gwbridge_ips(sandbox)]
         for version, address in _get_addresses_on_network(sandbox, network_id).items()
-        if version in gwbridge
+        if version in gwbridge_ips
     }
 
 

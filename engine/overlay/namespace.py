@@ -77,10 +77,10 @@ async def close_unused_namespace(env: OverlayEnv, network_id: str) -> None:
 
 async def remove_stale_namespaces(env: OverlayEnv) -> None:
     """At daemon startup, remove namespaces that no sandbox uses. Errors: Internal."""
-    for key in await env.namespaces.keys():
-        if not env.store.sandboxes_on(key):
-            await env.namespaces.close(key)
-            log.info("network.overlay_removed", network_id=key)
+    for network_id in await env.namespaces.keys():
+        if not env.store.sandboxes_on(network_id):
+            await env.namespaces.close(network_id)
+            log.info("network.overlay_removed", network_id=network_id)
     await remove_stale_tunnel_filter(env)
     await remove_stale_encryption(env)
 
@@ -97,8 +97,8 @@ async def adopt_namespace(env: OverlayEnv, network: NetworkRecord) -> bool:
         if not net_state.is_open:
             await enable_encryption(env, network)
             await env.namespaces.open(_build_namespace_spec(network))
-            present = await env.namespaces.tables(network.id)
-            await set_tunnel_senders(env, network, set(present.forwarding.values()))
+            actual = await env.namespaces.tables(network.id)
+            await set_tunnel_senders(env, network, set(actual.forwarding.values()))
             net_state.is_open = True
             await sync_source_filter(env, network, net_state)
     return True
@@ -126,8 +126,8 @@ async def reconcile_tables(
     env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
 ) -> None:
     """Reconcile the neighbour and FDB entries with the known peers. Errors: Internal."""
-    present = await env.namespaces.tables(network.id)
-    await env.namespaces.change(network.id, diff_tables(present, net_state.peers.tables()))
+    actual = await env.namespaces.tables(network.id)
+    await env.namespaces.change(network.id, diff_tables(actual, net_state.peers.tables()))
 
 
 async def update_namespace(

@@ -50,7 +50,7 @@ async def put_overlay(env: OverlayEnv, record: NetworkRecord) -> None:
             await update_namespace(env, record, net_state)
 
 
-async def drop_overlay(env: OverlayEnv, network_id: str) -> bool:
+async def remove_overlay(env: OverlayEnv, network_id: str) -> bool:
     """Remove a network; return False while containers of this node are on it. Errors: Internal."""
     async with env.store.change_lock:
         network = env.store.find(network_id)
@@ -176,10 +176,10 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
             service = net_state.services.get(change.service_id)
             if service is None:
                 continue
-            removed = replace(service, targets=dict.fromkeys(change.removed, 0))
-            removed_targets |= targets_by_address(removed, net_state.members)
-            added = replace(service, targets=change.targets)
-            new_targets |= targets_by_address(added, net_state.members)
+            service_with_removed = replace(service, targets=dict.fromkeys(change.removed, 0))
+            removed_targets |= targets_by_address(service_with_removed, net_state.members)
+            service_with_added = replace(service, targets=change.targets)
+            new_targets |= targets_by_address(service_with_added, net_state.members)
             updated_service = replace(service, targets=change.applied(service.targets))
             if not net_state.members.keys() >= set(change.removed):
                 full_targets |= targets_by_address(updated_service, net_state.members)
@@ -205,8 +205,10 @@ def _update_target_entries(
         key = service_dns_key(service_id, member_id)
         if dns_entries.pop(key, None) is not None:
             env.store.dns.drop(_dns_key(network_id, key))
-    changed = replace(net_state.services[service_id], targets=change.targets)
-    for key, entry in build_service_entries(service_id, changed, net_state.members).items():
+    service_with_changed = replace(net_state.services[service_id], targets=change.targets)
+    for key, entry in build_service_entries(
+        service_id, service_with_changed, net_state.members
+    ).items():
         if dns_entries.get(key) != entry:
             dns_entries[key] = entry
             env.store.dns.put(_dns_key(network_id, key), {network_id: entry})

@@ -53,8 +53,8 @@ async def diff_source_filter(
     if source_filter is None:
         return ["containers can forge their source addresses"]
     path = env.namespaces.path(network.id)
-    present = await env.nft.elements(path, TABLE, BRIDGE)
-    return [f"permitted sources: {line}" for line in source_filter.diff(present)]
+    actual = await env.nft.elements(path, TABLE, BRIDGE)
+    return [f"permitted sources: {difference}" for difference in source_filter.diff(actual)]
 
 
 def _collect_sources(env: OverlayEnv, network: NetworkRecord) -> dict[str, PermittedSource]:

@@ -25,7 +25,7 @@ from engine.ports.attachments import Attachments, NoAttachments
 from engine.ports.gateway import NodeGateway
 
 
-class Flow(NamedTuple):
+class FlowTarget(NamedTuple):
     """A conntrack destination: an address on a network.
 
     For traffic from the host to the target of a published port, `network_id` is "".
@@ -88,10 +88,10 @@ class OverlayState:
         self.tunnel_filter: TunnelFilter | None = None
         # The age, in `age_flows` calls, of targets that left their service (retired) or the
         # network (deleted). See `flows.py`.
-        self.retired: dict[Flow, int] = {}
-        self.deleted: dict[Flow, int] = {}
+        self.retired_ages: dict[FlowTarget, int] = {}
+        self.deleted_ages: dict[FlowTarget, int] = {}
         # The number of `reset_zero_weight_connections` calls since a target's weight became 0.
-        self.zero_weight_ages: dict[Flow, int] = {}
+        self.zero_weight_ages: dict[FlowTarget, int] = {}
 
     def get_or_create(self, network_id: str, tunnels: tuple[VxlanTunnel, ...]) -> NetworkState:
         """Return the state of a network; create it if it is unknown or its tunnels changed."""
@@ -109,27 +109,27 @@ class OverlayState:
         services = (net_state.services.get(service_id) for net_state in self._networks.values())
         return any(service is not None and service.http is not None for service in services)
 
-    def cancel_expiry(self, flows: Iterable[Flow]) -> None:
+    def cancel_expiry(self, targets: Iterable[FlowTarget]) -> None:
         """Cancel the pending deletion of flows to targets that are back in service."""
-        for flow in flows:
-            self.retired.pop(flow, None)
-            self.deleted.pop(flow, None)
+        for target in targets:
+            self.retired_ages.pop(target, None)
+            self.deleted_ages.pop(target, None)
 
     def cancel_flow_deletion(self, network_id: str, addresses: Iterable[str]) -> None:
         """Cancel the pending deletion of flows to addresses that were assigned to a new member."""
         for address in addresses:
-            self.deleted.pop(Flow(network_id, address), None)
+            self.deleted_ages.pop(FlowTarget(network_id, address), None)
 
     def forget(self, network_id: str) -> None:
         """Drop the state of a network, if any."""
         self._networks.pop(network_id, None)
         self.zero_weight_ages = {
-            flow: age
-            for flow, age in self.zero_weight_ages.items()
-            if flow.network_id != network_id
+            target: age
+            for target, age in self.zero_weight_ages.items()
+            if target.network_id != network_id
         }
-        flows = *self.retired, *self.deleted
-        self.cancel_expiry([flow for flow in flows if flow.network_id == network_id])
+        targets = *self.retired_ages, *self.deleted_ages
+        self.cancel_expiry([target for target in targets if target.network_id == network_id])
 
     def lock(self, network_id: str) -> asyncio.Lock:
         """Return the lock that serializes changes to a network's kernel state."""

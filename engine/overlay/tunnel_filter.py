@@ -56,14 +56,14 @@ async def diff_tunnel_filter(env: OverlayEnv) -> list[str]:
     Errors:  Internal.
     """
     tunnel_filter = env.state.tunnel_filter or _new_filter(env)
-    present = await env.nft.elements(HOST_NETNS, tunnel_filter.table)
-    lines = format_differences(tunnel_filter.elements, present)
-    sender_lines = [f"permitted tunnel senders: {line}" for line in lines]
+    actual = await env.nft.elements(HOST_NETNS, tunnel_filter.table)
+    differences = format_differences(tunnel_filter.elements, actual)
+    sender_differences = [f"permitted tunnel senders: {difference}" for difference in differences]
     firewall_elements = await env.nft.elements(HOST_NETNS, env.settings.current.firewall_table)
     expected = {f"tunnel_ports {port}" for port in list_tunnel_ports(env)}
     missing = sorted(expected - firewall_elements)
     return [
-        *sender_lines,
+        *sender_differences,
         *(f"containers can reach tunnels: {element} is missing" for element in missing),
     ]
 

@@ -16,11 +16,11 @@ import structlog
 
 from engine.networks.sandbox import HOST_NETNS
 from engine.overlay.env import OverlayEnv
-from engine.overlay.state import Flow
+from engine.overlay.state import FlowTarget
 
 log = structlog.get_logger(__name__)
 
-GRACE_CALLS: Final = 5
+GRACE_PERIOD_TICKS: Final = 5
 """The grace period for in-flight requests, counted in `reset_zero_weight_connections` calls.
 
 The agent calls that function once per second.
@@ -33,22 +33,22 @@ def record_weights(
     """Track the targets whose weight is 0, and stop tracking the `removed` addresses."""
     ages = env.state.zero_weight_ages
     for address in removed:
-        ages.pop(Flow(network_id, address), None)
+        ages.pop(FlowTarget(network_id, address), None)
     for targets in weights:
         for address, weight in targets.items():
             if not weight:
-                ages.setdefault(Flow(network_id, address), 0)
+                ages.setdefault(FlowTarget(network_id, address), 0)
             elif ages:
-                ages.pop(Flow(network_id, address), None)
+                ages.pop(FlowTarget(network_id, address), None)
 
 
 async def reset_zero_weight_connections(env: OverlayEnv) -> None:
     """Reset the connections to targets whose grace period has just expired."""
     expired: dict[str, set[str]] = {}
-    for flow, age in env.state.zero_weight_ages.items():
-        env.state.zero_weight_ages[flow] = age + 1
-        if age == GRACE_CALLS:
-            expired.setdefault(flow.network_id, set()).add(flow.address)
+    for target, age in env.state.zero_weight_ages.items():
+        env.state.zero_weight_ages[target] = age + 1
+        if age == GRACE_PERIOD_TICKS:
+            expired.setdefault(target.network_id, set()).add(target.address)
     for network_id, addresses in expired.items():
         await _reset_on_network(env, network_id, addresses)
 

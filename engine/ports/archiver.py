@@ -99,14 +99,14 @@ class FileChange:
     kind: int
 
 
-class Chunks(Protocol):
+class ByteStream(Protocol):
     """A stream of bytes; close it to stop early."""
 
     def __aiter__(self) -> AsyncIterator[bytes]:
         """Return the iterator itself."""
 
     async def __anext__(self) -> bytes:
-        """Return some bytes. Errors: StopAsyncIteration at the end, Internal."""
+        """Return the next chunk. Errors: StopAsyncIteration at the end, Internal."""
 
     async def aclose(self) -> None:
         """Stop the producer, if the stream has not been read to its end."""
@@ -121,13 +121,13 @@ class Archiver(Protocol):
         Errors:  PathNotFound, NotADirectoryPath, Conflict (the container exited).
         """
 
-    async def pack(self, view: RootfsView, path: str, name: str) -> tuple[FileInfo, Chunks]:
+    async def pack(self, view: RootfsView, path: str, name: str) -> tuple[FileInfo, ByteStream]:
         """Return a path's stat result, and a tar of it whose entries start with `name`.
 
         Errors:  as `stat`; the chunks raise Internal if reading fails later.
         """
 
-    async def pack_rootfs(self, view: RootfsView) -> Chunks:
+    async def pack_rootfs(self, view: RootfsView) -> ByteStream:
         """Return a tar of the whole rootfs."""
 
     async def extract(

@@ -29,8 +29,8 @@ class Attachments(Protocol):
         """
         ...
 
-    def detached(self) -> None:
-        """Report that a container left a network, so that its addresses are released."""
+    def release_unused(self) -> None:
+        """Request the release of addresses that no container uses any more."""
 
 
 class NoAttachments:
@@ -43,5 +43,5 @@ class NoAttachments:
         del container_id, network, names, addresses
         return None
 
-    def detached(self) -> None:
+    def release_unused(self) -> None:
         """Do nothing."""

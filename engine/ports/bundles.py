@@ -33,4 +33,4 @@ class Bundles(Protocol):
         """Delete a bundle and its content, if it exists."""
 
     async def list_ids(self) -> set[str]:
-        """Return the containers that have a bundle."""
+        """Return the ids of the containers that have a bundle."""

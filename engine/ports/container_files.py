@@ -26,7 +26,7 @@ class ContainerFiles(Protocol):
         """Delete the directory and its content, if it exists."""
 
     async def open_shm(self, container_id: str, size: int) -> Path:
-        """Mount a tmpfs of this size, to be shared as /dev/shm. Errors: Internal."""
+        """Mount a tmpfs of `size` bytes, to be shared as /dev/shm. Errors: Internal."""
 
     async def close_shm(self, container_id: str) -> None:
         """Undo `open_shm`, if mounted."""
@@ -35,9 +35,9 @@ class ContainerFiles(Protocol):
         """Return the mount path of `open_shm`."""
 
     async def list_ids(self) -> set[str]:
-        """Return the containers that have a directory."""
+        """Return the ids of the containers that have a directory."""
 
-    async def missing_paths(self, paths: Sequence[str]) -> list[str]:
+    async def find_missing_paths(self, paths: Sequence[str]) -> list[str]:
         """Return the host paths that do not exist."""
 
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:

@@ -32,12 +32,12 @@ class NodeGateway(Protocol):
     def forget(self, container_id: str) -> None:
         """Drop the state of a sandbox that is being removed."""
 
-    async def draining(self) -> frozenset[str]:
+    async def list_draining_tasks(self) -> frozenset[str]:
         """Return the tasks that have left their routes, but still have requests in progress."""
         ...
 
     async def report(self) -> GatewayReport | None:
-        """Return counts and problems; None while this node needs no gateway."""
+        """Return request counts and problems; None while this node needs no gateway."""
         ...
 
     async def diagnose(self) -> list[str]:

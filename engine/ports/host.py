@@ -32,6 +32,7 @@ class HostInfo:
     """Host properties that do not change while the daemon runs; memory is in bytes.
 
     `architecture` uses the kernel's spelling (x86_64), and `platform` the OCI spelling (amd64).
+    `monitor` is conmon, `python` the interpreter's version, and `revision` the engine's commit.
     """
 
     engine_id: str

@@ -39,6 +39,6 @@ class FakeAttachments:
             raise Internal("cut off")
         return AssignedAddresses("shop", ("10.0.7.2",)) if network in {"shop", "shop_net"} else None
 
-    def detached(self) -> None:
+    def release_unused(self) -> None:
         """Count the call."""
         self.detach_count += 1

@@ -274,7 +274,7 @@ class _Files:
     async def list_ids(self) -> set[str]:
         return self._machine.keys("files")
 
-    async def missing_paths(self, paths: Sequence[str]) -> list[str]:
+    async def find_missing_paths(self, paths: Sequence[str]) -> list[str]:
         return [path for path in paths if path not in self.present]
 
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:

@@ -35,7 +35,7 @@ from engine.core.containers.container_path import NotADirectoryPath, PathNotFoun
 from engine.core.errors import NoSpaceLeft
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.archiver import (
-    Chunks,
+    ByteStream,
     ExtractRequest,
     FileChange,
     FileInfo,
@@ -72,7 +72,7 @@ class ChrootArchiver:
         handle.close()
         return info
 
-    async def pack(self, view: RootfsView, path: str, name: str) -> tuple[FileInfo, Chunks]:
+    async def pack(self, view: RootfsView, path: str, name: str) -> tuple[FileInfo, ByteStream]:
         """Return a path's stat result, and a tar of it whose entries start with `name`."""
         handle, (info, content) = await self._run_in_rootfs(
             view, path, lambda: (_lstat(path), _pack_small(path, name, view.ids))
@@ -83,7 +83,7 @@ class ChrootArchiver:
         handle.close()
         return info, _MemoryChunks(content)
 
-    async def pack_rootfs(self, view: RootfsView) -> Chunks:
+    async def pack_rootfs(self, view: RootfsView) -> ByteStream:
         """Return a tar of the whole rootfs."""
         handle, _ = await self._run_in_rootfs(view, "/", lambda: None)
         return await _stream_worker(handle, "tree", _format_id_maps(view.ids), str(handle.root))
@@ -250,7 +250,7 @@ class _WorkerOutput:
                 view.close()
 
 
-async def _stream_worker(view: OpenView | None, *args: str) -> Chunks:
+async def _stream_worker(view: OpenView | None, *args: str) -> ByteStream:
     try:
         return _WorkerOutput(await _start_worker(view, *args), view)
     except BaseException:

@@ -87,7 +87,7 @@ class DiskContainerFiles:
         """Return the ids of the containers that have a directory; log other directories."""
         return await asyncio.to_thread(_list_ids, self._root)
 
-    async def missing_paths(self, paths: Sequence[str]) -> list[str]:
+    async def find_missing_paths(self, paths: Sequence[str]) -> list[str]:
         """Return the host paths that do not exist."""
         return await asyncio.to_thread(
             lambda: [path for path in paths if not os.path.lexists(path)]

@@ -12,7 +12,7 @@ import pytest
 from api.node_networks import NODE_NETWORKS
 from engine.core.networks.link_names import mac_from_ipv4
 from engine.overlay.doctor import diagnose
-from engine.overlay.networks import drop_overlay
+from engine.overlay.networks import remove_overlay
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,
@@ -64,7 +64,7 @@ def test_vxlan_port_is_blocked_while_overlay_networks_exist(nodes: list[OverlayN
 
     second.restart(["stranger"])
     assert second.run(diagnose(second.overlay)) == []
-    second.run(drop_overlay(second.overlay, NET))
+    second.run(remove_overlay(second.overlay, NET))
 
     assert "4789" not in second.run_on_host("nft", "list", "set", "inet", "skep", "tunnel_ports")
 

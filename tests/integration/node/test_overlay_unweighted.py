@@ -12,7 +12,7 @@ import pytest
 from api.types.cluster_networks import PortConfig
 from api.types.overlay import OverlayService
 from engine.overlay.ingress import set_published_services
-from engine.overlay.zero_weight import GRACE_CALLS, reset_zero_weight_connections
+from engine.overlay.zero_weight import GRACE_PERIOD_TICKS, reset_zero_weight_connections
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
@@ -85,7 +85,7 @@ def test_balanced_connections_are_reset_after_a_grace_period_and_direct_ones_sta
         direct_connections = [connect(*route, old) for route in direct]
         set_weights(node1, {old: 0, new: 1})
         fresh = [connect(*route, new) for route in balanced]
-        for _ in range(GRACE_CALLS):
+        for _ in range(GRACE_PERIOD_TICKS):
             node1.run(reset_zero_weight_connections(node1.overlay))
         assert {echo(connection) for connection in balanced_connections} == {f"{old}:x".encode()}
 

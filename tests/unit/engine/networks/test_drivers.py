@@ -17,7 +17,7 @@ from engine.networks.default_gateway import DefaultGateways
 from engine.networks.disconnect import disconnect
 from engine.networks.driver import NetworkDriver
 from engine.networks.env import NetworksEnv
-from engine.networks.host_and_none import HostNetwork, NoneNetwork
+from engine.networks.host_and_none import HostNetworkChangeRefused, NoneNetworkConflict
 from engine.networks.link import build_link_spec
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
@@ -160,7 +160,9 @@ async def test_daemon_starts_although_a_network_has_no_driver(daemon: Daemon, ac
     await later.kill()
 
 
-@pytest.mark.parametrize(("network", "refusal"), [("host", HostNetwork), ("none", NoneNetwork)])
+@pytest.mark.parametrize(
+    ("network", "refusal"), [("host", HostNetworkChangeRefused), ("none", NoneNetworkConflict)]
+)
 async def test_host_and_none_networks_reject_endpoints(
     env: NetworksEnv, network: str, refusal: type[Exception]
 ) -> None:

@@ -11,7 +11,7 @@ from engine.containers.endpoints import key_by_network_name
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import SandboxRequest
-from engine.overlay.networks import drop_overlay, put_overlay
+from engine.overlay.networks import put_overlay, remove_overlay
 from tests.fakes.cluster import SHOP
 from tests.fakes.node import Daemon, Machine
 
@@ -33,7 +33,7 @@ async def test_network_dropped_while_last_container_closes_leaves_no_namespace()
     await asyncio.sleep(0)
 
     assert {"shop"} == await daemon.overlay.namespaces.keys()
-    assert await drop_overlay(daemon.overlay, "shop")
+    assert await remove_overlay(daemon.overlay, "shop")
     await closing
 
     assert set() == await daemon.overlay.namespaces.keys()
@@ -55,6 +55,6 @@ async def test_recreated_network_takes_over_the_name() -> None:
     assert {"shop_net": settings} == key_by_network_name(env, "new", {"new": settings})
     assert {"old": settings} == key_by_network_name(env, "old", {"old": settings})
     assert "new" == env.networks.store.get("shop_net").id
-    assert await drop_overlay(daemon.overlay, "old")
+    assert await remove_overlay(daemon.overlay, "old")
     assert "new" == env.networks.store.get("shop_net").id
     await daemon.kill()

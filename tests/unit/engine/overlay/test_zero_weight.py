@@ -6,7 +6,7 @@ import pytest
 
 from api.types.overlay import OverlayService, TargetsChange
 from engine.overlay.networks import set_services, set_targets
-from engine.overlay.zero_weight import GRACE_CALLS, reset_zero_weight_connections
+from engine.overlay.zero_weight import GRACE_PERIOD_TICKS, reset_zero_weight_connections
 from tests.unit.engine.overlay.test_flows import BOX, env
 
 __all__ = ["env"]
@@ -26,12 +26,12 @@ async def resets_after(env, calls):
 async def test_connections_are_reset_once_after_the_grace(env):
     await set_weights(env, t1=1, t2=1)
     await set_targets(env, "shop", [TargetsChange(service_id="web", targets={"t2": 0})])
-    assert await resets_after(env, GRACE_CALLS) == []
+    assert await resets_after(env, GRACE_PERIOD_TICKS) == []
 
     await set_weights(env, t1=2, t2=0)
 
     assert await resets_after(env, 1) == [(BOX, "10.0.7.4")]
-    assert await resets_after(env, 3 * GRACE_CALLS) == [(BOX, "10.0.7.4")]
+    assert await resets_after(env, 3 * GRACE_PERIOD_TICKS) == [(BOX, "10.0.7.4")]
 
 
 @pytest.mark.parametrize("targets", [{"t1": 1, "t2": 1}, {"t1": 1}], ids=["returns", "stops"])
@@ -41,4 +41,4 @@ async def test_connections_stay_if_the_target_gets_a_weight_or_leaves_in_the_gra
 
     await set_weights(env, **targets)
 
-    assert await resets_after(env, 2 * GRACE_CALLS) == []
+    assert await resets_after(env, 2 * GRACE_PERIOD_TICKS) == []
