@@ -121,6 +121,6 @@ def _iter_uses(view: View | Transaction, secret: Secret) -> Iterator[tuple[str, 
     referrers += [("(the swarm)", cluster.spec.Labels) for cluster in view.clusters]
     for referrer, labels in referrers:
         for label, name in _iter_references(labels):
-            named = find_secret(view, labels, name)
-            if named is not None and named.id == secret.id:
+            referenced = find_secret(view, labels, name)
+            if referenced is not None and referenced.id == secret.id:
                 yield referrer, label, labels

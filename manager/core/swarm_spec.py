@@ -17,7 +17,7 @@ from api.types.swarm import (
 
 CLUSTER_NAME = "default"
 DEFAULT_HEARTBEAT_NS = 5_000_000_000
-DEFAULT_CERTIFICATE_LIFE_NS = 90 * 24 * 3600 * 1_000_000_000
+DEFAULT_CERT_EXPIRY_NS = 90 * 24 * 3600 * 1_000_000_000
 
 DEFAULTS = SwarmSpec(
     Name=CLUSTER_NAME,
@@ -30,7 +30,7 @@ DEFAULTS = SwarmSpec(
         HeartbeatTick=1,
     ),
     Dispatcher=DispatcherConfig(HeartbeatPeriod=DEFAULT_HEARTBEAT_NS),
-    CAConfig=CAConfig(NodeCertExpiry=DEFAULT_CERTIFICATE_LIFE_NS),
+    CAConfig=CAConfig(NodeCertExpiry=DEFAULT_CERT_EXPIRY_NS),
 )
 
 _T = TypeVar("_T", bound=msgspec.Struct)

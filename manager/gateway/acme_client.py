@@ -187,8 +187,8 @@ class _ExtraRootsAdapter(HTTPAdapter):
             self._context.load_verify_locations(cadata=roots)
 
     def build_connection_pool_key_attributes(self, *args: Any, **kwargs: Any) -> Any:
-        host, pool = super().build_connection_pool_key_attributes(*args, **kwargs)
-        return host, {**pool, "ssl_context": self._context}
+        host_params, pool_kwargs = super().build_connection_pool_key_attributes(*args, **kwargs)
+        return host_params, {**pool_kwargs, "ssl_context": self._context}
 
 
 def _describe_error(error: messages.Error) -> str:

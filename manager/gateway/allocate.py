@@ -84,10 +84,12 @@ class GatewayAllocator:
             for network_id, until_s in self._linger_until_s.items()
             if until_s > now_s
         }
-        retried, self._retry_nodes = self._retry_nodes, set()
+        retry_node_ids, self._retry_nodes = self._retry_nodes, set()
         changes: list[Callable[[Transaction], None]] = []
         for node in filter(None, map(view.nodes.get, sorted(node_ids))):
-            attachments = list(self._allocate_attachments(view, node, is_retry=node.id in retried))
+            attachments = list(
+                self._allocate_attachments(view, node, is_retry=node.id in retry_node_ids)
+            )
             if attachments != node.gateway_networks:
                 changes.append(partial(_save_attachments, node_id=node.id, attachments=attachments))
         return changes
@@ -96,11 +98,14 @@ class GatewayAllocator:
         self, view: View, node: Node, *, is_retry: bool
     ) -> Iterator[TaskNetwork]:
         tasks = (task for task in view.tasks.by(node=node.id) if is_member(task))
-        required = set(self._networks.node_networks(node, tasks))
-        attached = {attachment.network_id for attachment in node.gateway_networks}
-        if lingering := (attached & self._linger_until_s.keys()) - required:
+        required_networks = set(self._networks.node_networks(node, tasks))
+        attached_networks = {attachment.network_id for attachment in node.gateway_networks}
+        if (
+            lingering_networks := (attached_networks & self._linger_until_s.keys())
+            - required_networks
+        ):
             self._retry_nodes.add(node.id)
-        for network_id in sorted(required | lingering):
+        for network_id in sorted(required_networks | lingering_networks):
             if network_id not in view.networks:
                 continue
             if view.schema < _MIN_SCHEMA_VERSION:  # wait until all managers are upgraded

@@ -74,7 +74,7 @@ class CertificateLoop:
         tables = SERVICES, CLUSTERS, SECRETS, CONFIGS
         try:
             await run_controller(
-                self, self._store, self._clock, *(WatchFilter(kind) for kind in tables)
+                self, self._store, self._clock, *(WatchFilter(table) for table in tables)
             )
         finally:
             await cancel(*self._workers.values())
@@ -121,17 +121,17 @@ class CertificateLoop:
     def _check_host(self, view: View, host: str, now_ns: int) -> None:
         """Compute the next step for a host name, and start a worker if the step is due."""
         stored = view.certificates.get(certificate_id(host))
-        changed_ns = get_acme_service_update_ns(view, host)
+        service_updated_ns = get_acme_service_update_ns(view, host)
         try:
             settings = load_acme_settings(view)
         except InvalidSpec:  # stored by an older release; the gateway status reports the error
             self._due_ns[host] = now_ns + int(_MAX_SLEEP_S * 1e9)
             return
-        if stored is None and changed_ns is None:
+        if stored is None and service_updated_ns is None:
             del self._due_ns[host]
             return
         certificate = stored or Certificate(id=certificate_id(host), host=host)
-        step, self._due_ns[host] = orders.plan_next_step(certificate, settings, changed_ns)
+        step, self._due_ns[host] = orders.plan_next_step(certificate, settings, service_updated_ns)
         if self._due_ns[host] <= now_ns:
             self._workers[host] = asyncio.create_task(self._run_worker(step, certificate, settings))
 
@@ -218,9 +218,9 @@ class CertificateLoop:
         """Send a request to the ACME server, creating the cluster's account key on first use."""
         account = self._store.view().acme_accounts.get(ACCOUNT_ID)
         if account is None:
-            generated = generate_account()
+            new_account = generate_account()
             account = await self._store.update(
-                lambda tx: tx.acme_accounts.get(ACCOUNT_ID) or tx.acme_accounts.create(generated)
+                lambda tx: tx.acme_accounts.get(ACCOUNT_ID) or tx.acme_accounts.create(new_account)
             )
         return await self._session.call(settings, account.key, request)
 

@@ -42,7 +42,7 @@ class DrainTracker:
         started_s = self._started_s_by_task.setdefault(task_id, self._clock.now_s())
         while True:
             has_requests = not is_settled or self._has_requests(task_id)
-            if policy.is_over(self._clock.now_s() - started_s, has_requests=has_requests):
+            if policy.is_finished(self._clock.now_s() - started_s, has_requests=has_requests):
                 self._started_s_by_task.pop(task_id, None)
                 return False
             if self._clock.now_s() >= until_s:

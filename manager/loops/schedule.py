@@ -11,7 +11,7 @@ from api.types.tasks import TaskState, TaskStatus
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.place import Assignment, Decision, Unschedulable
-from manager.core.scheduler.recheck import Recheck
+from manager.core.scheduler.recheck import DecisionValidator
 from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
@@ -109,14 +109,14 @@ def _build_decisions_change(
 
     def change(tx: Transaction) -> list[str]:
         stale_ids = []
-        recheck = Recheck(cached_node)
+        validator = DecisionValidator(cached_node)
         for decision in decisions:
             task = tx.tasks.get(decision.task_id)
             if isinstance(decision, Unschedulable):
                 if task is not None and task.status.State is TaskState.PENDING:
                     status = replace(task.status, Err=decision.reason)
                     tx.tasks.update(replace(task, status=status))
-            elif recheck.is_still_valid(task, tx.nodes.get(decision.node_id)):
+            elif validator.is_still_valid(task, tx.nodes.get(decision.node_id)):
                 assert task is not None, "a valid decision implies that the task exists"
                 tx.tasks.update(_assign(task, decision, tx.now_ns))
             else:

@@ -26,7 +26,7 @@ from manager.core.store.snapshot import decode_snapshot, encode_snapshot
 from manager.core.store.state import StoreState, empty_state
 from manager.core.store.tables import T, Table
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import PENDING_EVENTS, Mailbox, Watchers, WatchFilter
+from manager.core.store.watch import MAX_PENDING_EVENTS, Mailbox, Watchers, WatchFilter
 from manager.ports.outcomes import NotDone, OutcomeUnknown
 from manager.ports.proposer import Proposer
 
@@ -86,7 +86,7 @@ class ReplicatedStore:
         return View(self._state)
 
     def watch(
-        self, *filters: WatchFilter[Any], since: int | None = None, limit: int = PENDING_EVENTS
+        self, *filters: WatchFilter[Any], since: int | None = None, limit: int = MAX_PENDING_EVENTS
     ) -> StoreWatch:
         """Watch changes from now on, or after the version `since`. The caller closes the watch.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.types.swarm import CAConfig
 from manager.core.ca.signer import find_external_cas, get_signer, trusted_roots
 from manager.core.objects.cluster import RootCA
-from manager.core.swarm_spec import DEFAULT_CERTIFICATE_LIFE_NS
+from manager.core.swarm_spec import DEFAULT_CERT_EXPIRY_NS
 from manager.ports.issuer import ExternalIssuer, Issuer
 from pki.certificates import Identity
 
@@ -28,7 +28,7 @@ async def sign(
     if external_cas or not signer.key:
         chain = await external_issuer.issue(external_cas, signer.certificate, csr, identity)
         return chain + signer.cross_signed.encode()
-    validity_ns = config.NodeCertExpiry or DEFAULT_CERTIFICATE_LIFE_NS
+    validity_ns = config.NodeCertExpiry or DEFAULT_CERT_EXPIRY_NS
     return issuer.issue(signer, csr, identity, validity_ns)
 
 

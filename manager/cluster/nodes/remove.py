@@ -13,7 +13,7 @@ from manager.cluster.refs import resolve
 from manager.core.objects.cluster import Cluster
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
-from manager.core.swarm_spec import DEFAULT_CERTIFICATE_LIFE_NS
+from manager.core.swarm_spec import DEFAULT_CERT_EXPIRY_NS
 
 # Allowance for a certificate that was just issued by a manager whose clock is ahead.
 _CLOCK_SKEW_NS = 3600 * 1_000_000_000
@@ -44,7 +44,7 @@ async def remove_node(env: ClusterEnv, ref: str, *, force: bool) -> None:
 
 def latest_expiry_ns(cluster: Cluster, now_ns: int) -> int:
     """Return the latest time at which a node's certificate can expire."""
-    validity_ns = max(cluster.spec.CAConfig.NodeCertExpiry, DEFAULT_CERTIFICATE_LIFE_NS)
+    validity_ns = max(cluster.spec.CAConfig.NodeCertExpiry, DEFAULT_CERT_EXPIRY_NS)
     return now_ns + validity_ns + _CLOCK_SKEW_NS
 
 

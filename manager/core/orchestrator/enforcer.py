@@ -42,7 +42,9 @@ def enforce_constraints(
         spec = task.spec if service is None else service.spec.TaskTemplate
         placement = spec.Placement or _NO_PLACEMENT
         reservation = get_reservation(task.spec)
-        if is_met(parse_constraints(placement.Constraints), node) and available.has(reservation):
+        if is_met(parse_constraints(placement.Constraints), node) and available.can_fit(
+            reservation
+        ):
             available.claim(reservation)
         else:
             rejected.append(RejectTask(task.id, CONSTRAINTS_NOT_MET))

@@ -13,7 +13,7 @@ from manager.core.scheduler.layout import EligibleNodeTree
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements, ServiceVersion
-from manager.core.scheduler.spread import ServiceNode
+from manager.core.scheduler.spread import NodeServiceStats
 
 _MAX_CACHED_TREES = 64
 """The number of node trees kept; each refers to all its nodes."""
@@ -102,7 +102,7 @@ class ClusterView:
             info.record_failure(version, now_ns)
             self._by_failure.setdefault(version, {})[info.order] = info
 
-    def service_nodes(self, requirements: Requirements, now_ns: int) -> list[ServiceNode]:
+    def service_nodes(self, requirements: Requirements, now_ns: int) -> list[NodeServiceStats]:
         """Return the nodes that run tasks of the service, or on which its tasks recently failed."""
         version = (requirements.service_id, requirements.spec_version)
         nodes = self._by_service.get(requirements.service_id, {}) | self._by_failure.get(
@@ -113,7 +113,7 @@ class ClusterView:
             tasks = info.by_service.get(requirements.service_id, 0)
             failures = info.recent_failures(version, now_ns)
             if self._infos.get(info.node.id) is info and (tasks or failures):
-                service_nodes.append(ServiceNode(info, tasks, failures))
+                service_nodes.append(NodeServiceStats(info, tasks, failures))
             else:
                 self._by_service.get(requirements.service_id, {}).pop(order, None)
         self._drop_old_failures(version)

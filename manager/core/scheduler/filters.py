@@ -73,7 +73,7 @@ class ResourceFilter(Filter):
     def __init__(self, requirements: Requirements) -> None:
         reservation = requirements.reservation
         super().__init__(
-            lambda info: info.free.has(reservation), is_enabled=reservation != NO_RESERVATION
+            lambda info: info.free.can_fit(reservation), is_enabled=reservation != NO_RESERVATION
         )
 
 

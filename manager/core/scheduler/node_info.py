@@ -6,7 +6,7 @@ from api.types.resources import GenericResource
 from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
-from manager.core.scheduler.requirements import Port, Requirements, ServiceVersion
+from manager.core.scheduler.requirements import HostPort, Requirements, ServiceVersion
 from manager.core.scheduler.resources import AvailableResources
 
 FAILURE_WINDOW_NS = 5 * 60 * 10**9
@@ -48,7 +48,7 @@ class NodeInfo:
         """Replace the node object, and recompute its free resources. Its tasks are kept."""
         self.node = node
         self.free = AvailableResources(node.description.Resources)
-        self.ports: dict[Port, int] = {}
+        self.ports: dict[HostPort, int] = {}
         self.plugins = frozenset(
             (plugin.Type, plugin.Name) for plugin in node.description.Engine.Plugins
         )

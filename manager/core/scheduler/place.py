@@ -11,7 +11,7 @@ from manager.core.scheduler.layout import EligibleNodeTree
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements
-from manager.core.scheduler.spread import DecisionTree, ServiceNode
+from manager.core.scheduler.spread import DecisionTree, NodeServiceStats
 
 ASSIGNED_MESSAGE = "scheduler assigned task to node"
 CONFIRMED_MESSAGE = "scheduler confirmed task can run on preassigned node"
@@ -40,7 +40,7 @@ def place_tasks(
     task_ids: Sequence[str],
     requirements: Requirements,
     node_tree: EligibleNodeTree,
-    service_nodes: Iterable[ServiceNode],
+    service_nodes: Iterable[NodeServiceStats],
     all_nodes: Iterable[NodeInfo],
 ) -> list[Decision]:
     """Choose a node for each task, and record each assignment on its node.
@@ -54,7 +54,7 @@ def place_tasks(
     tree = DecisionTree(requirements, node_tree, service_nodes)
     decisions: list[Decision] = []
     for index, task_id in enumerate(task_ids):
-        info = tree.take()
+        info = tree.pick_node()
         if info is None:
             reason = FilterPipeline(requirements).explain(all_nodes)
             decisions.extend(Unschedulable(unplaced_id, reason) for unplaced_id in task_ids[index:])

@@ -12,7 +12,7 @@ from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import ServiceVersion, build_requirements
 
 
-class Recheck:
+class DecisionValidator:
     """Revalidates the decisions of one transaction.
 
     The result is cached for each pair of spec version and node.

@@ -15,7 +15,7 @@ from manager.core.objects.task import Task
 from manager.core.scheduler.constraint import Constraint, parse_constraints
 from manager.core.scheduler.resources import Reservation, get_reservation
 
-Port = tuple[str, int]
+HostPort = tuple[str, int]
 """Protocol and number."""
 
 ServiceVersion = tuple[str, int]
@@ -40,7 +40,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
     service_id: str
     spec_version: int
     reservation: Reservation
-    ports: frozenset[Port]
+    ports: frozenset[HostPort]
     max_replicas: int
     constraints: tuple[Constraint, ...]
     platforms: tuple[Platform, ...]
@@ -97,7 +97,7 @@ def list_spread_labels(placement: Placement | None) -> tuple[str, ...]:
     ]
 
 
-def host_ports(ports: Iterable[PortConfig]) -> frozenset[Port]:
+def host_ports(ports: Iterable[PortConfig]) -> frozenset[HostPort]:
     """Return the ports that a task occupies on its host."""
     return frozenset(
         (port.Protocol or "tcp", port.PublishedPort)

@@ -64,9 +64,9 @@ class AvailableResources:
         self._counts: dict[str, int] = {}
         self._names: dict[str, list[str]] = {}
         for resource in total.GenericResources:
-            self._put(resource)
+            self._add(resource)
 
-    def has(self, reservation: Reservation) -> bool:
+    def can_fit(self, reservation: Reservation) -> bool:
         """Return whether the reservation fits."""
         return (
             reservation.nano_cpus <= self.nano_cpus
@@ -93,9 +93,9 @@ class AvailableResources:
             for pair in reservation.named
         ]
         for resource in resources:
-            self._take(resource)
+            self._subtract(resource)
         for kind, count in reservation.generic:
-            resources += self._choose(kind, count)
+            resources += self._claim_by_kind(kind, count)
         return resources
 
     def reclaim(self, reservation: Reservation, resources: Iterable[GenericResource]) -> None:
@@ -103,31 +103,31 @@ class AvailableResources:
         self.nano_cpus -= reservation.nano_cpus
         self.memory_bytes -= reservation.memory_bytes
         for resource in resources:
-            self._take(resource)
+            self._subtract(resource)
 
     def release(self, reservation: Reservation, resources: Iterable[GenericResource]) -> None:
         """Release a task's resources."""
         self.nano_cpus += reservation.nano_cpus
         self.memory_bytes += reservation.memory_bytes
         for resource in resources:
-            self._put(resource)
+            self._add(resource)
 
-    def _choose(self, kind: str, count: int) -> list[GenericResource]:
+    def _claim_by_kind(self, kind: str, count: int) -> list[GenericResource]:
         """Reserve and return `count` generic resources of a kind, named ones first."""
         names = self._names.get(kind, [])
         named, self._names[kind] = names[:count], names[count:]
         selected = [
             GenericResource(NamedResourceSpec=NamedGenericResource(kind, name)) for name in named
         ]
-        rest = count - len(named)
-        if rest:
-            self._counts[kind] = self._counts.get(kind, 0) - rest
+        remaining = count - len(named)
+        if remaining:
+            self._counts[kind] = self._counts.get(kind, 0) - remaining
             selected.append(
-                GenericResource(DiscreteResourceSpec=DiscreteGenericResource(kind, rest))
+                GenericResource(DiscreteResourceSpec=DiscreteGenericResource(kind, remaining))
             )
         return selected
 
-    def _put(self, resource: GenericResource) -> None:
+    def _add(self, resource: GenericResource) -> None:
         named = resource.NamedResourceSpec
         if named is not None:
             self._names.setdefault(named.Kind, []).append(named.Value)
@@ -135,7 +135,7 @@ class AvailableResources:
             kind, count = _kind_and_count(resource)
             self._counts[kind] = self._counts.get(kind, 0) + count
 
-    def _take(self, resource: GenericResource) -> None:
+    def _subtract(self, resource: GenericResource) -> None:
         named = resource.NamedResourceSpec
         if named is not None:
             names = self._names.get(named.Kind, [])

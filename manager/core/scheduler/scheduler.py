@@ -29,7 +29,7 @@ _MAX_REPLACEMENTS = 100
 
 _MAX_CACHED_SPECS = 20_000
 _MAX_REASON_LENGTH = 500
-_FAILED = (TaskState.FAILED, TaskState.REJECTED)
+_FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 
 
 def holds_same_resources(old: Task | None, task: Task) -> bool:
@@ -93,7 +93,7 @@ class Scheduler:
         self._pending.remove(task.id)
         if task.node_id and TaskState.PENDING < state <= TaskState.RUNNING:
             self._view.add_task(task, self._get_requirements(task))
-        elif self._release(task.id) and state in _FAILED:
+        elif self._release(task.id) and state in _FAILED_STATES:
             self._view.record_failure(task.node_id, version, now_ns)
 
     def remove_task(self, task_id: str) -> None:
@@ -173,7 +173,7 @@ class Scheduler:
     def _place_batch(self, version: ServiceVersion, batch_size: int, now_ns: int) -> list[Decision]:
         """Place the next `batch_size` tasks of a spec version.
 
-        If a task finds no node, all remaining tasks are reported as unplaced too.
+        If a task finds no node, all remaining tasks are reported as unschedulable too.
         """
         sample = self._pending.any_unassigned(version)
         if sample is None:
@@ -198,10 +198,10 @@ class Scheduler:
         if isinstance(last, Unschedulable):
             self._pending.mark_unschedulable(version)
             decided = {decision.task_id for decision in decisions}
-            rest = [
+            remaining_ids = [
                 task_id for task_id in self._pending.unassigned(version) if task_id not in decided
             ]
-            decisions += [Unschedulable(task_id, last.reason) for task_id in rest]
+            decisions += [Unschedulable(task_id, last.reason) for task_id in remaining_ids]
         return decisions
 
     def _count_tasks_being_replaced(self, task_ids: Sequence[str]) -> Counter[str]:

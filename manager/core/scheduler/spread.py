@@ -21,8 +21,8 @@ from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements
 
 
-class ServiceNode(Struct, frozen=True):
-    """A node that runs tasks of the service, or is avoided because its tasks failed there.
+class NodeServiceStats(Struct, frozen=True):
+    """One service's task and failure counts on a node.
 
     `tasks` counts for spreading even if the node is full. It excludes the `leaving` tasks, which
     are about to be replaced.
@@ -44,13 +44,13 @@ class DecisionTree:
         self,
         requirements: Requirements,
         node_tree: EligibleNodeTree,
-        service_nodes: Iterable[ServiceNode],
+        service_nodes: Iterable[NodeServiceStats],
     ) -> None:
         self._requirements = requirements
         self._pipeline = FilterPipeline(requirements)
         self._leaves: list[_Leaf] = []
         self._counts: dict[LabelPath, int] = {}
-        self._service_nodes: dict[LabelPath, list[ServiceNode]] = {}
+        self._service_nodes: dict[LabelPath, list[NodeServiceStats]] = {}
         for entry in service_nodes:
             path = node_tree.get_path(entry.info)
             if entry.info in node_tree:
@@ -60,12 +60,12 @@ class DecisionTree:
                 self._counts[prefix] = self._counts.get(prefix, 0) + entry.tasks
         self._root = self._build(node_tree.root, ()) if node_tree.root is not None else None
 
-    def take(self) -> NodeInfo | None:
+    def pick_node(self) -> NodeInfo | None:
         """Return the best node with free capacity, None if all are full.
 
         The caller must assign a task immediately.
         """
-        return self._root.take() if self._root is not None else None
+        return self._root.pick_node() if self._root is not None else None
 
     def close(self) -> None:
         """Push the popped nodes back onto the node tree's heaps."""
@@ -84,7 +84,7 @@ class DecisionTree:
             )
             self._leaves.append(leaf)
             return leaf
-        children = [self._build(inner, (*path, value)) for value, inner in subtree.branches.items()]
+        children = [self._build(child, (*path, value)) for value, child in subtree.branches.items()]
         return _Branch(tasks, subtree.load, children)
 
 
@@ -101,11 +101,11 @@ class _Branch:
         ]
         heapify(self._heap)
 
-    def take(self) -> NodeInfo | None:
+    def pick_node(self) -> NodeInfo | None:
         heap = self._heap
         while heap:
             _, _, order, child = heap[0]
-            info = child.take()
+            info = child.pick_node()
             if info is not None:
                 heapreplace(heap, (child.tasks, child.load, order, child))
                 self.tasks += 1
@@ -129,7 +129,7 @@ class _Leaf:
         "_pool",
         "_popped",
         "_service_id",
-        "_service_nodes",
+        "_used_orders",
         "tasks",
     )
 
@@ -139,7 +139,7 @@ class _Leaf:
         pipeline: FilterPipeline,
         pool: NodePool,
         tasks: int,
-        service_nodes: list[ServiceNode],
+        service_nodes: list[NodeServiceStats],
     ) -> None:
         self.tasks = tasks
         self._service_id = service_id
@@ -147,7 +147,7 @@ class _Leaf:
         self._has_dynamic_filters = pipeline.has_dynamic_filters
         self._pool = pool
         self._popped: list[NodeInfo] = []
-        self._service_nodes = {entry.info.order for entry in service_nodes}
+        self._used_orders = {entry.info.order for entry in service_nodes}
         self._leaving = {
             entry.info.order: entry.leaving for entry in service_nodes if entry.leaving
         }
@@ -161,8 +161,8 @@ class _Leaf:
     def load(self) -> float:
         return self._pool.load
 
-    def take(self) -> NodeInfo | None:
-        info = self._take_unused_node() or self._take_service_node()
+    def pick_node(self) -> NodeInfo | None:
+        info = self._pick_unused_node() or self._pick_service_node()
         if info is not None:
             self.tasks += 1
             self._pool.active += 1
@@ -172,7 +172,7 @@ class _Leaf:
         self._pool.push_all(self._popped)
         self._popped = []
 
-    def _take_unused_node(self) -> NodeInfo | None:
+    def _pick_unused_node(self) -> NodeInfo | None:
         heap = self._pool.heap
         while heap:
             active, order, info = heap[0]
@@ -181,15 +181,15 @@ class _Leaf:
                 continue
             heappop(heap)
             self._popped.append(info)
-            if order in self._service_nodes:
+            if order in self._used_orders:
                 continue
-            self._service_nodes.add(order)
+            self._used_orders.add(order)
             if not self._has_dynamic_filters or self._pipeline.has_capacity(info):
                 heappush(self._heap, (0, 1, active + 1, order, info))
                 return info
         return None
 
-    def _take_service_node(self) -> NodeInfo | None:
+    def _pick_service_node(self) -> NodeInfo | None:
         heap, service_id = self._heap, self._service_id
         while heap:
             failures, tasks, active, order, info = heap[0]

@@ -44,8 +44,8 @@ def compute_required_schema(
     kinds: Mapping[str, int] = KINDS,
 ) -> int:
     """Return the oldest schema that can hold these fields of an object."""
-    added = fields.get(table.type, {})
-    field_schemas = (added.get(name, 1) for name in values)
+    added_fields = fields.get(table.type, {})
+    field_schemas = (added_fields.get(name, 1) for name in values)
     return max(
         kinds.get(table.kind, 1), *field_schemas, compute_min_version([*values.values()], fields)
     )

@@ -43,8 +43,11 @@ class FieldCodec:
         types = {f.encode_name: f.type for f in fields}
         self._attributes = {f.encode_name: f.name for f in fields if f.name != f.encode_name}
         self._decoders: Mapping[str, Decoder[Any]] = {n: Decoder(t) for n, t in types.items()}
-        interned = {name: intern for name, kind in types.items() if kind is str}
-        self._interners: Mapping[str, Callable[[Any], Any]] = {**interned, **table.interners}
+        string_interners = {name: intern for name, field_type in types.items() if field_type is str}
+        self._interners: Mapping[str, Callable[[Any], Any]] = {
+            **string_interners,
+            **table.interners,
+        }
 
     def changes(self, old: StoredObject | None, new: StoredObject) -> dict[str, Any]:
         """Return the fields that differ from `old`, or from a blank object if `old` is None."""

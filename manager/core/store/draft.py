@@ -50,14 +50,14 @@ class _MapDraft(Generic[V]):
 class _IndexDraft:
     """A draft of one index: sets of ids by key. Large sets are mutated in place until read."""
 
-    __slots__ = ("_mutation", "_sets")
+    __slots__ = ("_mutations", "_sets")
 
     def __init__(self, base: Map[str, Ids]) -> None:
         self._sets = _MapDraft(base)
-        self._mutation: dict[str, MapMutation[str, None]] = {}
+        self._mutations: dict[str, MapMutation[str, None]] = {}
 
     def add(self, key: str, object_id: str) -> None:
-        mutation = self._mutation.get(key)
+        mutation = self._mutations.get(key)
         if mutation is not None:
             mutation[object_id] = None
             return
@@ -70,7 +70,7 @@ class _IndexDraft:
             self._start_mutation(key, ids)[object_id] = None
 
     def discard(self, key: str, object_id: str) -> None:
-        mutation = self._mutation.get(key)
+        mutation = self._mutations.get(key)
         if mutation is None:
             ids = self._sets.get(key)
             assert ids is not None
@@ -88,22 +88,22 @@ class _IndexDraft:
                 self.add(key, object_id)
 
     def ids(self, key: str) -> Collection[str]:
-        if key in self._mutation:
+        if key in self._mutations:
             self._finish_mutation(key)
         return ids_of(self._sets.get(key))
 
     def freeze(self) -> Map[str, Ids]:
-        for key in list(self._mutation):
+        for key in list(self._mutations):
             self._finish_mutation(key)
         return self._sets.freeze()
 
     def _start_mutation(self, key: str, ids: Ids) -> MapMutation[str, None]:
         base: Map[str, None] = Map(dict.fromkeys(ids)) if isinstance(ids, tuple) else ids
-        mutation = self._mutation[key] = base.mutate()
+        mutation = self._mutations[key] = base.mutate()
         return mutation
 
     def _finish_mutation(self, key: str) -> None:
-        ids = self._mutation.pop(key).finish()
+        ids = self._mutations.pop(key).finish()
         self._store(key, ids if len(ids) > MAX_TUPLE_IDS else tuple(sorted(ids)))
 
     def _store(self, key: str, ids: Ids) -> None:
@@ -168,13 +168,13 @@ class TableDraft(Generic[T]):
         if before == after:
             return
         changed = zip(table.indexes_by_field, before, after, strict=True)
-        moved = {
+        stale_indexes = {
             name: None
             for names, old_value, new_value in changed
             if old_value != new_value
             for name in names
         }
-        for name in moved:
+        for name in stale_indexes:
             keys = table.indexes[name].keys
             self._indexes[name].move(keys(old), keys(item), item.id)
 

@@ -33,7 +33,7 @@ class EntryFull(Exception):
 
 @dataclass(frozen=True, slots=True)
 class EntryLimits:
-    """The maximum size of an entry, and the number of objects from which it counts as full."""
+    """The maximum size of an entry, and the object count at which it is full."""
 
     max_bytes: int = 1_500_000
     max_objects: int = 400
@@ -97,8 +97,8 @@ class EntryBuilder:
         The leader thereby skips applying its own entry: the draft already has the resulting state,
         provided that the entry was committed at the expected index.
         """
-        draft, pending = self._draft, self._transaction.pending_version
-        if state is not draft.base or index != pending or data != self._data:
+        draft, pending_version = self._draft, self._transaction.pending_version
+        if state is not draft.base or index != pending_version or data != self._data:
             return None
         return freeze(draft, self._old_objects, index)
 

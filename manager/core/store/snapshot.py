@@ -82,9 +82,9 @@ def encode_snapshot(state: StoreState) -> Iterator[bytes]:
         writer = _ChunkWriter(CODECS[kind], schema)
         for object_id in _sorted_ids(table):
             if writer.add(table.objects[object_id]):
-                yield writer.take()
+                yield writer.flush()
         if writer.rows:
-            yield writer.take()
+            yield writer.flush()
         count += len(table.objects)
     yield _encode_frame(schema, SnapshotTrailer(objects=count))
 
@@ -130,7 +130,7 @@ class _ChunkWriter:
 
     def _reset(self) -> None:
         self._writer = FieldWriter()
-        self._bytes = 0
+        self._own_bytes = 0
         self.rows: list[Row] = []
 
     def add(self, item: StoredObject) -> bool:
@@ -143,11 +143,11 @@ class _ChunkWriter:
                 item.id, meta.version_index, meta.created_ns, meta.updated_ns, own, shared_positions
             )
         )
-        self._bytes += sum(len(bytes(raw)) for raw in own.values())
-        size_bytes = self._bytes + self._writer.size_bytes
+        self._own_bytes += sum(len(bytes(raw)) for raw in own.values())
+        size_bytes = self._own_bytes + self._writer.size_bytes
         return len(self.rows) >= CHUNK_OBJECTS or size_bytes >= CHUNK_BYTES
 
-    def take(self) -> bytes:
+    def flush(self) -> bytes:
         """Return the chunk and start the next one."""
         kind = self._codec.table.kind
         chunk = RowChunk(kind=kind, shared=self._writer.shared, rows=self.rows)
@@ -180,7 +180,7 @@ class _SnapshotLoader:
                 self._header = part
                 self._draft.schema = schema
             case RowChunk():
-                self._add(part, schema)
+                self._load_chunk(part, schema)
             case SnapshotTrailer():
                 self._is_complete = part.objects == self._count
 
@@ -189,7 +189,7 @@ class _SnapshotLoader:
             raise UnreadableState("the snapshot is incomplete")
         return self._draft.freeze(version=self._header.version, sequence=self._header.sequence)
 
-    def _add(self, chunk: RowChunk, schema: int) -> None:
+    def _load_chunk(self, chunk: RowChunk, schema: int) -> None:
         codec = get_codec(chunk.kind)
         table = self._draft.table(TABLES[chunk.kind])
         for row in chunk.rows:

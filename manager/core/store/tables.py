@@ -230,7 +230,7 @@ SERVICES: Table[Service] = Table(
         "https_host": TableIndex(_https_hosts, ("spec", "is_removed")),
     },
     name=_service_name,
-    shared=frozenset({"spec", "previous_spec"}),  # with its revision
+    shared=frozenset({"spec", "previous_spec"}),  # a revision stores the same spec
     conflict_error=ServiceExists,
     not_found_error=NoSuchService,
 )

@@ -17,12 +17,12 @@ from manager.core.store.command import Action
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import TABLES, T, Table
 
-HISTORY_EVENTS: Final = 2_000
-PENDING_EVENTS: Final = 50_000
+MAX_HISTORY_EVENTS: Final = 2_000
+MAX_PENDING_EVENTS: Final = 50_000
 
 ANY_ACTION: Final = frozenset(Action)
 
-Key: TypeAlias = tuple[str, str, str]
+RoutingKey: TypeAlias = tuple[str, str, str]
 """A routing key: (object kind, index name, key). A watch on one object uses the index "id"."""
 
 
@@ -58,7 +58,7 @@ class WatchFilter(Generic[T]):
             and (self.where is None or self.where(event.object))
         )
 
-    def route(self) -> Key | None:
+    def route(self) -> RoutingKey | None:
         """Return the key under which the watcher is registered; None if it watches a whole kind."""
         if self.id is not None:
             return (self.table.kind, "id", self.id)
@@ -136,14 +136,14 @@ class Mailbox:
 class Watchers:
     """All mailboxes, and a history of recent events that begins after `start_version`."""
 
-    def __init__(self, start_version: int, history_events: int = HISTORY_EVENTS) -> None:
+    def __init__(self, start_version: int, history_events: int = MAX_HISTORY_EVENTS) -> None:
         self._oldest_version = start_version
         self._history: deque[tuple[int, Sequence[StoreEvent]]] = deque()
         self._history_events = history_events
         self._history_size = 0
         self._by_kind: dict[frozenset[str], dict[Mailbox, None]] = {}
-        self._by_key: dict[Key, dict[Mailbox, None]] = {}
-        self._indexes: dict[str, dict[str, int]] = {}
+        self._by_key: dict[RoutingKey, dict[Mailbox, None]] = {}
+        self._index_refcounts: dict[str, dict[str, int]] = {}
 
     def add(
         self,
@@ -151,7 +151,7 @@ class Watchers:
         wake: Callable[[], None],
         *,
         since: int | None = None,
-        limit: int = PENDING_EVENTS,
+        limit: int = MAX_PENDING_EVENTS,
     ) -> Mailbox:
         """Return a mailbox for future events, or for all events after the version `since`.
 
@@ -168,7 +168,7 @@ class Watchers:
             for route in routes:
                 assert route is not None
                 self._by_key.setdefault(route, {})[mailbox] = None
-                self._count_index(route, 1)
+                self._adjust_index_refcount(route, 1)
         return mailbox
 
     def remove(self, mailbox: Mailbox) -> None:
@@ -185,7 +185,7 @@ class Watchers:
                 if not self._by_key[route]:
                     del self._by_key[route]
             if route is not None:
-                self._count_index(route, -1)
+                self._adjust_index_refcount(route, -1)
 
     def publish(self, version: int, events: Sequence[StoreEvent]) -> None:
         """Deliver a command's events to the matching watchers, without waiting for them."""
@@ -229,21 +229,21 @@ class Watchers:
         for mailbox, matching in by_mailbox.items():
             mailbox.put(matching)
 
-    def _routes(self, event: StoreEvent) -> Iterable[Key]:
+    def _routes(self, event: StoreEvent) -> Iterable[RoutingKey]:
         table = TABLES[event.kind]
-        for name in self._indexes.get(event.kind, ()):
+        for name in self._index_refcounts.get(event.kind, ()):
             if name == "id":
                 yield (event.kind, name, event.object.id)
             else:
                 for key in dict.fromkeys(_keys(table, name, event)):
                     yield (event.kind, name, key)
 
-    def _count_index(self, route: Key, change: int) -> None:
+    def _adjust_index_refcount(self, route: RoutingKey, delta: int) -> None:
         kind, name, _ = route
-        used = self._indexes.setdefault(kind, {})
-        used[name] = used.get(name, 0) + change
-        if not used[name]:
-            del used[name]
+        refcounts = self._index_refcounts.setdefault(kind, {})
+        refcounts[name] = refcounts.get(name, 0) + delta
+        if not refcounts[name]:
+            del refcounts[name]
 
     def _add_to_history(self, version: int, events: Sequence[StoreEvent]) -> None:
         self._history.append((version, events))

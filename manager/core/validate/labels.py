@@ -23,7 +23,7 @@ def _check_rollout_http_labels(spec: ServiceSpec) -> None:
 
 # Validators by label prefix. An older release may have stored invalid values for these labels, so
 # the code that reads them tolerates such values.
-_CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
+_VALIDATORS: Mapping[str, Callable[[ServiceSpec], object]] = {
     dependencies.LABEL: dependencies.check_dependencies,
     cron_schedule.LABEL: cron_schedule.parse_schedule,
     stop_delay.LABEL: stop_delay.parse_stop_delay,
@@ -47,7 +47,7 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
     check_ingress_labels(spec)
     validate_labels(spec.Labels, *(old.Labels for old in stored))
     parse_rollout_policy(spec)
-    for prefix, check in _CHECKS.items():
+    for prefix, check in _VALIDATORS.items():
         try:
             check(spec)
         except InvalidSpec as error:

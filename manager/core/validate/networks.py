@@ -48,7 +48,7 @@ def check_network_spec(spec: NetworkSpec) -> None:
     if spec.IPAMOptions is not None:
         _check_ipam(spec.IPAMOptions)
         for config in spec.IPAMOptions.Configs:
-            _check_usable(config)
+            _check_usable_addresses(config)
     check_storable(spec)
 
 
@@ -122,7 +122,7 @@ def _check_gateway(subnet: Subnet, config: ClusterIPAMConfig) -> None:
         )
 
 
-def _check_usable(config: ClusterIPAMConfig) -> None:
+def _check_usable_addresses(config: ClusterIPAMConfig) -> None:
     """Reject a subnet without addresses for containers."""
     subnet = _parse_subnet(config.Subnet)
     if subnet is None:

@@ -9,10 +9,10 @@ from api.types.secrets import FileTarget
 
 def check_references(container: ContainerSpec) -> None:
     """Reject broken references to secrets and configs. Errors: InvalidSpec."""
-    secrets = _Targets("secret")
+    secrets = _TargetFiles("secret")
     for secret in container.Secrets:
         secrets.add(secret.SecretID, secret.SecretName, secret.File, is_runtime_target=False)
-    configs = _Targets("config")
+    configs = _TargetFiles("config")
     for config in container.Configs:
         is_runtime_target = config.Runtime is not None
         configs.add(
@@ -20,7 +20,7 @@ def check_references(container: ContainerSpec) -> None:
         )
 
 
-class _Targets:
+class _TargetFiles:
     """Detects two references that have the same target file."""
 
     def __init__(self, noun: str) -> None:

@@ -115,8 +115,8 @@ def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
         return
     for other, other_spec in _iter_other_specs(tx, service_id):
         other_hosts = _get_host_paths(other_spec)
-        if taken := hosts & other_hosts:
-            raise HostTaken(min(taken), other.spec.Name)
+        if conflicting_hosts := hosts & other_hosts:
+            raise HostTaken(min(conflicting_hosts), other.spec.Name)
         if ports and other_hosts:
             raise GatewayPortTaken(ports[0], spec.Name, other.spec.Name)
         if hosts and (other_ports := _find_conflicting_ports(other_spec)):

@@ -125,9 +125,9 @@ class RequestAnalyzer:
     def _apply_labels(self, labels: Mapping[str, str]) -> None:
         """Apply changed labels. Only the checks whose settings have changed are reset."""
         previously_compared = self._criteria.compared
-        is_sticky_changed = is_sticky(labels) != is_sticky(self._labels)
+        has_stickiness_changed = is_sticky(labels) != is_sticky(self._labels)
         self._labels, self._criteria = labels, read_criteria(labels)
-        if is_sticky_changed or previously_compared != self._criteria.compared:
+        if has_stickiness_changed or previously_compared != self._criteria.compared:
             self._reset_comparisons()
         existing = {(old.name, old.percent, old.latency_ms): old for old in self._limits}
         self._limits = [

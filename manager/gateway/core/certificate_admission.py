@@ -39,7 +39,7 @@ def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None
     # Older releases did not validate the label. An unchanged label must not block updates.
     is_label_changed = stored is None or get_certificate_settings(stored.spec.Labels) != settings
     if certificate.bundle is None and is_label_changed:
-        raise label_error(CERTIFICATE, certificate.problem)
+        raise label_error(CERTIFICATE, certificate.error_message)
     return warnings + _list_certificate_warnings(certificate, tx.now_ns)
 
 
@@ -57,7 +57,7 @@ def check_certificate_secret(tx: Transaction, secret: Secret) -> tuple[list[str]
         if certificate.bundle is None:
             raise InvalidArgument(
                 f"service '{service.spec.Name}' cannot use this content for HTTPS: "
-                f"{certificate.problem}"
+                f"{certificate.error_message}"
             )
         service_names.append(service.spec.Name)
         warnings += _list_certificate_warnings(certificate, tx.now_ns)
@@ -88,8 +88,8 @@ def _iter_service_certificates(
 
 
 def _list_certificate_warnings(certificate: SecretCertificate, now_ns: int) -> list[str]:
-    if certificate.problem or certificate.bundle is None:
-        return [certificate.describe_problem()]
+    if certificate.error_message or certificate.bundle is None:
+        return [certificate.describe_error()]
     validity_error = describe_validity_error(certificate.bundle, now_ns)
     return [f"the certificate in {certificate.location} {validity_error}"] if validity_error else []
 

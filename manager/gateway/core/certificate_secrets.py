@@ -31,24 +31,26 @@ class SecretCertificate(Struct, frozen=True, kw_only=True):
 
     bundle: the certificate chain and its private key; None if the secrets are unusable.
     secret_ids: the ids of the secret versions that `bundle` was loaded from.
-    problem: why the newest versions are unusable. `bundle` may then come from earlier versions.
+    error_message: why the newest versions are unusable. `bundle` may then come from older ones.
     """
 
     secret_names: tuple[str, ...]
     bundle: CertificateBundle | None = None
     secret_ids: tuple[str, ...] = ()
-    problem: str = ""
+    error_message: str = ""
 
     @property
     def location(self) -> str:
         """The secrets that hold the certificate, as `secret NAME`, for use in messages."""
         return f"secret {','.join(self.secret_names)}"
 
-    def describe_problem(self) -> str:
-        """Describe the problem, and mention if the previous certificate is still served."""
+    def describe_error(self) -> str:
+        """Describe the error, and mention if the previous certificate is still served."""
         if self.bundle is None:
-            return self.problem
-        return f"{self.problem}; the previous certificate serves until both secrets are rotated"
+            return self.error_message
+        return (
+            f"{self.error_message}; the previous certificate serves until both secrets are rotated"
+        )
 
 
 def format_time(time_ns: int) -> str:
@@ -78,7 +80,7 @@ def load_secret_certificate(
         secret = find_secret(state, spec.Labels, name)
         if secret is None:
             return SecretCertificate(
-                secret_names=settings.secrets, problem=f"secret not found: {name}"
+                secret_names=settings.secrets, error_message=f"secret not found: {name}"
             )
         latest_versions.append(secret)
     names = tuple(secret.spec.Name for secret in latest_versions)
@@ -87,7 +89,7 @@ def load_secret_certificate(
         return SecretCertificate(
             secret_names=names, bundle=result, secret_ids=_list_ids(latest_versions)
         )
-    problem = f"secret {','.join(names)} {result}"
+    error_message = f"secret {','.join(names)} {result}"
     if isinstance(result, KeyMismatch) and len(latest_versions) > 1:
         for pair in product(
             *(_find_last_two_versions(state, secret) for secret in latest_versions)
@@ -97,9 +99,9 @@ def load_secret_certificate(
                     secret_names=names,
                     bundle=previous_bundle,
                     secret_ids=_list_ids(pair),
-                    problem=problem,
+                    error_message=error_message,
                 )
-    return SecretCertificate(secret_names=names, problem=problem)
+    return SecretCertificate(secret_names=names, error_message=error_message)
 
 
 def _list_ids(secrets: Sequence[Secret]) -> tuple[str, ...]:

@@ -114,9 +114,11 @@ def _compute_max_error_ratio(baseline: RequestCount) -> float:
     """
     if not baseline.requests:
         return 0.5
-    ratio, spread = baseline.errors / baseline.requests, _Z_SCORE**2 / baseline.requests
+    ratio, z2_over_n = baseline.errors / baseline.requests, _Z_SCORE**2 / baseline.requests
     # The upper bound of the Wilson score interval.
-    upper = (ratio + spread / 2 + sqrt(spread * (ratio * (1 - ratio) + spread / 4))) / (1 + spread)
+    upper = (ratio + z2_over_n / 2 + sqrt(z2_over_n * (ratio * (1 - ratio) + z2_over_n / 4))) / (
+        1 + z2_over_n
+    )
     return min(upper + _BASELINE_ERROR_MARGIN, (1 + ratio) / 2)
 
 
@@ -128,7 +130,7 @@ class LatencyComparison:
     """
 
     def __init__(self) -> None:
-        self._paired_test = {quantile: Evidence(_SLOW_MAX_GAIN) for quantile in _QUANTILES}
+        self._paired_tests = {quantile: Evidence(_SLOW_MAX_GAIN) for quantile in _QUANTILES}
         self._baseline_test = Evidence(_SLOW_MAX_GAIN)
         self._canary = self._stable = _ZERO_COUNT
 
@@ -136,18 +138,18 @@ class LatencyComparison:
     def is_failing(self) -> bool:
         """Whether the canary is significantly slower."""
         return any(
-            test.is_conclusive for test in (*self._paired_test.values(), self._baseline_test)
+            test.is_conclusive for test in (*self._paired_tests.values(), self._baseline_test)
         )
 
     def add(self, canary: RequestCount, stable: RequestCount) -> None:
         """Add a batch in which both sides have responses."""
         responses, stable_responses = count_responses(canary), count_responses(stable)
         # Thresholds come from earlier batches: the test is valid only if they are fixed in advance.
-        for quantile, evidence in self._paired_test.items() if self._stable.requests else ():
+        for quantile, test in self._paired_tests.items() if self._stable.requests else ():
             limit_ms = quantile_bound_ms(self._stable, quantile)
             slow = count_slower(canary, _slow_threshold_ms(limit_ms))
             stable_slow = count_slower(stable, limit_ms) + _SLOW_MARGIN * stable_responses
-            evidence.add(slow, slow + stable_slow, responses / (responses + stable_responses))
+            test.add(slow, slow + stable_slow, responses / (responses + stable_responses))
         self._canary += canary
         self._stable += stable
 
@@ -169,7 +171,7 @@ class LatencyComparison:
             for side, count in (("canary", self._canary), ("stable", self._stable))
             for quantile in _QUANTILES
         }
-        evidence = max(test.value for test in (*self._paired_test.values(), self._baseline_test))
+        evidence = max(test.value for test in (*self._paired_tests.values(), self._baseline_test))
         return CheckResult(
             name=LATENCY,
             state=to_check_state(is_failing=self.is_failing, has_data=True),

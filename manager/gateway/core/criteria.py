@@ -30,8 +30,8 @@ _ON: Final = frozenset({"on", "true", "yes"})
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_PERCENT: Final = 100
 _NS_PER_MS: Final = 10**6
-_PERCENT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,4})?)\s*+%|(0)")
-_LATENCY = re.compile(r"(?:p([0-9]{1,2}(?:\.[0-9]{1,3})?)\s*+[:=<]\s*+)?(.+)")
+_PERCENT_PATTERN = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,4})?)\s*+%|(0)")
+_LATENCY_PATTERN = re.compile(r"(?:p([0-9]{1,2}(?:\.[0-9]{1,3})?)\s*+[:=<]\s*+)?(.+)")
 
 
 class LatencyLimit(Struct, frozen=True):
@@ -90,7 +90,7 @@ def _parse_error_percent(text: str) -> float | None:
     if text in _OFF:
         return None
     # A bare 0.01 could mean a ratio or a percentage.
-    match = _PERCENT.fullmatch(text)
+    match = _PERCENT_PATTERN.fullmatch(text)
     if match is None or float(match[1] or 0) > _MAX_PERCENT:
         raise _invalid_value_error(MAX_ERRORS, text, "a percentage such as 1% or 0.5%, or off")
     return float(match[1] or 0)
@@ -108,7 +108,7 @@ def _parse_latency_limits(text: str) -> tuple[LatencyLimit, ...]:
 
 
 def _parse_latency_limit(text: str) -> LatencyLimit:
-    match = _LATENCY.fullmatch(text)
+    match = _LATENCY_PATTERN.fullmatch(text)
     limit_ns = None if match is None else parse_duration(match[2])
     percentile = 0.0 if match is None else float(match[1] or 99)
     if not limit_ns or not percentile or limit_ns > LATENCY_BOUNDS_MS[-1] * _NS_PER_MS:

@@ -17,15 +17,15 @@ class DrainPolicy(Struct, frozen=True):
     """The drain policy of a task. Durations start when its node first requests to stop it.
 
     delay_s: the minimum duration, since an external proxy may still send requests to the task.
-    limit_s: the maximum time to wait for the gateways' in-flight requests.
+    timeout_s: the maximum time to wait for the gateways' in-flight requests.
     """
 
     delay_s: float = 0.0
-    limit_s: float = 0.0
+    timeout_s: float = 0.0
 
-    def is_over(self, elapsed_s: float, *, has_requests: bool) -> bool:
+    def is_finished(self, elapsed_s: float, *, has_requests: bool) -> bool:
         """Return whether the task may stop."""
-        return elapsed_s >= self.delay_s and (not has_requests or elapsed_s >= self.limit_s)
+        return elapsed_s >= self.delay_s and (not has_requests or elapsed_s >= self.timeout_s)
 
 
 def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
@@ -42,7 +42,7 @@ def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
     delay_ns = 0 if service.is_removed else get_stop_delay_ns(service.spec)
     return DrainPolicy(
         delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / _NS_PER_S,
-        limit_s=0 if settings is None else settings.drain_ns / _NS_PER_S,
+        timeout_s=0 if settings is None else settings.drain_ns / _NS_PER_S,
     )
 
 

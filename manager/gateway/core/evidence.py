@@ -55,9 +55,9 @@ class Evidence:
         Otherwise a long healthy period would mask a later regression. The stakes 1/2, 1/6, 1/12,
         ... sum to 1, so the false positive bound still holds.
         """
-        number = self._stake_counts[index] + 1
-        stake, current = 1 / (number * (number + 1)), exp(self._log_values[index])
+        stake_number = self._stake_counts[index] + 1
+        stake, current = 1 / (stake_number * (stake_number + 1)), exp(self._log_values[index])
         if current >= stake:
             return self._log_values[index]
-        self._stake_counts[index] = number
+        self._stake_counts[index] = stake_number
         return log(current + stake)

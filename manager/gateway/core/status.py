@@ -111,8 +111,8 @@ def _iter_secret_problems(view: View, service: Service, now_ns: int) -> Iterator
     if settings is None or settings.is_acme:
         return
     certificate = load_secret_certificate(view, service.spec, settings)
-    if certificate.problem:
-        yield f"service {service.spec.Name}: {certificate.describe_problem()}"
+    if certificate.error_message:
+        yield f"service {service.spec.Name}: {certificate.describe_error()}"
     if (bundle := certificate.bundle) is None:
         return
     lifetime_ns = bundle.not_after_ns - bundle.not_before_ns

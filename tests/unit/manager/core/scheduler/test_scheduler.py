@@ -16,7 +16,7 @@ from api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
 from manager.core.objects.node import Node
 from manager.core.scheduler.node_info import FAILURE_WINDOW_NS, MAX_FAILURES
 from manager.core.scheduler.place import CONFIRMED_MESSAGE, Assignment, Unschedulable
-from manager.core.scheduler.recheck import Recheck
+from manager.core.scheduler.recheck import DecisionValidator
 from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
 from tests.unit.manager.core.scheduler.samples import (
     GIB,
@@ -489,14 +489,14 @@ def test_decision_is_rechecked_at_commit() -> None:
     (task,) = tasks("web", 1)
 
     results = [
-        Recheck().is_still_valid(task, node("a")),
-        Recheck().is_still_valid(task, node("a", availability="drain")),
-        Recheck().is_still_valid(with_state(task, TaskState.ASSIGNED), node("a")),
-        Recheck().is_still_valid(
+        DecisionValidator().is_still_valid(task, node("a")),
+        DecisionValidator().is_still_valid(task, node("a", availability="drain")),
+        DecisionValidator().is_still_valid(with_state(task, TaskState.ASSIGNED), node("a")),
+        DecisionValidator().is_still_valid(
             with_state(task, TaskState.PENDING, desired_state=TaskState.REMOVE), node("a")
         ),
-        Recheck().is_still_valid(None, node("a")),
-        Recheck().is_still_valid(task, None),
+        DecisionValidator().is_still_valid(None, node("a")),
+        DecisionValidator().is_still_valid(task, None),
     ]
 
     assert [True, False, False, False, False, False] == results
