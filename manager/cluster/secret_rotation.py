@@ -23,7 +23,7 @@ from manager.cluster.secrets_and_configs import (
     find_older_version_ids,
 )
 from manager.cluster.services.update import next_spec_version, with_new_spec
-from manager.core.content_names import VERSION_OF, format_old_version_name, get_original_name
+from manager.core.content_names import VERSION_OF_LABEL, format_old_version_name, get_original_name
 from manager.core.content_references import secret_and_config_ids, with_versions
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.secret import Secret
@@ -92,13 +92,13 @@ def _store_version(
     current = rows.find(name=name)
     template = (current or requested).spec
     new_labels = dict(template.Labels if labels is None else labels)
-    new_labels.pop(VERSION_OF, None)
+    new_labels.pop(VERSION_OF_LABEL, None)
     spec = replace(template, Name=name, Data=data, Labels=new_labels)
     kind.check(spec)
     if current is not None and hmac.compare_digest(data, current.spec.Data):
         return rows.update(replace(current, spec=spec)), False
     if current is not None:
-        old_labels = {**current.spec.Labels, VERSION_OF: name}
+        old_labels = {**current.spec.Labels, VERSION_OF_LABEL: name}
         renamed = replace(
             current.spec, Name=format_old_version_name(name, current.id), Labels=old_labels
         )

@@ -1,7 +1,7 @@
 """Operations that secrets and configs share: create, list, inspect, update labels, remove.
 
 A rotation (secret_rotation.py) creates a new version of an object under the same name. The older
-versions are renamed, and carry the original name in their `VERSION_OF` label.
+versions are renamed, and carry the original name in their `VERSION_OF_LABEL` label.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from api.types.secrets import SecretSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.object_filters import NameFilters
 from manager.cluster.refs import resolve
-from manager.core.content_names import VERSION_OF
+from manager.core.content_names import VERSION_OF_LABEL
 from manager.core.content_references import secret_and_config_ids
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
@@ -113,8 +113,8 @@ async def update_object(
         if spec.Name != current.spec.Name or not _is_data_unchanged(current, spec.Data):
             raise OnlyLabelsChange
         labels = dict(spec.Labels)
-        if VERSION_OF in current.spec.Labels:  # services find an older version by this label
-            labels[VERSION_OF] = current.spec.Labels[VERSION_OF]
+        if VERSION_OF_LABEL in current.spec.Labels:  # services find an older version by this label
+            labels[VERSION_OF_LABEL] = current.spec.Labels[VERSION_OF_LABEL]
         new_spec = replace(current.spec, Labels=labels)
         kind.check(new_spec)
         rows.update(replace(current, spec=new_spec), version=version)
@@ -146,7 +146,7 @@ async def remove_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) 
 
 def find_older_version_ids(tx: Transaction, kind: SecretOrConfigKind[T], name: str) -> list[str]:
     """Return the ids of the versions of a secret or config that rotations have replaced."""
-    return [version.id for version in tx.rows(kind.table).by(label=f"{VERSION_OF}={name}")]
+    return [version.id for version in tx.rows(kind.table).by(label=f"{VERSION_OF_LABEL}={name}")]
 
 
 def _find_referrer_names(tx: Transaction, stored: Secret | Config) -> set[str]:

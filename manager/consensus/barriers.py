@@ -43,7 +43,7 @@ class ReadBarriers:
         self._queued: list[_Waiter] = []
         self._in_flight: list[_Waiter] = []
         self._context = b""
-        self._requested_s = 0.0
+        self._last_request_s = 0.0
         # A heap of (read index, tie-breaker, waiters).
         self._confirmed: list[tuple[int, int, list[_Waiter]]] = []
         self._applied_index = 0
@@ -80,14 +80,14 @@ class ReadBarriers:
 
     def tick(self, now_s: float) -> None:
         """Retry unanswered requests: the leader may have changed."""
-        if (self._in_flight or self._queued) and now_s - self._requested_s >= self._retry_s:
+        if (self._in_flight or self._queued) and now_s - self._last_request_s >= self._retry_s:
             self._start_round(now_s)
 
     def _start_round(self, now_s: float) -> None:
         """Request one read index for all waiting readers; ignore responses to earlier rounds."""
         self._in_flight = [waiter for waiter in self._in_flight + self._queued if not waiter.done()]
         self._queued = []
-        self._requested_s = now_s
+        self._last_request_s = now_s
         self._context = self._prefix + next(self._sequence).to_bytes(8, "big")
         if not self._in_flight:
             return

@@ -40,10 +40,10 @@ async def bootstrap_cluster(
 ) -> None:
     """Write the first entries of a new cluster into an empty log."""
     _check_empty(stored)
-    state, entries = build_bootstrap_entries(
+    hard_state, entries = build_bootstrap_entries(
         {stored.raft_id: encode_members({stored.raft_id: local_member})}
     )
-    await storage.write(WriteBatch(entries, state))
+    await storage.write(WriteBatch(entries, hard_state))
 
 
 async def bootstrap_from_snapshot(
@@ -70,8 +70,8 @@ async def bootstrap_from_snapshot(
         chunk_count=count,
         handle=handle,
     )
-    state = HardState(term=_FIRST_TERM, vote=stored.raft_id, commit=index)
-    await storage.write(WriteBatch(hard_state=state, snapshot=snapshot))
+    hard_state = HardState(term=_FIRST_TERM, vote=stored.raft_id, commit=index)
+    await storage.write(WriteBatch(hard_state=hard_state, snapshot=snapshot))
 
 
 async def force_new_cluster(
@@ -98,8 +98,8 @@ async def force_new_cluster(
                 data=encode_conf_change(conf_change),
             )
         )
-    state = HardState(term=term, vote=stored.raft_id, commit=index)
-    await storage.write(WriteBatch(entries, state))
+    hard_state = HardState(term=term, vote=stored.raft_id, commit=index)
+    await storage.write(WriteBatch(entries, hard_state))
     log.warning("raft.new_cluster_forced", raft_id=stored.raft_id, term=term, index=index)
 
 
@@ -114,8 +114,10 @@ def _plan_single_member_changes(stored: StoredLog, local_member: MemberAddress) 
     changes.append(
         _build_conf_change(ConfChangeKind.ADD_VOTER, own_id, encode_members({own_id: local_member}))
     )
-    others = (config.all_members() | set(member_table.members)) - {own_id}
-    changes.extend(_build_conf_change(ConfChangeKind.REMOVE, other) for other in sorted(others))
+    other_ids = (config.all_members() | set(member_table.members)) - {own_id}
+    changes.extend(
+        _build_conf_change(ConfChangeKind.REMOVE, raft_id) for raft_id in sorted(other_ids)
+    )
     return changes
 
 

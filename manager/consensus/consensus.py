@@ -10,14 +10,14 @@ import structlog
 from manager.consensus.applier import Applier
 from manager.consensus.barriers import ReadBarriers
 from manager.consensus.driver import RaftDriver
-from manager.consensus.inbound import Inbound
+from manager.consensus.inbound import PeerReceiver
 from manager.consensus.leadership import LeaderState, LeaderTracker
 from manager.consensus.log_cache import LogCache
 from manager.consensus.member_table import MemberAddress, MemberTable, decode_member_table
 from manager.consensus.membership import MembershipManager
 from manager.consensus.proposals import PendingProposals
 from manager.consensus.settings import ConsensusSettings
-from manager.consensus.snapshots import Snapshots
+from manager.consensus.snapshots import SnapshotManager
 from manager.consensus.status import ConsensusStatus
 from manager.consensus.writer import LogWriter
 from manager.core.raft.config import MemberConfig
@@ -59,9 +59,9 @@ class Consensus:
         """
         self._settings = settings = settings or ConsensusSettings()
         self._raft_id = stored.raft_id
-        self._log = log
+        self._storage = log
         self._transport = transport
-        self._machine = machine
+        self._state_machine = machine
         self._clock = clock
         self._cache = LogCache(stored)
         self._raft = Raft(_build_raft_config(stored.raft_id, random_below, settings), self._cache)
@@ -69,10 +69,10 @@ class Consensus:
         self._leadership = LeaderTracker()
         self._barriers = self._create_barriers(random_below)
         self._applier = self._create_applier()
-        self._snapshots = Snapshots(
+        self._snapshots = SnapshotManager(
             log, self._cache, settings, stored.snapshot, self._capture_state
         )
-        self._inbound = Inbound(
+        self._inbound = PeerReceiver(
             self._raft_id, self._raft, log, transport, self._applier, self._deliver, clock
         )
         self._writer = self._create_writer(stored.hard_state)
@@ -95,7 +95,7 @@ class Consensus:
 
     def _create_applier(self) -> Applier:
         return Applier(
-            self._machine,
+            self._state_machine,
             self._proposals,
             self._barriers,
             apply_conf_change=self._raft.apply_conf_change,
@@ -106,7 +106,7 @@ class Consensus:
 
     def _create_writer(self, hard_state: HardState) -> LogWriter:
         return LogWriter(
-            self._log,
+            self._storage,
             self._cache,
             hard_state,
             take_staged_snapshot=self._inbound.take_staged_snapshot,
@@ -231,7 +231,7 @@ class Consensus:
         )
 
     @property
-    def inbound(self) -> Inbound:
+    def inbound(self) -> PeerReceiver:
         """Receiver of messages from other members."""
         return self._inbound
 
@@ -248,7 +248,7 @@ class Consensus:
 
     async def reseal(self) -> None:
         """Re-encrypt the log with the newest data key; older keys are not needed afterwards."""
-        await self._log.reseal()
+        await self._storage.reseal()
 
     # Implementation of `TransportEvents`
 
@@ -288,13 +288,17 @@ class Consensus:
 
     async def _restore(self, snapshot: StoredSnapshot) -> None:
         chunks = [chunk async for chunk in self._snapshots.read_chunks(snapshot)]
-        install = await asyncio.to_thread(self._machine.load, chunks)
+        install = await asyncio.to_thread(self._state_machine.load, chunks)
         install(snapshot.meta.index)
         self._applier.on_restored(snapshot.meta, decode_member_table(snapshot.encoded_member_table))
         await self._snapshots.on_received(snapshot)
 
     def _capture_state(self) -> tuple[SnapshotMeta, MemberTable, Iterator[bytes]]:
-        return self._applier.last_applied, self._applier.member_table, self._machine.snapshot()
+        return (
+            self._applier.last_applied,
+            self._applier.member_table,
+            self._state_machine.snapshot(),
+        )
 
     def _is_snapshot_outdated(self, snapshot: Snapshot) -> bool:
         conf = snapshot.meta.conf
@@ -329,13 +333,13 @@ class Consensus:
 
     def _on_ready_state(self, ready: Ready) -> None:
         now_s = self._clock.now_s()
-        if soft := ready.soft_state:
+        if soft_state := ready.soft_state:
             term = self._raft.status().hard_state.term
-            if self._leadership.on_role_change(term, soft.leader, soft.role):
+            if self._leadership.on_role_change(term, soft_state.leader, soft_state.role):
                 self._proposals.on_leadership_lost(now_s + self._settings.outcome_timeout_s)
-            if soft.role is RaftRole.LEADER:
+            if soft_state.role is RaftRole.LEADER:
                 self.membership.on_elected()
-            log.info("raft.role", role=soft.role.value, term=term, leader=soft.leader)
+            log.info("raft.role", role=soft_state.role.value, term=term, leader=soft_state.leader)
         if ready.read_states:
             self._barriers.on_read_states(ready.read_states, now_s)
 

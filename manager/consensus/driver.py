@@ -57,7 +57,10 @@ class RaftDriver:
             asyncio.get_running_loop().call_soon(self._process_if_scheduled)
 
     def process_now(self) -> None:
-        """Process now, to save an event loop iteration; a re-entrant call only schedules it."""
+        """Process the core's output immediately, to save an event loop iteration.
+
+        A re-entrant call only schedules the processing.
+        """
         if self._is_processing:
             self.wake()
         else:

@@ -18,12 +18,12 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 
-_FROM_LEADERS_OR_CANDIDATES = frozenset(
+_LEADER_AND_CANDIDATE_KINDS = frozenset(
     {MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.VOTE, MessageKind.PRE_VOTE}
 )
 
 
-class Inbound:
+class PeerReceiver:
     """Receives messages and snapshots from peers; tracks their addresses and last contact."""
 
     def __init__(
@@ -83,7 +83,7 @@ class Inbound:
                 raise InvalidArgument(
                     "a raft message has the wrong sender, or is on the wrong stream"
                 )
-            if not self._is_deactivated or message.kind not in _FROM_LEADERS_OR_CANDIDATES:
+            if not self._is_deactivated or message.kind not in _LEADER_AND_CANDIDATE_KINDS:
                 self._step(message)
 
     async def receive_snapshot(
@@ -112,10 +112,10 @@ class Inbound:
 
     def take_staged_snapshot(self, meta: SnapshotMeta) -> StoredSnapshot:
         """Return the staged snapshot once Raft has accepted it; the caller takes ownership."""
-        received, self._staged = self._staged, None
-        assert received is not None, "Raft accepted a snapshot that was not staged"
-        assert received.meta == meta, "the accepted snapshot is not the received one"
-        return received
+        staged, self._staged = self._staged, None
+        assert staged is not None, "Raft accepted a snapshot that was not staged"
+        assert staged.meta == meta, "the accepted snapshot is not the received one"
+        return staged
 
     def on_member_table(self, member_table: MemberTable) -> None:
         """Update the transport's addresses from a new member table.
@@ -142,9 +142,9 @@ class Inbound:
             if sender in members
         }
 
-    def had_contact_within(self, raft_id: int, seconds: float) -> bool:
-        """Return whether a member's last message is at most `seconds` old."""
-        return self._clock.now_s() - self._last_contact_s.get(raft_id, float("-inf")) <= seconds
+    def had_contact_within(self, raft_id: int, max_age_s: float) -> bool:
+        """Return whether a member's last message is at most `max_age_s` old."""
+        return self._clock.now_s() - self._last_contact_s.get(raft_id, float("-inf")) <= max_age_s
 
     def _reject_if_removed(self, sender: int) -> None:
         if sender in self._applier.member_table.removed:
@@ -153,8 +153,8 @@ class Inbound:
     async def _drop_unused_snapshot(self) -> None:
         """Delete a previously staged snapshot that the Raft core did not accept."""
         if self._staged is not None and not self._raft.has_ready():
-            received, self._staged = self._staged, None
-            await self._storage.drop(received.handle)
+            staged, self._staged = self._staged, None
+            await self._storage.drop(staged.handle)
 
     async def _stage_snapshot(
         self, meta: SnapshotMeta, encoded_member_table: bytes, chunks: AsyncIterator[bytes]

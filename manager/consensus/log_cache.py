@@ -24,7 +24,7 @@ class LogCache(MemoryLog):
     it. In that case `request_snapshot` is called, and Raft retries once there is a new snapshot.
     """
 
-    __slots__ = ("_compressed_to", "_is_outdated", "_request_snapshot")
+    __slots__ = ("_is_outdated", "_last_compressed_index", "_request_snapshot")
 
     def __init__(self, stored: StoredLog) -> None:
         super().__init__(
@@ -35,7 +35,7 @@ class LogCache(MemoryLog):
         )
         self._is_outdated: Callable[[Snapshot], bool] = lambda _: False
         self._request_snapshot: Callable[[], None] = lambda: None
-        self._compressed_to = self._start_index
+        self._last_compressed_index = self._start_index
 
     def set_snapshot_callbacks(
         self, is_outdated: Callable[[Snapshot], bool], request_snapshot: Callable[[], None]
@@ -60,19 +60,19 @@ class LogCache(MemoryLog):
         """Append entries, first truncating the log at the index of the first new entry."""
         super().append(entries)
         if entries:
-            self._compressed_to = min(self._compressed_to, entries[0].index - 1)
-            self._compress_old(len(entries) + _COMPRESS_EXTRA)
+            self._last_compressed_index = min(self._last_compressed_index, entries[0].index - 1)
+            self._compress_old_entries(len(entries) + _COMPRESS_EXTRA)
 
     def size_between(self, after: int, to: int) -> int:
         """Return the uncompressed size of the entries with after < index <= to."""
         base = self._start_index
         return sum(uncompressed_size(entry) for entry in self._entries[after - base : to - base])
 
-    def _compress_old(self, max_count: int) -> None:
+    def _compress_old_entries(self, max_count: int) -> None:
         """Compress up to `max_count` of the oldest uncompressed entries, excluding the tail."""
         base = self._start_index
-        start = max(self._compressed_to, base)
+        start = max(self._last_compressed_index, base)
         end = min(start + max_count, self.last_index() - _UNCOMPRESSED_TAIL)
         for offset in range(start - base, end - base):
             self._entries[offset] = compress(self._entries[offset])
-        self._compressed_to = max(start, end)
+        self._last_compressed_index = max(start, end)

@@ -50,8 +50,8 @@ class MemberTable(msgspec.Struct, frozen=True, array_like=True):
         return MemberTable(members=remaining, removed=self.removed | removed)
 
 
-_MEMBERS = msgspec.msgpack.Decoder(dict[int, MemberAddress])
-_MEMBER_TABLE = msgspec.msgpack.Decoder(MemberTable)
+_MEMBERS_DECODER = msgspec.msgpack.Decoder(dict[int, MemberAddress])
+_MEMBER_TABLE_DECODER = msgspec.msgpack.Decoder(MemberTable)
 
 
 def encode_members(members: Mapping[int, MemberAddress]) -> bytes:
@@ -61,7 +61,7 @@ def encode_members(members: Mapping[int, MemberAddress]) -> bytes:
 
 def decode_members(context: bytes) -> dict[int, MemberAddress]:
     """Decode the context of a conf change. Errors: msgspec.DecodeError."""
-    return _MEMBERS.decode(context) if context else {}
+    return _MEMBERS_DECODER.decode(context) if context else {}
 
 
 def encode_member_table(member_table: MemberTable) -> bytes:
@@ -71,4 +71,4 @@ def encode_member_table(member_table: MemberTable) -> bytes:
 
 def decode_member_table(data: bytes) -> MemberTable:
     """Decode the member table of a snapshot. Errors: msgspec.DecodeError."""
-    return _MEMBER_TABLE.decode(data) if data else MemberTable()
+    return _MEMBER_TABLE_DECODER.decode(data) if data else MemberTable()

@@ -9,7 +9,7 @@ import structlog
 
 from api.cluster_errors import QuorumLoss
 from api.errors import Conflict, NotFound, Unavailable
-from manager.consensus.inbound import Inbound
+from manager.consensus.inbound import PeerReceiver
 from manager.consensus.leadership import LeaderTracker
 from manager.consensus.member_table import MemberAddress, MemberTable, encode_members
 from manager.consensus.proposals import PendingProposals
@@ -39,7 +39,7 @@ class MembershipManager:
         raft: Raft,
         proposals: PendingProposals,
         leadership: LeaderTracker,
-        inbound: Inbound,
+        inbound: PeerReceiver,
         member_table: Callable[[], MemberTable],
         wake: Callable[[], None],
         clock: Clock,
@@ -132,14 +132,14 @@ class MembershipManager:
         status = self._raft.status()
         if not status.peers:
             return
-        voters = [
+        candidates = [
             (peer.match, raft_id)
             for raft_id, peer in status.peers.items()
             if raft_id != self._raft_id and not peer.is_learner and self._is_reachable(raft_id)
         ]
-        if not voters:
+        if not candidates:
             raise Unavailable("no other manager can lead")
-        _, transferee = max(voters)
+        _, transferee = max(candidates)
         self._raft.transfer_leader(transferee)
         self._wake()
         try:
@@ -217,8 +217,8 @@ class MembershipManager:
         if raft_id not in voters:
             return True
         remaining = [voter for voter in voters if voter != raft_id]
-        alive = sum(self._is_reachable(voter) for voter in remaining)
-        return bool(remaining) and alive >= len(remaining) // 2 + 1
+        reachable_count = sum(self._is_reachable(voter) for voter in remaining)
+        return bool(remaining) and reachable_count >= len(remaining) // 2 + 1
 
     def _reachability(self, raft_id: int) -> bool | None:
         """Return whether a member is reachable; None if unknown just after an election."""

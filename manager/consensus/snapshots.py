@@ -21,7 +21,7 @@ log = structlog.get_logger(__name__)
 CaptureState = Callable[[], tuple[SnapshotMeta, MemberTable, Iterator[bytes]]]
 
 
-class Snapshots:
+class SnapshotManager:
     """Tracks the current snapshot on disk, and takes a new one when a threshold is reached."""
 
     def __init__(
@@ -37,7 +37,7 @@ class Snapshots:
         self._cache = cache
         self._settings = settings
         self._capture = capture
-        self._due = asyncio.Event()
+        self._snapshot_due = asyncio.Event()
         self._pin_counts: Counter[int] = Counter()
         self._pinned_indexes: dict[int, int] = {}
         self._bytes_at_snapshot = 0
@@ -48,13 +48,13 @@ class Snapshots:
         """Request a snapshot if enough entries or bytes were applied since the last snapshot."""
         if self._snapshot_lock.locked():
             return
-        entries = index - self.current.meta.index
-        size = total_bytes - self._bytes_at_snapshot
-        if entries >= self._settings.snapshot_entries or (
-            entries > 0 and size >= self._settings.snapshot_bytes
+        new_entry_count = index - self.current.meta.index
+        new_bytes = total_bytes - self._bytes_at_snapshot
+        if new_entry_count >= self._settings.snapshot_entries or (
+            new_entry_count > 0 and new_bytes >= self._settings.snapshot_bytes
         ):
             self._bytes_at_snapshot = total_bytes
-            self._due.set()
+            self._snapshot_due.set()
 
     def set_retention(self, snapshot_entries: int, trailing_entries: int) -> None:
         """Set the snapshot interval and the number of trailing entries; 0 keeps a value."""
@@ -66,13 +66,13 @@ class Snapshots:
 
     def request(self) -> None:
         """Request a snapshot."""
-        self._due.set()
+        self._snapshot_due.set()
 
     async def run(self) -> None:
         """Take snapshots whenever one is due, until cancelled. Errors: LogFailed."""
         while True:
-            await self._due.wait()
-            self._due.clear()
+            await self._snapshot_due.wait()
+            self._snapshot_due.clear()
             await self.take()
 
     async def take(self) -> None:

@@ -38,7 +38,7 @@ class LogWriter:
                                and before its responses are sent.
         on_responded:          called when the responses to a write have been delivered.
         """
-        self._log = log
+        self._storage = log
         self._cache = cache
         self._written_hard_state = self._latest_hard_state = hard_state
         self._take_staged_snapshot = take_staged_snapshot
@@ -85,7 +85,9 @@ class LogWriter:
         snapshot, entries = merge_writes(messages)
         stored = self._take_staged_snapshot(snapshot.meta) if snapshot else None
         hard_state = self._latest_hard_state
-        await self._log.write(WriteBatch(entries=entries, hard_state=hard_state, snapshot=stored))
+        await self._storage.write(
+            WriteBatch(entries=entries, hard_state=hard_state, snapshot=stored)
+        )
         self._written_hard_state = hard_state
         self._cache.set_hard_state(hard_state)
         if snapshot and stored:
@@ -96,8 +98,8 @@ class LogWriter:
     def _needs_write(self, message: Message) -> bool:
         if message.entries or message.snapshot:
             return True
-        written = (self._written_hard_state.term, self._written_hard_state.vote)
-        return message.term != 0 and (message.term, message.vote) != written
+        written_term_and_vote = (self._written_hard_state.term, self._written_hard_state.vote)
+        return message.term != 0 and (message.term, message.vote) != written_term_and_vote
 
     def _respond(self, message: Message) -> None:
         for response in message.responses:

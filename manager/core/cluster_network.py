@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.types.cluster_networks import ClusterNetwork
 from api.types.objects import ObjectVersion
-from manager.core.allocator.node_local import NODE_LOCAL
+from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.objects.network import Network
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
@@ -13,7 +13,7 @@ from process.times import to_api_time
 
 def find_network(view: View | Transaction, network_id: str) -> Network | None:
     """Return a network by id: a swarm-scoped network, or a node-local one such as `host`."""
-    return NODE_LOCAL.get(network_id) or view.networks.get(network_id)
+    return NODE_LOCAL_NETWORKS.get(network_id) or view.networks.get(network_id)
 
 
 def network_to_api(network: Network) -> ClusterNetwork:

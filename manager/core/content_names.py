@@ -11,21 +11,21 @@ from typing import Final
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 
-VERSION_OF: Final = "skep.version-of"
+VERSION_OF_LABEL: Final = "skep.version-of"
 """The label on an older version that holds the original name of the secret or config."""
-ROTATE: Final = "skep.rotate"
+ROTATE_LABEL: Final = "skep.rotate"
 """If this label is `auto`, an update with new data creates a new version."""
 
 _MAX_NAME_LENGTH: Final = 64
-_ID_CHARACTERS: Final = 12
+_ID_PREFIX_LENGTH: Final = 12
 
 
 def format_old_version_name(name: str, object_id: str) -> str:
     """Return the name of an older version: the original name and a prefix of its id."""
-    suffix = f".{object_id[:_ID_CHARACTERS]}"
+    suffix = f".{object_id[:_ID_PREFIX_LENGTH]}"
     return name[: _MAX_NAME_LENGTH - len(suffix)] + suffix
 
 
 def get_original_name(version: Secret | Config) -> str:
     """Return the name by which services refer to a version."""
-    return version.spec.Labels.get(VERSION_OF, version.spec.Name)
+    return version.spec.Labels.get(VERSION_OF_LABEL, version.spec.Name)

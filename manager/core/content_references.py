@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from api.types.tasks import TaskSpec
-from manager.core.content_names import VERSION_OF
+from manager.core.content_names import VERSION_OF_LABEL
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.store.query import View
@@ -47,12 +47,12 @@ def find_newest_versions(view: View | Transaction, spec: TaskSpec) -> dict[str, 
     """Map the id of each outdated secret or config in a spec to its newest version."""
     newest: dict[str, Secret | Config] = {}
     for content_id in secret_and_config_ids(spec):
-        for rows in (view.secrets, view.configs):
-            used = rows.get(content_id)
-            name = "" if used is None else used.spec.Labels.get(VERSION_OF, "")
-            current = rows.find(name=name) if name else None
-            if current is not None and current.id != content_id:
-                newest[content_id] = current
+        for table in (view.secrets, view.configs):
+            referenced = table.get(content_id)
+            name = "" if referenced is None else referenced.spec.Labels.get(VERSION_OF_LABEL, "")
+            latest = table.find(name=name) if name else None
+            if latest is not None and latest.id != content_id:
+                newest[content_id] = latest
     return newest
 
 

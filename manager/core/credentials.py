@@ -21,7 +21,7 @@ from msgspec import Struct
 MAX_HEADERS: Final = 20
 MAX_LINE_LENGTH: Final = 8000
 
-_BEGIN, _END = "-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----"
+_PEM_BEGIN, _PEM_END = "-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----"
 _URL = re.compile(r"https?://[^\s/?#]+(?:[/?]\S*)?", re.IGNORECASE)
 # Without a space after the colon, only a well-known name distinguishes a header from a password.
 _HEADER = re.compile(
@@ -70,14 +70,14 @@ def parse_credentials(data: bytes, *, may_have_url: bool = False) -> HttpCredent
     lines, certificates = _split_certificates(_decode(data))
     headers: dict[str, tuple[str, str]] = {}
     url = ""
-    for number, line in lines:
+    for line_number, line in lines:
         if not is_http_url(line):
-            name, value = _parse_header(number, line)
+            name, value = _parse_header(line_number, line)
             if name.lower() in headers:
-                raise ValueError(f"line {number} sets a header that an earlier line has set")
+                raise ValueError(f"line {line_number} sets a header that an earlier line has set")
             headers[name.lower()] = name, value
         elif url or not may_have_url:
-            raise ValueError(f"line {number}: the secret may not have this address")
+            raise ValueError(f"line {line_number}: the secret may not have this address")
         else:
             url = line
     if len(headers) > MAX_HEADERS:
@@ -105,51 +105,56 @@ def _split_certificates(text: str) -> tuple[list[tuple[int, str]], list[str]]:
     lines: list[tuple[int, str]] = []
     certificates: list[str] = []
     block: list[str] = []
-    for number, line in _iter_lines(text):
-        if block or line == _BEGIN:
+    for line_number, line in _iter_lines(text):
+        if block or line == _PEM_BEGIN:
             block.append(line)
-            if line == _END:
-                certificates.append(_parse_certificate(number, block))
+            if line == _PEM_END:
+                certificates.append(_parse_certificate(line_number, block))
                 block = []
         elif line.startswith("-----BEGIN"):
-            raise ValueError(f"line {number}: only certificates of authorities may be in PEM")
+            raise ValueError(f"line {line_number}: only certificates of authorities may be in PEM")
         elif not line.startswith(("subject=", "issuer=")):  # printed by `openssl x509`
-            lines.append((number, line))
+            lines.append((line_number, line))
     if block:
         raise ValueError("its last certificate is incomplete")
     return lines, certificates
 
 
 def _iter_lines(text: str) -> Iterator[tuple[int, str]]:
-    for number, line in enumerate(re.split(r"\r\n?|\n", text), start=1):
+    for line_number, line in enumerate(re.split(r"\r\n?|\n", text), start=1):
         if not line.lstrip().startswith("#"):
             # Concatenated files may lack a trailing newline, and may each start with a BOM.
-            parts = (part.strip().strip("\ufeff") for part in re.split(f"({_BEGIN}|{_END})", line))
-            yield from ((number, part) for part in parts if part)
+            parts = (
+                part.strip().strip("\ufeff")
+                for part in re.split(f"({_PEM_BEGIN}|{_PEM_END})", line)
+            )
+            yield from ((line_number, part) for part in parts if part)
 
 
-def _parse_certificate(last_number: int, lines: list[str]) -> str:
+def _parse_certificate(last_line_number: int, lines: list[str]) -> str:
     pem = "\n".join([*lines, ""])
     try:
         x509.load_pem_x509_certificate(pem.encode("ascii"))
     except (ValueError, x509.InvalidVersion):
-        raise ValueError(f"the certificate that ends in line {last_number} is invalid") from None
+        raise ValueError(
+            f"the certificate that ends in line {last_line_number} is invalid"
+        ) from None
     return pem
 
 
-def _parse_header(number: int, line: str) -> tuple[str, str]:
+def _parse_header(line_number: int, line: str) -> tuple[str, str]:
     if len(line) > MAX_LINE_LENGTH:
-        raise ValueError(f"line {number} has more than {MAX_LINE_LENGTH} characters")
+        raise ValueError(f"line {line_number} has more than {MAX_LINE_LENGTH} characters")
     if not line.replace("\t", " ").isprintable():
-        raise ValueError(f"line {number} has a control character")
+        raise ValueError(f"line {line_number} has a control character")
     if header := _HEADER.fullmatch(line):
         name = header[1] or header[3]
         if name.lower() in _RESERVED_HEADERS:
-            raise ValueError(f"line {number} sets a header that Skep sets itself")
+            raise ValueError(f"line {line_number} sets a header that Skep sets itself")
         return name, header[2] or header[4]
     if token := _TOKEN.fullmatch(line):
         return _AUTHORIZATION, f"{(token[1] or 'bearer').capitalize()} {token[2]}"
     user, _, password = line.partition(":")
     if not password or " " in user:
-        raise ValueError(f"line {number} is not `Name: value`, `user:password` or a token")
+        raise ValueError(f"line {line_number} is not `Name: value`, `user:password` or a token")
     return _AUTHORIZATION, f"Basic {b64encode(line.encode()).decode()}"

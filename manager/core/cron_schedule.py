@@ -20,12 +20,12 @@ from manager.core.label_values import unquote
 from manager.core.objects.service import JobRun
 
 LABEL: Final = "skep.schedule"
-_NS: Final = 10**9
-_ON_TIME_GRACE_NS: Final = 60 * _NS
+_NS_PER_S: Final = 10**9
+_ON_TIME_GRACE_NS: Final = 60 * _NS_PER_S
 _MAX_QUOTED_LENGTH: Final = 64
 
 
-class Overlap(StrEnum):
+class OverlapPolicy(StrEnum):
     """The policy for a run that is due while the previous run is still active."""
 
     SKIP = "skip"
@@ -36,19 +36,19 @@ class Overlap(StrEnum):
 class CronSchedule(Struct, frozen=True, kw_only=True):
     """The schedule of a job.
 
-    catches_up: if runs were missed while there was no leader, start one run late.
+    catch_up: if runs were missed while there was no leader, start one run late.
     """
 
     cron: str
     zone: str = "UTC"
-    overlap: Overlap = Overlap.SKIP
-    catches_up: bool = True
+    overlap: OverlapPolicy = OverlapPolicy.SKIP
+    catch_up: bool = True
 
     def next_ns(self, after_ns: int) -> int:
         """Return the first due time after `after_ns`; 0 for never."""
-        after = datetime.fromtimestamp(after_ns // _NS, UTC).astimezone(ZoneInfo(self.zone))
+        after = datetime.fromtimestamp(after_ns // _NS_PER_S, UTC).astimezone(ZoneInfo(self.zone))
         # In the repeated hour at the end of DST, cronsim first yields times that have passed.
-        times_ns = (int(time.timestamp()) * _NS for time in CronSim(self.cron, after))
+        times_ns = (int(time.timestamp()) * _NS_PER_S for time in CronSim(self.cron, after))
         return next((time_ns for time_ns in times_ns if time_ns > after_ns), 0)
 
 
@@ -68,7 +68,7 @@ def parse_schedule(spec: ServiceSpec) -> CronSchedule | None:
     return CronSchedule(**fields)  # type: ignore[arg-type] # each parser returns the right type
 
 
-def has_seconds(spec: ServiceSpec) -> bool:
+def has_seconds_field(spec: ServiceSpec) -> bool:
     """Return whether a cron expression has six fields, of which the first is the seconds."""
     return len(spec.Labels.get(LABEL, "").replace(", ", ",").split(maxsplit=6)) == 6
 
@@ -84,7 +84,7 @@ def uses_new_syntax(spec: ServiceSpec) -> bool:
     labels = {label: spec.Labels[label].strip() for label in _PARSERS if label in spec.Labels}
     if labels.pop(LABEL).upper().split() != schedule.cron.split():
         return True
-    return not set(labels.values()) <= {schedule.zone, "run", *Overlap}
+    return not set(labels.values()) <= {schedule.zone, "run", *OverlapPolicy}
 
 
 def _parse_cron(label: str, text: str) -> tuple[str, object]:
@@ -120,11 +120,11 @@ def _zone_names() -> Mapping[str, str]:
 
 
 def _parse_overlap(label: str, text: str) -> tuple[str, object]:
-    return "overlap", Overlap(_parse_choice(label, text, [*Overlap]))
+    return "overlap", OverlapPolicy(_parse_choice(label, text, [*OverlapPolicy]))
 
 
 def _parse_missed(label: str, text: str) -> tuple[str, object]:
-    return "catches_up", _parse_choice(label, text, ["run", "skip"]) == "run"
+    return "catch_up", _parse_choice(label, text, ["run", "skip"]) == "run"
 
 
 def _parse_choice(label: str, text: str, choices: list[str]) -> str:
@@ -146,7 +146,7 @@ _PARSERS: Mapping[str, Callable[[str, str], tuple[str, object]]] = {
 def compute_due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
     """Return the time of the next run, which may be in the past. Return 0 if there is none."""
     since_ns = run.considered_ns or run.started_ns
-    if not schedule.catches_up:
+    if not schedule.catch_up:
         since_ns = max(since_ns, now_ns - _ON_TIME_GRACE_NS)
     return schedule.next_ns(since_ns)
 
@@ -155,8 +155,8 @@ def apply_overlap_policy(
     schedule: CronSchedule, run: JobRun, *, is_running: bool, now_ns: int
 ) -> JobRun:
     """Return the job's run state after a scheduled time, according to the overlap policy."""
-    if is_running and schedule.overlap is Overlap.SKIP:
+    if is_running and schedule.overlap is OverlapPolicy.SKIP:
         return replace(run, considered_ns=now_ns)
-    if is_running and schedule.overlap is Overlap.WAIT:
+    if is_running and schedule.overlap is OverlapPolicy.WAIT:
         return run
     return JobRun(iteration=run.iteration + 1, started_ns=now_ns, considered_ns=now_ns)

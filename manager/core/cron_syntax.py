@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-LENGTH_LIMIT: Final = 1000
+MAX_EXPRESSION_LENGTH: Final = 1000
 
 _MACROS: Final = {
     "@YEARLY": "0 0 1 1 *",
@@ -40,8 +40,8 @@ def normalize_cron(text: str) -> str:
     An expression that needs none of this only changes its case and whitespace.
     Errors:  ValueError, with the reason.
     """
-    if len(text) > LENGTH_LIMIT:
-        raise ValueError(f"it has {len(text)} characters, the limit is {LENGTH_LIMIT}")
+    if len(text) > MAX_EXPRESSION_LENGTH:
+        raise ValueError(f"it has {len(text)} characters, the limit is {MAX_EXPRESSION_LENGTH}")
     text = text.upper()
     if text.startswith("@") and text not in _MACROS:
         raise ValueError(f"the macros are {', '.join(_MACROS).lower()}")

@@ -20,7 +20,7 @@ from manager.core.store.transaction import Transaction
 
 LABEL: Final = "skep.depends_on"
 _STACK_LABEL: Final = "com.docker.stack.namespace"
-LENGTH_LIMIT: Final = 4096
+MAX_LABEL_LENGTH: Final = 4096
 _MISSING_COLON: Final = re.compile(r"[^\s,:]\s++(started|healthy|complete)(?![-\w:])")
 _NAME: Final = re.compile(r"[a-zA-Z0-9][-_a-zA-Z0-9]*")
 
@@ -58,8 +58,8 @@ def parse_dependencies(spec: ServiceSpec) -> list[Dependency]:
 
 def check_dependencies(spec: ServiceSpec) -> None:
     """Reject an invalid label. Errors: InvalidSpec, with the label's name."""
-    if len(spec.Labels.get(LABEL, "")) > LENGTH_LIMIT:
-        raise InvalidSpec(f"label {LABEL}: too long: the limit is {LENGTH_LIMIT} characters")
+    if len(spec.Labels.get(LABEL, "")) > MAX_LABEL_LENGTH:
+        raise InvalidSpec(f"label {LABEL}: too long: the limit is {MAX_LABEL_LENGTH} characters")
     for item in _split_label(spec):
         if _parse_dependency(item) is None:
             raise InvalidSpec(f"label {LABEL}: {item!r} is not a dependency: write db:healthy")
@@ -70,7 +70,7 @@ def check_dependencies(spec: ServiceSpec) -> None:
 def uses_new_syntax(spec: ServiceSpec) -> bool:
     """Return whether release 0.2.0 would reject the label, or parse it differently."""
     text = spec.Labels.get(LABEL, "")
-    if len(text) > LENGTH_LIMIT:
+    if len(text) > MAX_LABEL_LENGTH:
         return False
     items = [item.strip() for item in text.split(",")] if text.strip() else []
     return items != _split_label(spec) or any(
@@ -81,7 +81,7 @@ def uses_new_syntax(spec: ServiceSpec) -> bool:
 def _split_label(spec: ServiceSpec) -> list[str]:
     """Split the label at commas and whitespace; it may be quoted, or a list in brackets."""
     text = spec.Labels.get(LABEL, "")
-    if not text or len(text) > LENGTH_LIMIT:  # older releases split at commas only
+    if not text or len(text) > MAX_LABEL_LENGTH:  # older releases split at commas only
         return [item.strip() for item in text.split(",")] if text else []
     text = ":".join(part.strip() for part in text.split(":"))
     return re.findall(r"""[^\s,"'\[\]]+""", text)
@@ -118,7 +118,9 @@ def describe_unmet_dependencies(view: View, service: Service) -> str:
     return ", ".join(
         f"{dependency.name} to be {dependency.condition}"
         for dependency in parse_dependencies(service.spec)
-        if not is_met(view, find_service(view, service.spec, dependency.name), dependency.condition)
+        if not meets_condition(
+            view, find_service(view, service.spec, dependency.name), dependency.condition
+        )
     )
 
 
@@ -132,7 +134,9 @@ def find_service(view: View | Transaction, spec: ServiceSpec, name: str) -> Serv
     return None
 
 
-def is_met(view: View | Transaction, service: Service | None, condition: Condition) -> bool:
+def meets_condition(
+    view: View | Transaction, service: Service | None, condition: Condition
+) -> bool:
     """Return whether a service meets the condition; False if the service does not exist."""
     if service is None:
         return False

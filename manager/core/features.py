@@ -38,7 +38,7 @@ class Feature(Struct, frozen=True, kw_only=True):
     """A gated feature, the schema version that it needs, and how to detect it in a request.
 
     routes:   patterns of paths, with `*` for a variable part.
-    label:    the label, or label prefix, that enables the feature on specs of the types `kinds`.
+    label:    the label, or label prefix, that enables the feature on specs of `spec_types`.
     is_used:  if set, decides whether a service spec uses the feature, instead of the label.
     """
 
@@ -46,7 +46,7 @@ class Feature(Struct, frozen=True, kw_only=True):
     schema: int
     routes: tuple[str, ...] = ()
     label: str = ""
-    kinds: tuple[type[Spec], ...] = (ServiceSpec,)
+    spec_types: tuple[type[Spec], ...] = (ServiceSpec,)
     is_used: Callable[[ServiceSpec], bool] | None = None
 
     def has_route(self, path: str) -> bool:
@@ -69,7 +69,7 @@ FEATURES: Final = (
         name="new versions of secrets and configs",
         schema=2,
         label="skep.rotate",
-        kinds=(SecretSpec, ConfigSpec),
+        spec_types=(SecretSpec, ConfigSpec),
         routes=("/secrets/*/rotate", "/configs/*/rotate"),
     ),
     Feature(
@@ -92,7 +92,7 @@ FEATURES: Final = (
     ),
     Feature(name="delayed stops", schema=3, label="skep.stop-delay"),
     Feature(name="HTTP routes", schema=3, label="skep.http"),
-    Feature(name="ACME settings", schema=3, label="skep.acme", kinds=(SwarmSpec,)),
+    Feature(name="ACME settings", schema=3, label="skep.acme", spec_types=(SwarmSpec,)),
     Feature(name="canaries by header", schema=3, label="skep.rollout.header"),
     Feature(name="canaries by cookie", schema=3, label="skep.rollout.cookie"),
     Feature(name="sticky canaries", schema=3, label="skep.rollout.sticky"),
@@ -127,50 +127,50 @@ class FeatureUnavailable(Conflict):
 
 
 def find_missing_feature(
-    write: WriteRequest, schema: int, features: Iterable[Feature] = FEATURES
+    request: WriteRequest, schema: int, features: Iterable[Feature] = FEATURES
 ) -> Feature | None:
     """Return a feature that the request uses but this schema does not support, if any."""
     return next(
         (
             feature
             for feature in features
-            if feature.schema > schema and _uses_feature(write, feature)
+            if feature.schema > schema and _uses_feature(request, feature)
         ),
         None,
     )
 
 
-def _uses_feature(write: WriteRequest, feature: Feature) -> bool:
-    if feature.has_route(write.path):
+def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
+    if feature.has_route(request.path):
         return True
-    spec, stored = write.spec, write.stored
+    spec, stored = request.spec, request.stored
     if spec is None or not _is_in_spec(feature, spec):
         return False
     # An older release may have stored the labels. Such a service must remain scalable.
     return (
         stored is None
         or _labels(feature, spec) != _labels(feature, stored)
-        or _changes_content(spec, stored)
+        or _has_new_content(spec, stored)
     )
 
 
 def _is_in_spec(feature: Feature, spec: Spec) -> bool:
     if feature.is_used is not None:
         return isinstance(spec, ServiceSpec) and feature.is_used(spec)
-    return isinstance(spec, feature.kinds) and bool(_labels(feature, spec))
+    return isinstance(spec, feature.spec_types) and bool(_labels(feature, spec))
 
 
 def _labels(feature: Feature, spec: Spec) -> dict[str, str]:
     return {key: value for key, value in spec.Labels.items() if feature.has_label(key)}
 
 
-def _changes_content(spec: Spec, stored: Spec) -> bool:
+def _has_new_content(spec: Spec, stored: Spec) -> bool:
     """Return whether an update replaces a service's tasks, or a secret's or config's data."""
     return _content(spec) not in (b"", _content(stored))
 
 
 def _content(spec: Spec) -> object:
-    """Return the part of a spec that `_changes_content` compares; b"" if there is none."""
+    """Return the part of a spec that `_has_new_content` compares; b"" if there is none."""
     if isinstance(spec, SwarmSpec):
         return b""
     return (spec.TaskTemplate, spec.EndpointSpec) if isinstance(spec, ServiceSpec) else spec.Data

@@ -21,16 +21,16 @@ from manager.core.objects.network import Network
 
 KEYRING_SIZE = 3
 SECRET_BYTES = 32
-ENCRYPTED = "encrypted"
+ENCRYPTED_OPTION = "encrypted"
 ROTATION_LABEL = "skep.overlay.key-rotation"
 """The swarm label that sets the key rotation interval, such as `90s`, `15m` or `6h`."""
 
 _SUBSYSTEM = "ipsec"
 _DEFAULT_ROTATION_S = 12 * 3600
 _MIN_ROTATION_S = 5
-_OVERUSED_ROTATION_S = 60
+_EARLY_ROTATION_S = 60
 _UNITS_S = {"s": 1, "m": 60, "h": 3600}
-_NS = 1_000_000_000
+_NS_PER_S = 1_000_000_000
 NEVER_NS = -1
 
 
@@ -38,7 +38,7 @@ def is_encrypted(network: Network) -> bool:
     """Return whether traffic between nodes is encrypted on this network."""
     driver = network.spec.DriverConfiguration
     options: Iterable[str] = driver.Options if driver is not None else ()
-    return ENCRYPTED in options or ENCRYPTED in network.driver_state.Options
+    return ENCRYPTED_OPTION in options or ENCRYPTED_OPTION in network.driver_state.Options
 
 
 def get_keyring(cluster: Cluster | None) -> tuple[NetworkKey, ...]:
@@ -64,7 +64,7 @@ def compute_next_rotation_ns(
     interval_s = get_rotation_interval_s(cluster.spec)
     return (
         keys[0].created_ns
-        + (min(interval_s, _OVERUSED_ROTATION_S) if is_overused else interval_s) * _NS
+        + (min(interval_s, _EARLY_ROTATION_S) if is_overused else interval_s) * _NS_PER_S
     )
 
 

@@ -47,10 +47,10 @@ def to_object_event(event: StoreEvent) -> ObjectEvent | None:
     return ObjectEvent(event.kind, action, new.id, {"name": _get_name(new), **attributes})
 
 
-def _get_name(item: Any) -> str:
-    if isinstance(item, Node):
-        return item.spec.Name or item.description.Hostname
-    name: str = item.spec.Name
+def _get_name(stored_object: Any) -> str:
+    if isinstance(stored_object, Node):
+        return stored_object.spec.Name or stored_object.description.Hostname
+    name: str = stored_object.spec.Name
     return name
 
 

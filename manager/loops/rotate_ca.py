@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from manager.cluster.ca.change import complete_rotation
 from manager.cluster.swarm.cluster_object import get_cluster
-from manager.core.ca.rotation import RotationProgress, check_progress, request_renewal
+from manager.core.ca.rotation import RotationProgress, compute_progress, request_renewal
 from manager.core.ca.signer import get_signer
 from manager.core.objects.cluster import Cluster, RootCA
 from manager.core.objects.node import Node
@@ -116,7 +116,7 @@ class RootRotationLoop:
     def _check_progress(self, nodes: Iterable[Node], root: RootCA) -> RotationProgress:
         certificate = get_signer(root).certificate
         key = tls_info(certificate.encode()).CertIssuerPublicKey
-        return check_progress(nodes, key, lambda node: self._is_signed_by(certificate, node))
+        return compute_progress(nodes, key, lambda node: self._is_signed_by(certificate, node))
 
     def _is_signed_by(self, root_certificate: str, node: Node) -> bool:
         """Return whether a root signed a node's certificate; results are cached."""

@@ -25,7 +25,7 @@ from manager.cluster.secrets_and_configs import (
     remove_object,
     update_object,
 )
-from manager.core.content_names import ROTATE
+from manager.core.content_names import ROTATE_LABEL
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
 
@@ -74,7 +74,7 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
         version = parse_object_version(resource, query)
         stored = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
         check_and_log_labels(spec.Labels, LabelScope.SECRET, stored)
-        if spec.Data and spec.Labels.get(ROTATE) == "auto":
+        if spec.Data and spec.Labels.get(ROTATE_LABEL) == "auto":
             await rotate_secret_or_config(
                 env, kind, ref, spec.Data, get_author(request), spec.Labels
             )

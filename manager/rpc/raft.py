@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import Any
 
 from api.errors import Expired, InvalidArgument
-from manager.consensus.inbound import Inbound
+from manager.consensus.inbound import PeerReceiver
 from manager.core.raft.messages import Message
 from manager.rpc.auth import caller
 from manager.rpc.raft_wire import from_wire
@@ -34,7 +34,7 @@ class RaftService(RaftServicer):
     Each stream starts with a greeting, which names the sender, its address and the receiver.
     """
 
-    def __init__(self, inbound: Inbound, node_id: Callable[[], str] = caller_node_id) -> None:
+    def __init__(self, inbound: PeerReceiver, node_id: Callable[[], str] = caller_node_id) -> None:
         self._inbound = inbound
         self._node_id = node_id
 

@@ -16,7 +16,7 @@ from api.types.services import ServiceSpec
 from api.types.tasks import TaskState, TaskStatus
 from manager.cluster.services.create import create_service
 from manager.cluster.services.update import update_service
-from manager.core.dispatcher.assign import AssignmentChange, Item, Key
+from manager.core.dispatcher.assign import AssignedObject, AssignmentChange, AssignmentKey
 from manager.core.dispatcher.node_status import Registration
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -56,7 +56,7 @@ class SimulatedAgent:
         self.outcome: Callable[[AssignedTask], TaskState] = lambda _: S.RUNNING
         self.holds_stops = False
         self.changes: list[AssignmentChange] = []
-        self.assigned: dict[Key, Item] = {}
+        self.assigned: dict[AssignmentKey, AssignedObject] = {}
         self.states: dict[str, TaskState] = {}
         self.session_id = ""
         self._running: asyncio.Task[None] | None = None

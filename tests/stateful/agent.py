@@ -12,7 +12,7 @@ from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import NodeDescription
 from api.types.tasks import TaskState, TaskStatus
-from manager.core.dispatcher.assign import Item, Key
+from manager.core.dispatcher.assign import AssignedObject, AssignmentKey
 from manager.core.dispatcher.node_status import Registration
 from process.tasks import wait_first
 from tests.stateful.leader import Leader
@@ -47,7 +47,7 @@ class Agent:
         self.errors: list[str] = []
         self.is_cut_off = False
         self._crashes = crashes
-        self._assigned: dict[Key, Item] = {}
+        self._assigned: dict[AssignmentKey, AssignedObject] = {}
         self._unreported: dict[str, None] = {}
         self._has_reports = asyncio.Event()
         self._session: asyncio.Task[None] | None = None

@@ -15,7 +15,7 @@ from manager.core.ca.rotation import (
     cancel_rotation,
     continue_rotation,
     finish_rotation,
-    plan,
+    plan_rotation,
     start_rotation,
 )
 from manager.core.ca.signer import find_external_cas
@@ -39,7 +39,7 @@ def create_root_ca(issuer: Issuer, config: CAConfig) -> RootCA:
         digest=issuer.digest(key_pair.certificate),
         last_forced=config.ForceRotate,
     )
-    plan(root_ca, without_signing_key(config))  # only to validate the configuration
+    plan_rotation(root_ca, without_signing_key(config))  # only to validate the configuration
     return with_new_tokens(issuer, root_ca)
 
 
@@ -90,7 +90,7 @@ async def apply_ca_config(
     check that the stored CA is still `root`.
     Errors:  InvalidSpec; ExternalIssuerFailed.
     """
-    decision = plan(root, config)
+    decision = plan_rotation(root, config)
     match decision:
         case KeepRoot():
             return replace(root, last_forced=config.ForceRotate)

@@ -61,9 +61,9 @@ class AddressAllocator:
         a prefix length.
         Errors:  AddressesExhausted, AddressTaken, NetworkGone.
         """
-        owned = self._owned.get(owner, {})
-        if network_id in owned:
-            return list(owned[network_id])
+        attachments = self._owned.get(owner, {})
+        if network_id in attachments:
+            return list(attachments[network_id])
         if network_id not in self._networks:
             raise NetworkGone(network_id)
         name, pools = self._networks[network_id]
@@ -74,7 +74,7 @@ class AddressAllocator:
             else _allocate_next(name, pools, version)
             for version in _ip_versions(pools)
         ]
-        self.reserve(owner, {**owned, network_id: addresses})
+        self.reserve(owner, {**attachments, network_id: addresses})
         return addresses
 
     def reserve(self, owner: str, attachments: Attachments) -> None:
@@ -85,11 +85,11 @@ class AddressAllocator:
         if attachments:
             self._owned[owner] = {key: tuple(value) for key, value in attachments.items()}
         for network_id, addresses in attachments.items():
-            for pool, number in self._locate(network_id, addresses):
+            for pool, number in self._find_pools(network_id, addresses):
                 pool.owners[number] = owner
         for network_id, addresses in previous.items():
             retained = set(attachments.get(network_id, ()))
-            for pool, number in self._locate(network_id, set(addresses) - retained):
+            for pool, number in self._find_pools(network_id, set(addresses) - retained):
                 if pool.owners.get(number) == owner:
                     del pool.owners[number]
 
@@ -97,7 +97,7 @@ class AddressAllocator:
         """Release all addresses of an owner."""
         self.reserve(owner, {})
 
-    def _locate(self, network_id: str, addresses: Iterable[str]) -> Iterable[tuple[_Pool, int]]:
+    def _find_pools(self, network_id: str, addresses: Iterable[str]) -> Iterable[tuple[_Pool, int]]:
         _, pools = self._networks.get(network_id, ("", []))
         for address in addresses:
             parsed = ip_interface(address).ip
@@ -123,7 +123,7 @@ class _Pool:
         self.owners: dict[int, str] = {}
 
     def is_free(self, number: int) -> bool:
-        """Return whether an address is unallocated, even if it is outside of `--ip-range`."""
+        """Return whether an address is unallocated, even if it is outside `--ip-range`."""
         return number not in self.owners and number != self._gateway
 
     def allocate(self) -> str | None:

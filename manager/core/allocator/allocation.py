@@ -15,7 +15,7 @@ from api.types.cluster_networks import Endpoint, NetworkAttachmentConfig
 from api.types.gateway import gateway_id
 from api.types.tasks import TaskState
 from manager.core.allocator.addresses import AddressAllocator
-from manager.core.allocator.node_local import NODE_LOCAL
+from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.ports import PortAllocator
 from manager.core.allocator.services import allocate_endpoint, has_allocated_ports
 from manager.core.allocator.tasks import get_task_attachments
@@ -104,9 +104,14 @@ class Allocation:
 
     def record_node(self, node: Node, *, is_deleted: bool = False) -> None:
         """Record a node's addresses; a removed node releases them."""
-        for owner, owned in (node.id, node.networks), (gateway_id(node.id), node.gateway_networks):
+        for owner, networks in (
+            (node.id, node.networks),
+            (gateway_id(node.id), node.gateway_networks),
+        ):
             attachments = (
-                {} if is_deleted else {network.network_id: network.addresses for network in owned}
+                {}
+                if is_deleted
+                else {network.network_id: network.addresses for network in networks}
             )
             self.addresses.reserve(owner, attachments)
 
@@ -134,7 +139,7 @@ class Allocation:
 
         Errors:  AddressesExhausted, NetworkGone.
         """
-        ingress = (
+        ingress_ids = (
             [self.ingress_id]
             if self.ingress_id in list_service_networks(service.spec, self.ingress_id)
             else []
@@ -143,7 +148,7 @@ class Allocation:
             TaskNetwork(
                 network_id=network_id, addresses=self.addresses.allocate(task.id, network_id)
             )
-            for network_id in ingress
+            for network_id in ingress_ids
             if network_id
         ]
         configs = get_task_attachments(task, service)
@@ -161,7 +166,7 @@ class Allocation:
     def _allocate_attachment(
         self, task: Task, config: NetworkAttachmentConfig, addresses: Iterable[str] = ()
     ) -> TaskNetwork:
-        is_local = config.Target in NODE_LOCAL
+        is_local = config.Target in NODE_LOCAL_NETWORKS
         return TaskNetwork(
             network_id=config.Target,
             addresses=[]

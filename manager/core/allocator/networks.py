@@ -41,7 +41,9 @@ class SubnetOverlaps(FailedPrecondition):
         )
 
 
-def allocate_network(network: Network, others: Sequence[Network], cluster: Cluster) -> Network:
+def allocate_network(
+    network: Network, other_networks: Sequence[Network], cluster: Cluster
+) -> Network:
     """Return a new network with its allocations, if its driver needs any.
 
     Errors:  SubnetOverlaps, PoolsExhausted, VnisExhausted, VniTaken.
@@ -49,9 +51,9 @@ def allocate_network(network: Network, others: Sequence[Network], cluster: Clust
     driver = network.spec.DriverConfiguration or Driver(Name=OVERLAY)
     if (driver.Name or OVERLAY) != OVERLAY:
         return replace(network, driver_state=driver, ipam=network.spec.IPAMOptions)
-    configs = _allocate_subnets(network, others, cluster)
+    configs = _allocate_subnets(network, other_networks, cluster)
     requested_vnis = parse_vnis(driver.Options.get(VNI_OPTION, ""))
-    vnis = allocate_vnis(len(configs), requested_vnis, others, cluster.last_allocated.vni)
+    vnis = allocate_vnis(len(configs), requested_vnis, other_networks, cluster.last_allocated.vni)
     port_options = (
         {PORT_OPTION: str(cluster.data_path_port)}
         if cluster.data_path_port != DEFAULT_VXLAN_PORT
@@ -120,28 +122,31 @@ def _requested_versions(spec: NetworkSpec) -> set[int]:
 
 
 def _allocate_subnets(
-    network: Network, others: Sequence[Network], cluster: Cluster
+    network: Network, other_networks: Sequence[Network], cluster: Cluster
 ) -> list[ClusterIPAMConfig]:
-    used = list_subnets(others)
+    used_subnets = list_subnets(other_networks)
     configs = []
     options = network.spec.IPAMOptions
     for config in options.Configs if options is not None else []:
         subnet = str(ip_network(config.Subnet, strict=False))
-        if overlaps(subnet, used):
+        if overlaps(subnet, used_subnets):
             raise SubnetOverlaps(subnet)
-        used.append(subnet)
+        used_subnets.append(subnet)
         configs.append(_with_gateway(replace(config, Subnet=subnet)))
     versions = {ip_network(pool.Subnet).version for pool in configs}
     if 4 not in versions and has_ipv4(network.spec):
         last_allocated = "" if network.spec.Ingress else cluster.last_allocated.subnet4
         configs.insert(
-            0, _choose_subnet(_list_ipv4_pools(network, cluster, used), used, last_allocated)
+            0,
+            _choose_subnet(
+                _list_ipv4_pools(network, cluster, used_subnets), used_subnets, last_allocated
+            ),
         )
     if _has_ipv6(network) and 6 not in versions:
         last_allocated = cluster.last_allocated.subnet6
         configs.append(
             _choose_subnet(
-                [(_derive_ula_prefix(cluster), _IPV6_PREFIX_LENGTH)], used, last_allocated
+                [(_derive_ula_prefix(cluster), _IPV6_PREFIX_LENGTH)], used_subnets, last_allocated
             )
         )
     return configs
@@ -153,10 +158,10 @@ def _has_ipv6(network: Network) -> bool:
 
 
 def _list_ipv4_pools(
-    network: Network, cluster: Cluster, used: Sequence[str]
+    network: Network, cluster: Cluster, used_subnets: Sequence[str]
 ) -> list[tuple[str, int]]:
     pools = [(pool, cluster.subnet_size) for pool in cluster.address_pools]
-    if network.spec.Ingress and not overlaps(INGRESS_SUBNET, used):
+    if network.spec.Ingress and not overlaps(INGRESS_SUBNET, used_subnets):
         preferred = [
             (INGRESS_SUBNET, ip_network(INGRESS_SUBNET).prefixlen)
             for pool in cluster.address_pools
@@ -167,10 +172,10 @@ def _list_ipv4_pools(
 
 
 def _choose_subnet(
-    pools: Sequence[tuple[str, int]], used: list[str], last_allocated: str
+    pools: Sequence[tuple[str, int]], used_subnets: list[str], last_allocated: str
 ) -> ClusterIPAMConfig:
-    subnet = find_free_subnet(pools, used, last_allocated)
-    used.append(subnet)
+    subnet = find_free_subnet(pools, used_subnets, last_allocated)
+    used_subnets.append(subnet)
     return _with_gateway(ClusterIPAMConfig(Subnet=subnet))
 
 

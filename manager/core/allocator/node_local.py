@@ -28,7 +28,7 @@ def _build_network(name: str, driver: str) -> Network:
     )
 
 
-NODE_LOCAL: Mapping[str, Network] = {
+NODE_LOCAL_NETWORKS: Mapping[str, Network] = {
     "bridge": _build_network("bridge", "bridge"),
     "host": _build_network("host", "host"),
     "none": _build_network("none", "null"),

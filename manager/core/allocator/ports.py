@@ -67,23 +67,25 @@ class PortAllocator:
         A target port keeps the dynamic port that it was assigned before.
         Errors:  PortsExhausted, PortConflict.
         """
-        planned: set[_PortKey] = {_port_key(port) for port in requested if port.PublishedPort}
-        assigned = {_target_key(port): port.PublishedPort for port in current if _is_ingress(port)}
-        result: list[PortConfig] = []
+        planned_keys: set[_PortKey] = {_port_key(port) for port in requested if port.PublishedPort}
+        previous_ports = {
+            _target_key(port): port.PublishedPort for port in current if _is_ingress(port)
+        }
+        ports: list[PortConfig] = []
         for port in requested:
             if not _is_ingress(port):
-                result.append(port)
+                ports.append(port)
                 continue
             if not port.PublishedPort:
-                port = replace(port, PublishedPort=assigned.pop(_target_key(port), 0))  # noqa: PLW2901
+                port = replace(port, PublishedPort=previous_ports.pop(_target_key(port), 0))  # noqa: PLW2901
             if not port.PublishedPort or not self._is_free(port, service_id):
-                port = self._choose_dynamic_port(port, service_id, planned)  # noqa: PLW2901
-            planned.add(_port_key(port))
-            result.append(port)
-        return result
+                port = self._choose_dynamic_port(port, service_id, planned_keys)  # noqa: PLW2901
+            planned_keys.add(_port_key(port))
+            ports.append(port)
+        return ports
 
     def _choose_dynamic_port(
-        self, port: PortConfig, service_id: str, planned: set[_PortKey]
+        self, port: PortConfig, service_id: str, planned_keys: set[_PortKey]
     ) -> PortConfig:
         if port.PublishedPort:
             raise PortConflict(port.PublishedPort, self._owners[_port_key(port)])
@@ -91,7 +93,7 @@ class PortAllocator:
         for offset in range(span):
             number = DYNAMIC_PORT_START + (self._next - DYNAMIC_PORT_START + offset) % span
             candidate = replace(port, PublishedPort=number)
-            if _port_key(candidate) not in planned and self._is_free(candidate, service_id):
+            if _port_key(candidate) not in planned_keys and self._is_free(candidate, service_id):
                 self._next = number + 1
                 return candidate
         raise PortsExhausted(port.Protocol)

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from api.types.cluster_networks import Endpoint, NetworkAttachmentConfig, PublishMode
 from api.types.tasks import TaskState, TaskStatus
-from manager.core.allocator.node_local import NODE_LOCAL
+from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.services import has_allocated_ports
 from manager.core.allocator.vips import is_on_ingress
 from manager.core.objects.service import Service
@@ -64,11 +64,13 @@ def get_task_attachments(task: Task, service: Service) -> list[NetworkAttachment
 def needs_addresses(task: Task, service: Service) -> bool:
     """Return whether a task is attached to any swarm-scoped network."""
     targets = (config.Target for config in get_task_attachments(task, service))
-    return is_on_ingress(service.spec) or any(target not in NODE_LOCAL for target in targets)
+    return is_on_ingress(service.spec) or any(
+        target not in NODE_LOCAL_NETWORKS for target in targets
+    )
 
 
 def _build_node_local_attachments(task: Task) -> list[TaskNetwork]:
-    configs = [config for config in task.spec.Networks if config.Target in NODE_LOCAL]
+    configs = [config for config in task.spec.Networks if config.Target in NODE_LOCAL_NETWORKS]
     if not configs:
         return _NO_NETWORKS
     return [

@@ -13,7 +13,7 @@ from api.types.cluster_networks import (
 )
 from api.types.services import ServiceSpec
 from manager.core.allocator.addresses import AddressAllocator, Attachments
-from manager.core.allocator.node_local import NODE_LOCAL
+from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.objects.service import Service
 from manager.gateway.core.labels import http_settings
 
@@ -43,7 +43,9 @@ def list_service_networks(spec: ServiceSpec, ingress_id: str) -> list[str]:
     `ingress_id` is "" if there is none.
     """
     targets = [
-        config.Target for config in get_network_attachments(spec) if config.Target not in NODE_LOCAL
+        config.Target
+        for config in get_network_attachments(spec)
+        if config.Target not in NODE_LOCAL_NETWORKS
     ]
     ingress = [ingress_id] if ingress_id and is_on_ingress(spec) else []
     return list(dict.fromkeys([*ingress, *targets]))
@@ -86,7 +88,7 @@ def group_vip_addresses(vips: Iterable[EndpointVirtualIP]) -> Mapping[str, tuple
 
 
 def _list_vip_networks(service: Service, ingress_id: str) -> list[str]:
-    endpoint = service.spec.EndpointSpec or EndpointSpec()
-    if endpoint.Mode == ResolutionMode.DNSRR:
+    endpoint_spec = service.spec.EndpointSpec or EndpointSpec()
+    if endpoint_spec.Mode == ResolutionMode.DNSRR:
         return []
     return list_service_networks(service.spec, ingress_id)

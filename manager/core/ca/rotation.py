@@ -55,7 +55,7 @@ class StartRotation:
 RotationPlan: TypeAlias = KeepRoot | CancelRotation | ContinueRotation | StartRotation
 
 
-def plan(root: RootCA, config: CAConfig) -> RotationPlan:
+def plan_rotation(root: RootCA, config: CAConfig) -> RotationPlan:
     """Return the action that `config` requests. Its certificates must already be validated.
 
     A known certificate without a key keeps its current key. The API redacts keys, so a client that
@@ -144,7 +144,7 @@ class RotationProgress:
     waiting: tuple[str, ...] = ()
 
 
-def check_progress(
+def compute_progress(
     nodes: Iterable[Node], issuer_key: bytes, is_issued: Callable[[Node], bool]
 ) -> RotationProgress:
     """Return the nodes' progress towards the root with this public key (DER).

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from api.errors import Unavailable
 
 _FREE_ATTEMPTS = 3
-_FIRST_WAIT_S = 1.0
-_MAX_WAIT_S = 60.0
+_INITIAL_BACKOFF_S = 1.0
+_MAX_BACKOFF_S = 60.0
 
 
 class TooManyTries(Unavailable):
@@ -26,12 +26,12 @@ class UnlockBackoff:
     """
 
     failures: int = 0
-    next_try_s: float = 0.0
+    next_attempt_s: float = 0.0
 
     def check(self, now_s: float) -> None:
         """Raise TooManyTries if the backoff delay has not elapsed."""
-        if now_s < self.next_try_s:
-            raise TooManyTries(self.next_try_s - now_s)
+        if now_s < self.next_attempt_s:
+            raise TooManyTries(self.next_attempt_s - now_s)
 
     def after_failure(self, now_s: float) -> UnlockBackoff:
         """Return the state after one more wrong key."""
@@ -40,7 +40,7 @@ class UnlockBackoff:
         if excess < 0:
             return UnlockBackoff(failures)
         return UnlockBackoff(
-            failures, now_s + min(_FIRST_WAIT_S * 2 ** min(excess, 10), _MAX_WAIT_S)
+            failures, now_s + min(_INITIAL_BACKOFF_S * 2 ** min(excess, 10), _MAX_BACKOFF_S)
         )
 
 

@@ -23,16 +23,16 @@ from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.command import Action
 from manager.core.store.query import View
 
-Item: TypeAlias = AssignedTask | AssignedSecret | AssignedConfig | ClusterNetwork
-Key: TypeAlias = tuple[type[Item], str]
+AssignedObject: TypeAlias = AssignedTask | AssignedSecret | AssignedConfig | ClusterNetwork
+AssignmentKey: TypeAlias = tuple[type[AssignedObject], str]
 """Kind and id of an assigned object."""
 
 
 class AssignmentChange(Struct, frozen=True):
     """A change of a node's assignments. Secrets and configs precede the tasks that use them."""
 
-    items: list[Item]
-    removed: list[Key]
+    items: list[AssignedObject]
+    removed: list[AssignmentKey]
 
     def __bool__(self) -> bool:
         return bool(self.items or self.removed)
@@ -56,7 +56,7 @@ class NodeAssignments:
         self._wire_version = wire_version
         self._sent: dict[str, _SentTask] = {}
         # Reference counts of the secrets, configs and networks that the sent tasks use.
-        self._ref_counts: Counter[Key] = Counter()
+        self._ref_counts: Counter[AssignmentKey] = Counter()
 
     def compute_complete(self, view: View) -> AssignmentChange:
         """Return all assignments, for a node that has none yet."""
@@ -66,12 +66,12 @@ class NodeAssignments:
 
     def compute_changes(self, task_ids: Iterable[str], view: View) -> AssignmentChange:
         """Return the changes for a node, given the tasks that may have changed."""
-        items: list[Item] = []
-        removed: list[Key] = []
-        old_counts: dict[Key, int] = {}
+        items: list[AssignedObject] = []
+        removed: list[AssignmentKey] = []
+        old_counts: dict[AssignmentKey, int] = {}
         tasks = view.tasks
         for task_id in task_ids:
-            old, task = self._sent.get(task_id), self._filter_assignable(tasks.get(task_id))
+            old, task = self._sent.get(task_id), self._task_if_assignable(tasks.get(task_id))
             new = _to_sent_task(task) if task is not None else None
             self._count_dependencies(old, -1, old_counts)
             self._count_dependencies(new, 1, old_counts)
@@ -84,9 +84,9 @@ class NodeAssignments:
                 removed.append((AssignedTask, task_id))
         added = [key for key, count in old_counts.items() if not count and self._ref_counts[key]]
         dropped = [key for key, count in old_counts.items() if count and not self._ref_counts[key]]
-        return AssignmentChange([*_load_items(added, view), *items], [*removed, *dropped])
+        return AssignmentChange([*_load_objects(added, view), *items], [*removed, *dropped])
 
-    def _filter_assignable(self, task: Task | None) -> Task | None:
+    def _task_if_assignable(self, task: Task | None) -> Task | None:
         """Return the task if it must be sent to the node."""
         if task is None or task.node_id != self._node_id or not task.service_id:
             return None  # a task without a service is a standalone container's attachment
@@ -95,7 +95,7 @@ class NodeAssignments:
         return task if task.status.State >= TaskState.ASSIGNED else None
 
     def _count_dependencies(
-        self, sent: _SentTask | None, delta: int, old_counts: dict[Key, int]
+        self, sent: _SentTask | None, delta: int, old_counts: dict[AssignmentKey, int]
     ) -> None:
         for key in _list_dependencies(sent) if sent is not None else ():
             old_counts.setdefault(key, self._ref_counts[key])
@@ -138,9 +138,11 @@ def _to_sent_task(task: Task) -> _SentTask:
     )
 
 
-def _list_dependencies(sent: _SentTask) -> list[Key]:
+def _list_dependencies(sent: _SentTask) -> list[AssignmentKey]:
     """Return the networks, secrets and configs that a node needs for a task."""
-    networks: list[Key] = [(ClusterNetwork, network.network_id) for network in sent.networks]
+    networks: list[AssignmentKey] = [
+        (ClusterNetwork, network.network_id) for network in sent.networks
+    ]
     container = sent.spec.ContainerSpec
     if container is None or sent.has_ended:
         return networks
@@ -203,15 +205,15 @@ def _to_assigned_task(task: Task, registry_auth: str) -> AssignedTask:
     )
 
 
-def _load_items(keys: Iterable[Key], view: View) -> Iterable[Item]:
+def _load_objects(keys: Iterable[AssignmentKey], view: View) -> Iterable[AssignedObject]:
     """Yield the secrets, configs and networks with these keys."""
     for kind, object_id in keys:
-        item = _load_item(kind, object_id, view)
+        item = _load_object(kind, object_id, view)
         if item is not None:
             yield item
 
 
-def _load_item(kind: type[Item], object_id: str, view: View) -> Item | None:
+def _load_object(kind: type[AssignedObject], object_id: str, view: View) -> AssignedObject | None:
     if kind is ClusterNetwork:
         network = find_network(view, object_id)
         return None if network is None else network_to_api(network)

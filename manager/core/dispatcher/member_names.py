@@ -72,7 +72,7 @@ def _expand_hostname(task: Task, node: Node) -> str:
         return template if len(template) <= _MAX_HOSTNAME_LENGTH else ""
     platform = node.description.Platform
     labels = tuple(task.service_labels.items()) if "Labels" in template else ()
-    return _expand(
+    return _expand_template(
         template,
         (task.service_id, task.service_name, labels),
         (node.id, node.description.Hostname, platform.OS, platform.Architecture),
@@ -82,7 +82,7 @@ def _expand_hostname(task: Task, node: Node) -> str:
 
 # Cached, because each member's names are computed once per node on its network.
 @lru_cache(maxsize=8192)
-def _expand(
+def _expand_template(
     template: str,
     service: tuple[str, str, tuple[tuple[str, str], ...]],
     node: tuple[str, str, str, str],

@@ -11,8 +11,8 @@ from manager.core.objects.node import Node
 
 HEARTBEAT_FAILURE = "heartbeat failure"
 HEARTBEAT_FAILURE_UNKNOWN = 'heartbeat failure for node in "unknown" state'
-PAUSED = "the node takes no new tasks for now: its daemon restarts, or its disk is full"
-LEADER_CHANGED = 'Node moved to "unknown" state due to leadership change in cluster'
+PAUSED_MESSAGE = "the node takes no new tasks for now: its daemon restarts, or its disk is full"
+LEADER_CHANGED_MESSAGE = 'Node moved to "unknown" state due to leadership change in cluster'
 
 
 class Registration(Struct, frozen=True, kw_only=True):
@@ -55,7 +55,7 @@ def mark_paused(node: Node) -> Node:
     """Return a ready node as DISCONNECTED ("paused"): its agent has announced a restart."""
     if node.status.State != NodeState.READY:
         return node
-    status = replace(node.status, State=NodeState.DISCONNECTED, Message=PAUSED)
+    status = replace(node.status, State=NodeState.DISCONNECTED, Message=PAUSED_MESSAGE)
     return replace(node, status=status)
 
 
@@ -76,14 +76,14 @@ def mark_unknown(node: Node) -> Node:
     """
     if node.status.State != NodeState.READY:
         return node
-    status = replace(node.status, State=NodeState.UNKNOWN, Message=LEADER_CHANGED)
+    status = replace(node.status, State=NodeState.UNKNOWN, Message=LEADER_CHANGED_MESSAGE)
     return replace(node, status=status)
 
 
 def is_awaited(node: Node) -> bool:
     """Return whether a node is expected to reconnect after a restart or a leader change."""
     has_leader_changed = (
-        node.status.State == NodeState.UNKNOWN and node.status.Message == LEADER_CHANGED
+        node.status.State == NodeState.UNKNOWN and node.status.Message == LEADER_CHANGED_MESSAGE
     )
     return has_leader_changed or is_paused(node)
 

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from api.types.gateway import PORT_LABEL, gateway_id
 from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService, TargetsChange
-from manager.core.allocator.node_local import NODE_LOCAL
+from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.vips import list_service_networks
 from manager.core.cluster_network import network_to_api
 from manager.core.dispatcher.member_names import get_container_id, has_hostname
@@ -105,10 +105,10 @@ class OverlayAssignments:
         removed = [network_id for network_id in self._sent if network_id not in networks]
         for network_id in removed:
             del self._sent[network_id]
-        changes = [NetworkUpdate(network_id=network_id, is_gone=True) for network_id in removed]
+        updates = [NetworkUpdate(network_id=network_id, is_gone=True) for network_id in removed]
         for network in networks.values():
-            changes.append(self._diff_network(network, dirty.get(network.id, DirtySet()), view))
-        return [update for update in changes if update]
+            updates.append(self._diff_network(network, dirty.get(network.id, DirtySet()), view))
+        return [update for update in updates if update]
 
     def take_changed_keys(self, view: View) -> tuple[OverlayKey, ...] | None:
         """Return the IPsec keys for the node; None if they were already sent.
@@ -129,7 +129,7 @@ class OverlayAssignments:
         if sent is None or is_new:
             sent = _SentState(network.meta.version_index, is_encrypted(network))
             self._sent[network.id] = sent
-            dirty = mark_all_dirty(network, view)
+            dirty = build_full_dirty_set(network, view)
         members = _diff(
             sent.members,
             {
@@ -152,28 +152,29 @@ class OverlayAssignments:
         self, sent: _SentState, network: Network, dirty: DirtySet, view: View
     ) -> tuple[_Diff[OverlayService], tuple[TargetsChange, ...]]:
         """Return the diff of whole services, and the target deltas of the other services."""
-        resend = set(dirty.services)
+        resend_ids = set(dirty.services)
         for service_id in {*dirty.services, *dirty.targets}:
-            resend |= _list_rollout_ids_to_resend(sent, view, service_id)
-        targets = []
-        for service_id, ids in dirty.targets.items():
+            resend_ids |= _list_rollout_ids_to_resend(sent, view, service_id)
+        target_changes = []
+        for service_id, task_ids in dirty.targets.items():
             if (
-                service_id in resend
+                service_id in resend_ids
                 or service_id not in sent.services
                 or not self._supports_target_deltas
             ):
-                resend.add(service_id)
+                resend_ids.add(service_id)
                 continue
-            change = _diff_targets(sent.targets[service_id], network, service_id, ids, view)
+            change = _diff_targets(sent.targets[service_id], network, service_id, task_ids, view)
             if not sent.targets[service_id] and not sent.services[service_id].addresses:
                 # A service without addresses and targets is removed from the node.
-                resend.add(service_id)
+                resend_ids.add(service_id)
             elif change.targets or change.removed:
-                targets.append(change)
+                target_changes.append(change)
         current = {
-            endpoint_id: build_overlay_service(view, network, endpoint_id) for endpoint_id in resend
+            endpoint_id: build_overlay_service(view, network, endpoint_id)
+            for endpoint_id in resend_ids
         }
-        return _diff_services(sent, current), tuple(targets)
+        return _diff_services(sent, current), tuple(target_changes)
 
 
 def _list_rollout_ids_to_resend(sent: _SentState, view: View, service_id: str) -> set[str]:
@@ -214,10 +215,12 @@ def find_dirty_for_task(
     For a deleted task, pass its last version.
     """
     attachments = (*task.networks, *(old.networks if old else ()))
-    networks = {
-        network.network_id for network in attachments if network.network_id not in NODE_LOCAL
+    network_ids = {
+        network.network_id
+        for network in attachments
+        if network.network_id not in NODE_LOCAL_NETWORKS
     }
-    if not networks:
+    if not network_ids:
         return {}
     before, after = (
         _overlay_fields(task if is_deleted else old),
@@ -229,7 +232,7 @@ def find_dirty_for_task(
         network_id: DirtySet(
             {task.id}, targets={task.service_id: {task.id}} if task.service_id else {}
         )
-        for network_id in networks
+        for network_id in network_ids
     }
 
 
@@ -271,9 +274,9 @@ def _gateway_attachments(node: Node | None) -> set[tuple[str, str, tuple[str, ..
 
 def find_dirty_for_service(service: Service, ingress_id: str) -> dict[str, DirtySet]:
     """Return the objects that a service change makes dirty, by network id."""
-    networks = {vip.NetworkID for vip in service.endpoint.VirtualIPs}
-    networks.update(list_service_networks(service.spec, ingress_id))
-    return {network_id: DirtySet(services={service.id}) for network_id in networks}
+    network_ids = {vip.NetworkID for vip in service.endpoint.VirtualIPs}
+    network_ids.update(list_service_networks(service.spec, ingress_id))
+    return {network_id: DirtySet(services={service.id}) for network_id in network_ids}
 
 
 def list_node_networks(view: View, node_id: str) -> list[str]:
@@ -286,12 +289,12 @@ def list_node_networks(view: View, node_id: str) -> list[str]:
         for task in view.tasks.by(node=node_id)
         if is_member(task)
         for network in task.networks
-        if network.network_id not in NODE_LOCAL
+        if network.network_id not in NODE_LOCAL_NETWORKS
     )
     return list(dict.fromkeys([*node_networks, *task_networks]))
 
 
-def mark_all_dirty(network: Network, view: View) -> DirtySet:
+def build_full_dirty_set(network: Network, view: View) -> DirtySet:
     """Return a dirty set with all members and services of a network."""
     tasks = [task for task in view.tasks.by(network=network.id) if is_member(task)]
     members = {task.id for task in tasks}

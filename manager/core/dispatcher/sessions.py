@@ -38,35 +38,35 @@ class SessionTable:
     def __init__(self, period_s: float, lost_grace_s: float) -> None:
         self.period_s = period_s
         self.lost_grace_s = lost_grace_s
-        self._ids: dict[str, str] = {}
+        self._session_ids: dict[str, str] = {}
         # By node, oldest heartbeat first: each event moves its node to the end.
         self._last_heartbeat: dict[str, float] = {}
-        self._disconnected: dict[str, float] = {}
+        self._disconnected_since: dict[str, float] = {}
         self._paused: set[str] = set()
-        self._awaited: dict[str, float] = {}
+        self._awaited_since: dict[str, float] = {}
 
     def __len__(self) -> int:
-        return len(self._ids)
+        return len(self._session_ids)
 
     def has(self, node_id: str) -> bool:
         """Return whether the node has a session."""
-        return node_id in self._ids
+        return node_id in self._session_ids
 
     def is_current(self, node_id: str, session_id: str) -> bool:
         """Return whether this is the node's current session."""
-        return self._ids.get(node_id) == session_id
+        return self._session_ids.get(node_id) == session_id
 
     def register(self, node_id: str, session_id: str, now_s: float) -> None:
         """Start a node's session, replacing any earlier one."""
         self.remove(node_id)
-        self._ids[node_id] = session_id
+        self._session_ids[node_id] = session_id
         self._last_heartbeat[node_id] = now_s
 
     def heartbeat(self, node_id: str, session_id: str, now_s: float) -> bool:
         """Record a heartbeat; False when this is not the node's session."""
         if not self.is_current(node_id, session_id):
             return False
-        self._disconnected.pop(node_id, None)
+        self._disconnected_since.pop(node_id, None)
         del self._last_heartbeat[node_id]
         self._last_heartbeat[node_id] = now_s
         return True
@@ -74,7 +74,7 @@ class SessionTable:
     def mark_disconnected(self, node_id: str, session_id: str, now_s: float) -> None:
         """Record a broken connection; ignored when the node has another session."""
         if self.is_current(node_id, session_id) and node_id not in self._paused:
-            self._disconnected.setdefault(node_id, now_s)
+            self._disconnected_since.setdefault(node_id, now_s)
 
     def pause(self, node_id: str, session_id: str, now_s: float) -> bool:
         """Record that an agent is restarting; return False if the session is not current."""
@@ -87,32 +87,32 @@ class SessionTable:
         """Record that a node's host responds, although the session's connection broke."""
         if (
             self.is_current(node_id, session_id)
-            and self._disconnected.pop(node_id, None) is not None
+            and self._disconnected_since.pop(node_id, None) is not None
         ):
             self._paused.add(node_id)
 
     def remove(self, node_id: str) -> bool:
         """Delete a node's session; return whether it had one."""
-        for times in (self._last_heartbeat, self._disconnected, self._awaited):
+        for times in (self._last_heartbeat, self._disconnected_since, self._awaited_since):
             times.pop(node_id, None)
         self._paused.discard(node_id)
-        return self._ids.pop(node_id, None) is not None
+        return self._session_ids.pop(node_id, None) is not None
 
     def wait_for(self, node_id: str, now_s: float, *, is_paused: bool = False) -> None:
         """Wait for a node to register after a leader change, as if it had sent a heartbeat now."""
-        if node_id in self._ids:
+        if node_id in self._session_ids:
             return
-        self._awaited.setdefault(node_id, now_s)
+        self._awaited_since.setdefault(node_id, now_s)
         if is_paused:
             self._paused.add(node_id)
 
     def suspect(self, node_ids: Collection[str], now_s: float) -> None:
         """Mark these awaited nodes as probably dead, and clear the mark on the other nodes."""
-        for node_id in self._awaited:
+        for node_id in self._awaited_since:
             if node_id in node_ids and node_id not in self._paused:
-                self._disconnected.setdefault(node_id, now_s)
+                self._disconnected_since.setdefault(node_id, now_s)
             else:
-                self._disconnected.pop(node_id, None)
+                self._disconnected_since.pop(node_id, None)
 
     def change_period(self, period_s: float) -> None:
         """Change the heartbeat period.
@@ -127,7 +127,7 @@ class SessionTable:
 
     def extend_deadlines(self, seconds: float) -> None:
         """Extend all deadlines after this process was stalled and could not read heartbeats."""
-        for times in (self._last_heartbeat, self._disconnected, self._awaited):
+        for times in (self._last_heartbeat, self._disconnected_since, self._awaited_since):
             for node_id in times:
                 times[node_id] += seconds
 
@@ -137,8 +137,8 @@ class SessionTable:
         self._extend_on_mass_timeout(now_s)
         expired = [
             *_list_expired_nodes(self._last_heartbeat, now_s - self._timeout_s),
-            *_list_expired_nodes(self._awaited, now_s - self._timeout_s),
-            *_list_expired_nodes(self._disconnected, now_s - self.lost_grace_s),
+            *_list_expired_nodes(self._awaited_since, now_s - self._timeout_s),
+            *_list_expired_nodes(self._disconnected_since, now_s - self.lost_grace_s),
         ]
         for node_id in expired:
             self.remove(node_id)
@@ -148,8 +148,8 @@ class SessionTable:
         """Return the earliest time at which a session may expire; None without sessions."""
         limits = (
             (self._last_heartbeat, self._timeout_s),
-            (self._awaited, self._timeout_s),
-            (self._disconnected, self.lost_grace_s),
+            (self._awaited_since, self._timeout_s),
+            (self._disconnected_since, self.lost_grace_s),
         )
         return min(
             (next(iter(times.values())) + limit_s for times, limit_s in limits if times),
@@ -158,11 +158,11 @@ class SessionTable:
 
     def _extend_on_mass_disconnect(self, now_s: float) -> None:
         """Restart the grace time of broken connections while too many are broken."""
-        lost = [node_id for node_id in self._disconnected if node_id in self._ids]
+        lost = [node_id for node_id in self._disconnected_since if node_id in self._session_ids]
         if self._is_mass_failure(lost):
             for node_id in lost:
-                del self._disconnected[node_id]
-                self._disconnected[node_id] = now_s
+                del self._disconnected_since[node_id]
+                self._disconnected_since[node_id] = now_s
 
     def _extend_on_mass_timeout(self, now_s: float) -> None:
         """Reset the deadlines of connected nodes while too many of their heartbeats are overdue."""
@@ -170,7 +170,7 @@ class SessionTable:
         connected = [
             node_id
             for node_id in overdue
-            if node_id not in self._disconnected and node_id not in self._paused
+            if node_id not in self._disconnected_since and node_id not in self._paused
         ]
         if self._is_mass_failure(connected):
             for node_id in connected:
@@ -178,18 +178,20 @@ class SessionTable:
                 self._last_heartbeat[node_id] = now_s
 
     def _is_mass_failure(self, node_ids: Sequence[str]) -> bool:
-        return len(node_ids) > max(MASS_FAILURE_COUNT, len(self._ids) * MASS_FAILURE_FRACTION)
+        return len(node_ids) > max(
+            MASS_FAILURE_COUNT, len(self._session_ids) * MASS_FAILURE_FRACTION
+        )
 
     @property
     def _timeout_s(self) -> float:
         return self.period_s * MAX_MISSED_HEARTBEATS
 
 
-def _list_expired_nodes(times: Mapping[str, float], limit_s: float) -> list[str]:
-    """Return the nodes whose time is at or before the limit; `times` is sorted, oldest first."""
+def _list_expired_nodes(times: Mapping[str, float], cutoff_s: float) -> list[str]:
+    """Return the nodes whose time is at or before the cutoff; `times` is sorted, oldest first."""
     node_ids = []
     for node_id, since_s in times.items():
-        if since_s > limit_s:
+        if since_s > cutoff_s:
             break
         node_ids.append(node_id)
     return node_ids

@@ -55,11 +55,11 @@ def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> T
     """
     if task.node_id != node_id or task.status.State < TaskState.ASSIGNED:
         raise ForeignTask(task.id, node_id)
-    before = task.status
-    if status.State < before.State:
+    old_status = task.status
+    if status.State < old_status.State:
         return task
-    if status.State > TaskState.RUNNING and status.State is before.State:
+    if status.State > TaskState.RUNNING and status.State is old_status.State:
         return task
     timestamp_ns = min(from_api_time(status.Timestamp) or now_ns, now_ns)
-    timestamp_ns = max(timestamp_ns, from_api_time(before.Timestamp))
+    timestamp_ns = max(timestamp_ns, from_api_time(old_status.Timestamp))
     return apply_status(task, replace(status, Timestamp=to_api_time(timestamp_ns)), now_ns)

@@ -32,9 +32,9 @@ class LogSelector(Struct, frozen=True):
                 yield task
 
 
-def describe_incomplete_log(problems: Iterable[str]) -> str:
+def describe_incomplete_log(reasons: Iterable[str]) -> str:
     """Return the message at the end of an incomplete log."""
     return (
         "Error grabbing logs: warning: incomplete log stream. some logs could not be retrieved "
-        f"for the following reasons: {', '.join(problems)}\n"
+        f"for the following reasons: {', '.join(reasons)}\n"
     )

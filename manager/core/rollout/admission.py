@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from api.cluster_errors import InvalidSpec
 from api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from api.types.services import ServiceSpec
-from manager.core.allocator.node_local import NODE_LOCAL
+from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.vips import get_network_attachments
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
@@ -86,7 +86,7 @@ def _describe_access_paths(tx: Transaction, spec: ServiceSpec) -> Iterator[str]:
             published = f"{port.PublishedPort}:" if port.PublishedPort else ""
             yield f"the published port {published}{port.TargetPort}/{port.Protocol or 'tcp'}"
     for attachment in get_network_attachments(spec):
-        if attachment.Target not in NODE_LOCAL:
+        if attachment.Target not in NODE_LOCAL_NETWORKS:
             network = tx.networks.get(attachment.Target)
             name = attachment.Target if network is None else network.spec.Name
             yield f"the network {name}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.errors import Conflict
-from manager.core.dependencies import Condition, find_service, is_met
+from manager.core.dependencies import Condition, find_service, meets_condition
 from manager.core.objects.rollout import Rollout, RolloutState, SmokeTest
 from manager.core.objects.service import JobRun, Service
 from manager.core.rollout.failures import died_with_node, find_failed_tasks
@@ -72,7 +72,7 @@ def _evaluate_job_run(view: View | Transaction, service: Service, iteration: int
     if failed_task is not None:
         reason = failed_task.status.Err or failed_task.status.Message
         return Verdict(failure=f"smoke test {failed_task.name} failed: {reason}")
-    if is_met(view, service, Condition.COMPLETE):
+    if meets_condition(view, service, Condition.COMPLETE):
         return Verdict()
     if any(map(died_with_node, tasks)):
         return _inconclusive(f"the restart of a node interrupted {service.spec.Name}")

@@ -26,7 +26,7 @@ from api.cluster_errors import (
     ServiceExists,
 )
 from api.errors import NoSuchNetwork, NotFound
-from manager.core.allocator.node_local import NODE_LOCAL
+from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.objects.certificate import AcmeAccount, Certificate
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.config import Config
@@ -194,7 +194,11 @@ def _https_hosts(service: Service) -> tuple[str, ...]:
 
 def _networks_of_task(task: Task) -> list[str]:
     """Return the cluster networks of a task; node-local networks need no index."""
-    return [network.network_id for network in task.networks if network.network_id not in NODE_LOCAL]
+    return [
+        network.network_id
+        for network in task.networks
+        if network.network_id not in NODE_LOCAL_NETWORKS
+    ]
 
 
 def _slot(task: Task) -> tuple[str, ...]:

@@ -57,7 +57,7 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
             ):
                 raise
             warnings.append(error.reason)
-    if cron_schedule.has_seconds(spec):
+    if cron_schedule.has_seconds_field(spec):
         warnings.append(f"label {cron_schedule.LABEL} has six fields: the first is the second")
     return warnings
 

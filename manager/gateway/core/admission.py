@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from api.errors import Conflict
 from api.types.gateway import HTTP_PORT, HTTPS_PORT
 from api.types.services import ServiceSpec
-from manager.core.allocator.node_local import NODE_LOCAL
+from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.vips import get_network_attachments, is_on_ingress
 from manager.core.ingress_labels import health_ports
 from manager.core.objects.service import Service
@@ -48,7 +48,7 @@ def check_http_labels(spec: ServiceSpec) -> None:
     if settings is None:
         return
     parse_certificate_label(spec.Labels)
-    if any(config.Target in NODE_LOCAL for config in get_network_attachments(spec)):
+    if any(config.Target in NODE_LOCAL_NETWORKS for config in get_network_attachments(spec)):
         raise label_error(PORT, "the gateway reaches tasks on overlay networks only")
 
 

@@ -14,7 +14,7 @@ from typing import Final
 from msgspec import Struct
 
 from api.types.services import ServiceSpec
-from manager.core.content_names import VERSION_OF
+from manager.core.content_names import VERSION_OF_LABEL
 from manager.core.objects.secret import Secret
 from manager.core.secret_labels import find_secret
 from manager.core.store.query import View
@@ -109,7 +109,7 @@ def _list_ids(secrets: Sequence[Secret]) -> tuple[str, ...]:
 
 
 def _find_last_two_versions(state: View | Transaction, newest: Secret) -> list[Secret]:
-    older = state.secrets.by(label=f"{VERSION_OF}={newest.spec.Name}")
+    older = state.secrets.by(label=f"{VERSION_OF_LABEL}={newest.spec.Name}")
     older.sort(key=lambda secret: secret.meta.created_ns)
     return [newest, *older[-1:]]
 

@@ -10,7 +10,7 @@ import pytest
 from manager.consensus.log_cache import LogCache
 from manager.consensus.member_table import MemberTable
 from manager.consensus.settings import ConsensusSettings
-from manager.consensus.snapshots import Snapshots
+from manager.consensus.snapshots import SnapshotManager
 from manager.core.raft.errors import SnapshotUnavailable
 from manager.core.raft.messages import Entry, SnapshotMeta
 from manager.ports.raft_storage import StoredSnapshot
@@ -31,7 +31,9 @@ class SnapshotHarness:
         ]
         self.cache = LogCache(self.log.stored())
         self.applied = 0
-        self.snapshots = Snapshots(self.log, self.cache, SETTINGS, StoredSnapshot(), self.take)
+        self.snapshots = SnapshotManager(
+            self.log, self.cache, SETTINGS, StoredSnapshot(), self.take
+        )
 
     def take(self) -> tuple[SnapshotMeta, MemberTable, Iterator[bytes]]:
         return SnapshotMeta(index=self.applied, term=1), MemberTable(), iter([b"one", b"two"])
@@ -66,7 +68,7 @@ async def test_new_retention_settings_apply_immediately() -> None:
         harness.applied = applied
         harness.snapshots.on_applied(applied, 0)
         await asyncio.sleep(0)
-    assert not harness.snapshots._due.is_set()
+    assert not harness.snapshots._snapshot_due.is_set()
     harness.applied = 90
     harness.snapshots.on_applied(90, 0)
     async with asyncio.timeout(20):

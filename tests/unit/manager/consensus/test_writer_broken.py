@@ -26,7 +26,7 @@ class RespondsBeforeWrite(LogWriter):
         super().put(msgspec.structs.replace(message, responses=()))
 
     async def _write(self, messages: Sequence[Message]) -> None:
-        await self._log.write(WriteBatch(merge_writes(messages)[1], self._latest_hard_state))
+        await self._storage.write(WriteBatch(merge_writes(messages)[1], self._latest_hard_state))
 
 
 class ForgetsTheVote(LogWriter):

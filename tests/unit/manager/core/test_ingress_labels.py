@@ -7,8 +7,8 @@ import pytest
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from manager.core.ingress_labels import (
-    HEALTH_PORT,
-    POLICY,
+    HEALTH_PORT_LABEL,
+    POLICY_LABEL,
     check_ingress_labels,
     health_port,
     health_ports,
@@ -18,7 +18,7 @@ from manager.core.ingress_labels import (
 
 def spec(**labels: str) -> ServiceSpec:
     """Return a service with these labels: `policy` and `port`."""
-    names = {"policy": POLICY, "port": HEALTH_PORT}
+    names = {"policy": POLICY_LABEL, "port": HEALTH_PORT_LABEL}
     return ServiceSpec(Name="web", Labels={names[key]: value for key, value in labels.items()})
 
 

@@ -122,7 +122,7 @@ def test_invalid_schedule_is_refused(service_spec: ServiceSpec, message: str) ->
             {"at": "0 3 * * *", "timezone": "'us/eastern'"},
             CronSchedule(cron="0 3 * * *", zone="US/Eastern"),
         ),
-        ({"at": "0 3 * * *", "missed": "Skip"}, CronSchedule(cron="0 3 * * *", catches_up=False)),
+        ({"at": "0 3 * * *", "missed": "Skip"}, CronSchedule(cron="0 3 * * *", catch_up=False)),
     ],
 )
 def test_new_spelling_is_understood_and_needs_new_managers(

@@ -16,10 +16,10 @@ from manager.core.ca.rotation import (
     RotationProgress,
     StartRotation,
     cancel_rotation,
-    check_progress,
+    compute_progress,
     continue_rotation,
     finish_rotation,
-    plan,
+    plan_rotation,
     request_renewal,
     start_rotation,
 )
@@ -71,7 +71,7 @@ CA_FOR_A = ExternalCA(URL="https://a")
     ],
 )
 def test_plan_follows_the_spec(root: RootCA, config: CAConfig, expected: RotationPlan) -> None:
-    assert expected == plan(root, config)
+    assert expected == plan_rotation(root, config)
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,7 @@ def test_root_without_key_or_external_ca_is_rejected(
     root: RootCA, config: CAConfig, which: str
 ) -> None:
     with pytest.raises(InvalidSpec, match=f"external CA corresponding to the {which} CA"):
-        plan(root, config)
+        plan_rotation(root, config)
 
 
 def test_new_root_signs_immediately_and_old_root_stays_trusted() -> None:
@@ -154,7 +154,7 @@ def test_progress_waits_until_nodes_report_the_new_issuer(
     nodes: list[Node], expected: RotationProgress
 ) -> None:
     """A node that was issued a certificate may have crashed before it stored it."""
-    progress = check_progress(nodes, b"B", lambda candidate: candidate.id == "issued")
+    progress = compute_progress(nodes, b"B", lambda candidate: candidate.id == "issued")
 
     assert expected == progress
 
