@@ -140,9 +140,9 @@ def make_config(
         tls, tls_warning = choose_tls(options, origin)
         has_tcp = not all(isinstance(address, UnixAddress) for address in addresses)
         allows_anonymous_tls = options.tlsverify is UNSET and tls is not None and not tls.verify
-        is_any_port = not origin.has_exact_registry_ports
+        match_any_port = not origin.has_exact_registry_ports
         return DaemonConfig(
-            settings=replace(settings, is_insecure_on_any_port=is_any_port),
+            settings=replace(settings, is_insecure_on_any_port=match_any_port),
             addresses=addresses,
             access=ListenerAccess(
                 group=or_default(options.group, ""),
@@ -163,7 +163,7 @@ def make_config(
                 *registry_warnings(
                     or_default(options.insecure_registries, []),
                     or_default(options.registry_mirrors, []),
-                    is_any_port=is_any_port,
+                    match_any_port=match_any_port,
                 ),
                 *_check_labels(settings),
                 *_check_seccomp_profile(settings),

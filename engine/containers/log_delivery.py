@@ -22,7 +22,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.log_source import build_log_source
 from engine.containers.record import ContainerRecord
 from engine.core.logs.line_reader import BufferedOutput, LineReader, LogLine
-from engine.core.logs.log_drivers import REMOTE_DRIVERS, LineWriter
+from engine.core.logs.log_drivers import REMOTE_DRIVERS, LineEncoder
 from engine.core.logs.log_server import LogServer
 from engine.ports.log_delivery import LogConnection, LogDelivery
 from engine.ports.logs import FilePosition, LogCursor
@@ -88,7 +88,7 @@ async def finish_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
 def _get_log_servers(record: ContainerRecord) -> tuple[LogServer, ...]:
     config = record.host_config.LogConfig
     return (
-        REMOTE_DRIVERS[config.Type].servers(config.Config or {})
+        REMOTE_DRIVERS[config.Type].list_servers(config.Config or {})
         if config.Type in REMOTE_DRIVERS
         else ()
     )
@@ -140,9 +140,9 @@ class LogForwarder:
             # From here on, a container start creates a new forwarder.
             self._env.live.get_or_create(self._record.id).log_sender = None
 
-    def _create_encoder(self) -> LineWriter:
+    def _create_encoder(self) -> LineEncoder:
         config = self._record.host_config.LogConfig
-        return REMOTE_DRIVERS[config.Type].writer(
+        return REMOTE_DRIVERS[config.Type].create_encoder(
             build_log_source(self._env, self._record), config.Config or {}
         )
 
@@ -157,7 +157,7 @@ class LogForwarder:
             self._reader = LineReader(checkpoint.buffered)
             await cursor.seek(checkpoint.position)
 
-    async def _send_next(self, cursor: LogCursor, encode: LineWriter) -> bool:
+    async def _send_next(self, cursor: LogCursor, encode: LineEncoder) -> bool:
         """Send the next block, or wait for one; return False when the log is complete."""
         exited = self._env.live.get_or_create(self._record.id).exited.subscribe()
         grown = self._delivery.watch_growth(self._path)
@@ -179,7 +179,7 @@ class LogForwarder:
         record = self._env.store.find(self._record.id)
         return record is not None and record.state.has_process
 
-    async def _send_block(self, cursor: LogCursor, encode: LineWriter) -> bool:
+    async def _send_block(self, cursor: LogCursor, encode: LineEncoder) -> bool:
         def enqueue_block(block: bytes) -> bytes:
             self._enqueue(self._reader.feed(block), encode)
             return b""
@@ -189,7 +189,7 @@ class LogForwarder:
         await self._send(cursor)
         return True
 
-    async def _send_unterminated_lines(self, cursor: LogCursor, encode: LineWriter) -> bool:
+    async def _send_unterminated_lines(self, cursor: LogCursor, encode: LineEncoder) -> bool:
         """Send the unterminated lines; return whether there were any."""
         unterminated = self._reader.flush()
         if unterminated:
@@ -197,7 +197,7 @@ class LogForwarder:
             await self._send(cursor)
         return bool(unterminated)
 
-    def _enqueue(self, lines: list[LogLine], encode: LineWriter) -> None:
+    def _enqueue(self, lines: list[LogLine], encode: LineEncoder) -> None:
         for line in lines:
             self._outbox += encode(line)
 

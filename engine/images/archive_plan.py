@@ -22,7 +22,7 @@ from engine.core.images.manifest import (
     ImageIndex,
     Manifest,
     OciPlatform,
-    read_manifest,
+    parse_manifest,
 )
 from engine.core.images.media_types import INDEX_MEDIA_TYPES, is_config
 from engine.core.images.platform import best_match
@@ -138,7 +138,7 @@ def _has_index(staging: StagedArchive) -> bool:
     if "index.json" not in staging.names():
         return False
     try:
-        layout = read_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
+        layout = parse_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
     except InvalidArgument:
         return False  # fall back to manifest.json
     descriptors = layout.manifests if isinstance(layout, ImageIndex) else []
@@ -152,7 +152,7 @@ def _has_index(staging: StagedArchive) -> bool:
 def _plan_oci(
     staging: StagedArchive, host_platform: OciPlatform, requested: OciPlatform | None
 ) -> list[PlannedImage]:
-    index = read_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
+    index = parse_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
     if not isinstance(index, ImageIndex):
         raise InvalidArgument("invalid archive: index.json is not an image index")
     images: list[PlannedImage] = []
@@ -199,13 +199,13 @@ def _select_manifest(
     """Return a descriptor's image manifest; for an index, the best match for the platform."""
     if REFERENCE_TYPE in descriptor.annotations:
         return None
-    document = read_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
+    document = parse_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
     if isinstance(document, Manifest):
         return descriptor, document
     best = best_match(document.manifests, platform)
     if best is None or layout_blob_path(best.digest) not in staging.names():
         return None
-    inner = read_manifest(staging.read(_verify_member(staging, best), MAX_MANIFEST_BYTES))
+    inner = parse_manifest(staging.read(_verify_member(staging, best), MAX_MANIFEST_BYTES))
     if not isinstance(inner, Manifest):
         raise InvalidArgument("an image index inside of an image index is not supported")
     return best, inner
@@ -219,14 +219,14 @@ def _plan_index(staging: StagedArchive, descriptor: Descriptor) -> PlannedIndex 
     names = staging.names()
     if layout_blob_path(descriptor.digest) not in names:
         return None
-    index = read_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
+    index = parse_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
     if not isinstance(index, ImageIndex):
         return None
     entries = []
     for child in index.manifests:
         if layout_blob_path(child.digest) not in names:
             return None
-        manifest = read_manifest(staging.read(_verify_member(staging, child), MAX_MANIFEST_BYTES))
+        manifest = parse_manifest(staging.read(_verify_member(staging, child), MAX_MANIFEST_BYTES))
         if not isinstance(manifest, Manifest):
             return None
         entries.append(PlannedEntry(child, manifest))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.errors import SkepError
 from engine.core.images.index_document import attested_digest
-from engine.core.images.manifest import ImageIndex, read_manifest
+from engine.core.images.manifest import ImageIndex, parse_manifest
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.upload import PushTarget
@@ -25,7 +25,7 @@ async def fetch_attested_index(
         return None
     try:
         fetched = await env.registry.manifest(target.reference, target.auth)
-        index = read_manifest(fetched.document)
+        index = parse_manifest(fetched.document)
     except SkepError:
         return None
     if prefix + fetched.digest not in repo_digests or not isinstance(index, ImageIndex):

@@ -16,7 +16,7 @@ from engine.core.images.image_config import (
     History,
     ImageConfigFile,
     encode_config,
-    read_config,
+    parse_image_config,
 )
 from engine.core.images.image_names import parse_new_tag
 from engine.core.images.manifest import MAX_LAYERS
@@ -122,7 +122,7 @@ def _build_config(
         comment=spec.comment,
         empty_layer=not new_layers,
     )
-    parent_config = read_config(env.blobs.read(parent.id))
+    parent_config = parse_image_config(env.blobs.read(parent.id))
     return encode_config(
         ImageConfigFile(
             created=created,

@@ -8,8 +8,8 @@ from msgspec import Struct, field
 
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
-from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
-from engine.core.images.manifest import Descriptor, ImageIndex, OciPlatform, read_manifest
+from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
+from engine.core.images.manifest import Descriptor, ImageIndex, OciPlatform, parse_manifest
 from engine.core.images.media_types import is_config
 from engine.core.images.pull_plan import check_media_type
 from engine.core.images.registry_errors import RegistryUnreachable
@@ -49,14 +49,14 @@ async def _inspect(
     env: ImagesEnv, reference: Reference, auth: AuthConfig | None
 ) -> DistributionInspect:
     fetched = await env.registry.manifest(reference, auth)
-    manifest = read_manifest(fetched.document)
+    manifest = parse_manifest(fetched.document)
     check_media_type(reference.familiar, fetched.media_type, manifest)
     media_type = fetched.media_type or manifest.mediaType
     descriptor = Descriptor(mediaType=media_type, digest=fetched.digest, size=len(fetched.document))
     if isinstance(manifest, ImageIndex):
         platforms = [entry.platform for entry in manifest.manifests if entry.platform is not None]
     elif is_config(manifest.config.mediaType) and manifest.config.size <= MAX_CONFIG_BYTES:
-        config = read_config(await env.registry.read_blob(reference, manifest.config, auth))
+        config = parse_image_config(await env.registry.read_blob(reference, manifest.config, auth))
         platforms = [
             OciPlatform(os=config.os, architecture=config.architecture, variant=config.variant)
         ]

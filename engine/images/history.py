@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.references import parse_normalized
 from api.types.images import ImageHistoryItem
-from engine.core.images.image_config import History, read_config
+from engine.core.images.image_config import History, parse_image_config
 from engine.core.images.image_filters import ImageFilterFields
 from engine.core.images.manifest import OciPlatform
 from engine.images.env import ImagesEnv
@@ -23,7 +23,7 @@ def list_history(
     Errors:  NoSuchImage; NotFound if the image does not match the requested platform.
     """
     image = choose_image(env, ref, *filter(None, [platform]))
-    config = read_config(env.blobs.read(image.id))
+    config = parse_image_config(env.blobs.read(image.id))
     sizes = iter([_layer_size(env, chain) for chain in image.chain_ids])
     rows = [
         _to_history_item(step, 0 if step.empty_layer else next(sizes, 0)) for step in config.history

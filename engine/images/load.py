@@ -9,7 +9,7 @@ from api.errors import InvalidArgument, NotFound
 from api.ids import short_id
 from engine.core.images.chain import chain_ids
 from engine.core.images.digest import layout_blob_path
-from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
+from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, matches_platform
 from engine.images.archive_plan import PlannedImage, PlannedIndex, plan_archive
@@ -61,7 +61,7 @@ def _check_platform(
     staging: StagedArchive, planned: PlannedImage, requested: OciPlatform | None
 ) -> None:
     """Reject an image that does not match the requested platform. Errors: NotFound."""
-    config = read_config(staging.read(planned.config, MAX_CONFIG_BYTES))
+    config = parse_image_config(staging.read(planned.config, MAX_CONFIG_BYTES))
     actual = OciPlatform(os=config.os, architecture=config.architecture, variant=config.variant)
     if requested is not None and not matches_platform(actual, requested):
         name = planned.references[0] if planned.references else planned.config
@@ -74,7 +74,7 @@ def _check_platform(
 async def _load_image(
     env: ImagesEnv, staging: StagedArchive, planned: PlannedImage, progress: ProgressOutput
 ) -> ImageRecord:
-    config = read_config(staging.read(planned.config, MAX_CONFIG_BYTES))
+    config = parse_image_config(staging.read(planned.config, MAX_CONFIG_BYTES))
     diff_ids = config.rootfs.diff_ids
     if len(diff_ids) != len(planned.layers):
         raise InvalidArgument(

@@ -21,7 +21,7 @@ from engine.core.images.manifest import (
     OCI_MANIFEST,
     Descriptor,
     Manifest,
-    read_manifest,
+    parse_manifest,
 )
 from engine.core.images.push_plan import detect_compression, encode_manifest
 from engine.images.env import ImagesEnv
@@ -43,7 +43,7 @@ def read_stored_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor
     if not image.manifest_digest or not env.blobs.has(image.manifest_digest):
         return None
     document = env.blobs.read(image.manifest_digest)
-    manifest = read_manifest(document)
+    manifest = parse_manifest(document)
     # Loading a previously pulled image replaces its layer blobs, so the manifest may be stale.
     layers = manifest.layers if isinstance(manifest, Manifest) else []
     if [layer.digest for layer in layers] != image.layer_digests:

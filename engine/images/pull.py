@@ -11,9 +11,15 @@ from api.references import Reference, is_digest, parse_normalized
 from api.types.registry import AuthConfig
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.digest import algorithm_of, digest_of
-from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
+from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
 from engine.core.images.image_names import check_not_ambiguous
-from engine.core.images.manifest import Descriptor, ImageIndex, Manifest, OciPlatform, read_manifest
+from engine.core.images.manifest import (
+    Descriptor,
+    ImageIndex,
+    Manifest,
+    OciPlatform,
+    parse_manifest,
+)
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.images.pull_plan import (
     LayerPlan,
@@ -150,7 +156,7 @@ async def _pull_one(
     """Pull one image; return its record, and whether the reference is new or has changed."""
     resolved = await _resolve(env, reference, fetched, request)
     manifest = resolved.manifest
-    config = read_config(resolved.config)
+    config = parse_image_config(resolved.config)
     actual = OciPlatform(os=config.os, architecture=config.architecture, variant=config.variant)
     if request.platform and not matches_platform(actual, request.parsed_platform):
         raise PlatformMismatch(reference, request.parsed_platform, actual)
@@ -222,7 +228,7 @@ async def _resolve(
     env: ImagesEnv, reference: Reference, fetched: FetchedManifest, request: _PullRequest
 ) -> _ResolvedImage:
     """Resolve a name to the manifest and the configuration for a platform."""
-    manifest = read_manifest(fetched.document)
+    manifest = parse_manifest(fetched.document)
     check_media_type(reference.familiar, fetched.media_type, manifest)
     digest, document = fetched.digest, fetched.document
     if isinstance(manifest, ImageIndex):
@@ -230,7 +236,7 @@ async def _resolve(
         platform_manifest = await env.registry.manifest(
             reference.bare().with_digest(entry.digest), request.auth
         )
-        manifest = read_manifest(platform_manifest.document)
+        manifest = parse_manifest(platform_manifest.document)
         check_media_type(reference.familiar, platform_manifest.media_type, manifest)
         if isinstance(manifest, ImageIndex) or len(platform_manifest.document) != entry.size:
             raise InvalidArgument(f"{entry.digest} does not match its entry in the manifest list")
@@ -261,7 +267,7 @@ def _select_layer_blobs(env: ImagesEnv, plans: list[LayerPlan]) -> list[str]:
     If a layer is already unpacked from a different blob (loaded from an archive, or compressed
     differently), that blob is reused and nothing is downloaded.
     """
-    reusable = {plan.chain_id for plan in plans if plan.unpacked and not plan.fetched}
+    reusable = {plan.chain_id for plan in plans if plan.is_unpacked and not plan.is_fetched}
     stored = {
         chain: image.layer_digests[index]
         for image in env.store.all()
@@ -284,7 +290,7 @@ async def _fetch_layers(
     missing: list[int] = []
     for index, plan in enumerate(plans):
         record = env.store.layer(plan.chain_id)
-        if plan.unpacked and record is not None and env.blobs.has(layer_digests[index]):
+        if plan.is_unpacked and record is not None and env.blobs.has(layer_digests[index]):
             layers[index] = Layer(record.diff_id, record.chain_id, record.size)
             progress.report_step("Already exists", short_id(plan.blob.digest))
         else:

@@ -16,7 +16,7 @@ from engine.core.images.manifest import (
     OCI_MANIFEST,
     Manifest,
     OciPlatform,
-    read_manifest,
+    parse_manifest,
 )
 from engine.core.images.platform import format_platform
 from engine.core.images.push_plan import build_manifest, encode_manifest, find_repository_references
@@ -224,7 +224,7 @@ def _read_original_manifest(env: ImagesEnv, image: ImageRecord) -> _OriginalMani
     if not image.manifest_digest or not env.blobs.has(image.manifest_digest):
         return _OriginalManifest()
     document = env.blobs.read(image.manifest_digest)
-    manifest = read_manifest(document)
+    manifest = parse_manifest(document)
     if not isinstance(manifest, Manifest):
         return _OriginalManifest()
     if [layer.digest for layer in manifest.layers] != image.layer_digests:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from api.errors import InvalidArgument
 from engine.core.images.chain import chain_id, chain_ids
 from engine.core.images.digest import digest_of
-from engine.core.images.image_config import read_config
+from engine.core.images.image_config import parse_image_config
 from engine.core.images.manifest import MAX_LAYERS
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, LayerRecord
@@ -101,7 +101,7 @@ async def register_image(
     Errors:  InvalidArgument if the configuration is malformed or its diff ids do not match.
     """
     document = env.blobs.read(config_digest)
-    config = read_config(document)
+    config = parse_image_config(document)
     if config.rootfs.diff_ids != [layer.diff_id for layer in layers]:
         raise InvalidArgument("the image's configuration lists other layers than its manifest")
     image_id = digest_of(document)

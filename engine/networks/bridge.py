@@ -51,7 +51,10 @@ class BridgeDriver(NetworkDriver):
         self._flows = flows
 
     def resolve_options(self, request: NetworkCreateRequest, network_id: str) -> NetworkOptions:
-        """Return the complete options. Errors: InvalidArgument, OptionUnsupported, BridgeTaken."""
+        """Return the complete options.
+
+        Errors:  InvalidArgument, UnsupportedNetworkOption, BridgeTaken.
+        """
         options = parse_options(
             "bridge",
             request.Options or {},

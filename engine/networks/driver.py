@@ -38,8 +38,8 @@ class NetworkDriver(Protocol):
     def resolve_options(self, request: NetworkCreateRequest, network_id: str) -> NetworkOptions:
         """Return the options of a new network, including defaults.
 
-        Errors:  InvalidArgument, OptionUnsupported; NoSuchNetworkDriver if clients cannot create
-                 this kind; Forbidden if another network uses a required resource.
+        Errors:  InvalidArgument, UnsupportedNetworkOption; NoSuchNetworkDriver if clients cannot
+                 create this kind; Forbidden if another network uses a required resource.
         """
         raise NoSuchNetworkDriver(request.Driver)
 

@@ -37,7 +37,10 @@ class SubinterfaceDriver(NetworkDriver):
         self._kind = kind
 
     def resolve_options(self, request: NetworkCreateRequest, network_id: str) -> NetworkOptions:
-        """Return the complete options. Errors: InvalidArgument, OptionUnsupported, ParentInUse."""
+        """Return the complete options.
+
+        Errors:  InvalidArgument, UnsupportedNetworkOption, ParentInUse.
+        """
         options = parse_options(self._kind, request.Options or {}, network_id, 0)
         for other in self._env.store.all():
             is_exclusive = "passthru" in {options.mode, other.mode} or other.driver != self._kind

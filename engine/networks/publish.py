@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.errors import SkepError
 from api.types.networks import EndpointSettings, PortBinding
 from engine.core.networks.bindings import (
-    HostAddressMissing,
+    HostAddressUnavailable,
     NoFreePort,
     PortAllocated,
     PortInUse,
@@ -40,7 +40,7 @@ def reserve_ports(
 
     A dual-stack request gets the same host port for IPv4 and IPv6. In a family with the gateway
     mode `routed`, no host port is used and the container's own port is opened instead.
-    Errors:  PortAllocated, PortInUse, HostAddressMissing, FamilyMissing, NoFreePort.
+    Errors:  PortAllocated, PortInUse, HostAddressUnavailable, AddressFamilyUnavailable, NoFreePort.
     """
     with ExitStack() as undo:
         reserved = [
@@ -175,7 +175,7 @@ def _reserve_on_addresses(
             _check_port_free(env, mapping, reserved)
             try:
                 env.reservations.reserve(request.protocol, host_ip, port)
-            except HostAddressMissing:
+            except HostAddressUnavailable:
                 # Without an explicit host IP, skip IPv6 if the host does not support it.
                 if host_ip == "::" and not request.host_ip and mappings:
                     continue

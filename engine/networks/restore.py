@@ -108,7 +108,7 @@ async def _restore_sandbox(env: NetworksEnv, record: SandboxRecord) -> None:
 
 
 async def _restore_port_reservation(env: NetworksEnv, mapping: PortMapping) -> None:
-    """Reserve a port of a running container again. Errors: PortInUse, HostAddressMissing.
+    """Reserve a port of a running container again. Errors: PortInUse, HostAddressUnavailable.
 
     Retries briefly, because the userland proxy of a killed daemon may still hold the port.
     """

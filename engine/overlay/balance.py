@@ -61,7 +61,7 @@ async def update_balancers(
         table = env.state.balancers.get(container_id)
         if table is None:
             sandboxes_without_table.append(record)
-        elif script := table.change(services, removed, weights):
+        elif script := table.update(services, removed, weights):
             path = env.links.namespace_path(container_id)
             transactions.append(NftTransaction(container_id, path, script))
     errors = await env.nft.run_all(transactions) if transactions else {}

@@ -13,7 +13,7 @@ from msgspec import Struct, field
 from api.errors import SkepError
 from api.types.connections import ConnectionCount
 from engine.core.networks.link_names import host_link_name
-from engine.core.overlay.connections import ConnectionTable, Key
+from engine.core.overlay.connections import ConnectionTable, CounterKey
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS
 from engine.overlay.env import OverlayEnv
@@ -41,7 +41,7 @@ class CountingState(Struct):
 
 async def count_connections(
     env: OverlayEnv, counting: CountingState, service_ids: Collection[str]
-) -> dict[Key, ConnectionCount] | None:
+) -> dict[CounterKey, ConnectionCount] | None:
     """Return the connections opened from this node, by target and port, since counting started.
 
     Only the services with these ids are counted; counting stops for all others. Returns None if
@@ -53,7 +53,7 @@ async def count_connections(
     targets_by_key = _group_targets_by_table(env, service_ids) if service_ids else {}
     for key in counting.tables.keys() - targets_by_key.keys():
         await _remove_table(env, key, counting.tables.pop(key))
-    totals: dict[Key, ConnectionCount] = {}
+    totals: dict[CounterKey, ConnectionCount] = {}
     for key, targets in targets_by_key.items():
         try:
             counts = await _read_counts(env, counting, key, targets)
@@ -75,7 +75,7 @@ async def stop_counting_host(env: OverlayEnv) -> None:
 
 async def _read_counts(
     env: OverlayEnv, counting: CountingState, key: str, targets: Mapping[str, str]
-) -> dict[Key, ConnectionCount]:
+) -> dict[CounterKey, ConnectionCount]:
     """Update the table of a network or the host, and read it. Errors: Internal."""
     async with env.state.lock(key):
         # Cache the table again only if every step succeeds, so that a failure forces a rebuild.
@@ -86,7 +86,7 @@ async def _read_counts(
             table = _new_table(env, key)
             script = table.rebuild(targets)
         else:
-            script = table.change(targets)
+            script = table.update(targets)
         path = _get_namespace_path(env, key)
         if script:
             await env.nft.run(key, path, script)

@@ -19,7 +19,7 @@ from api.errors import SkepError
 from api.types.cluster_networks import PortConfig
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from api.types.overlay import Member, OverlayService
-from engine.core.networks.bindings import HostAddressMissing
+from engine.core.networks.bindings import HostAddressUnavailable
 from engine.core.networks.firewall import PROXIED_PROTOCOLS, PortMapping
 from engine.core.overlay.mesh import MeshTable, Port, TargetsByPort
 from engine.core.overlay.mesh_switch import compute_interim_targets
@@ -331,7 +331,7 @@ def reserve_port(env: OverlayEnv, port: Port) -> None:
     protocol, number = port
     with ExitStack() as undo:
         for address in _WILDCARD_ADDRESSES:
-            with suppress(HostAddressMissing):
+            with suppress(HostAddressUnavailable):
                 env.reservations.reserve(protocol, address, number)
                 undo.callback(env.reservations.release, protocol, address, number)
         if protocol in PROXIED_PROTOCOLS:

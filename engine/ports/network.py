@@ -242,7 +242,7 @@ class PortReservations(Protocol):
     """Host ports, reserved by bound sockets so that no other process takes a published port."""
 
     def reserve(self, protocol: str, host_ip: str, port: int) -> None:
-        """Reserve a port. Errors: PortInUse, HostAddressMissing."""
+        """Reserve a port. Errors: PortInUse, HostAddressUnavailable."""
 
     def forward(self, mapping: PortMapping, *, link: str = "") -> None:
         """Proxy the traffic of a reserved port that the firewall does not translate.

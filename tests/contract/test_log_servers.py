@@ -69,7 +69,7 @@ async def test_the_journal_keeps_fields_and_long_messages(
     wait_until(lambda: Path(path).exists(), "the journal to listen")
     big = "x" * 300_000
     source = LogSource(container_id="ab" * 32, name="web", extra={"note": "two\nlines", "big": big})
-    write = journald.writer(source, {})
+    write = journald.create_encoder(source, {})
     lines = [LogLine(b"stdout", STAMP, b"one"), LogLine(b"stderr", STAMP, b"two")]
     messages = deque(message for line in lines for message in write(line))
 
@@ -173,7 +173,7 @@ async def test_send_waits_for_acknowledgements(servers: LogServers) -> None:
 
     server = await asyncio.start_server(acknowledge, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
-    address = LogServer(network="tcp", host="127.0.0.1", port=port, reply_bytes=2)
+    address = LogServer(network="tcp", host="127.0.0.1", port=port, ack_bytes=2)
     connection = await servers.connect([address])
 
     await connection.send(deque([b"aa", b"bb"]))

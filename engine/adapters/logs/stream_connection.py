@@ -44,7 +44,7 @@ class StreamConnection:
                 count, data = _next_batch(messages)
                 async with asyncio.timeout(_WRITE_TIMEOUT_S):
                     await send(self._writer, data)
-                    await self._reader.readexactly(count * self._server.reply_bytes)
+                    await self._reader.readexactly(count * self._server.ack_bytes)
                 for _ in range(count):
                     messages.popleft()
         except (OSError, EOFError) as error:

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from engine.adapters.network.port_forwarder import PortForwarder
 from engine.adapters.network.sysctl import read_sysctl
-from engine.core.networks.bindings import HostAddressMissing, PortInUse
+from engine.core.networks.bindings import HostAddressUnavailable, PortInUse
 from engine.core.networks.firewall import PortMapping
 
 _Key = tuple[str, str, int]  # protocol, host IP, host port
@@ -33,7 +33,7 @@ class BoundPorts:
         self._closing: dict[int, tuple[str, int]] = {}
 
     def reserve(self, protocol: str, host_ip: str, port: int) -> None:
-        """Reserve a port. Errors: PortInUse, HostAddressMissing."""
+        """Reserve a port. Errors: PortInUse, HostAddressUnavailable."""
         key = protocol, host_ip, port
         if key in self._sockets:
             raise PortInUse(protocol, host_ip, port)
@@ -104,7 +104,7 @@ def _bind_socket(
         sock = socket.socket(family, *_SOCKET_TYPES[protocol])
     except OSError as error:
         if error.errno == errno.EAFNOSUPPORT and family == socket.AF_INET6:
-            raise HostAddressMissing(protocol, host_ip, port) from error
+            raise HostAddressUnavailable(protocol, host_ip, port) from error
         return None
     try:
         if family == socket.AF_INET6:
@@ -114,7 +114,7 @@ def _bind_socket(
         sock.close()
         if error.errno == errno.EADDRINUSE:
             raise PortInUse(protocol, host_ip, port) from error
-        raise HostAddressMissing(protocol, host_ip, port) from error
+        raise HostAddressUnavailable(protocol, host_ip, port) from error
     return sock
 
 

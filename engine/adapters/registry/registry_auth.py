@@ -30,10 +30,10 @@ from engine.core.images.auth import (
 from engine.core.images.registry_endpoints import RegistryEndpoint
 from engine.core.images.registry_errors import (
     NoCredentials,
-    NotLoggedIn,
     RegistryBusy,
     RegistryRefused,
-    TokenRefused,
+    RegistryUnauthorized,
+    TokenRequestDenied,
 )
 from engine.ports.registry import DelegatedAuth
 
@@ -69,7 +69,7 @@ class Authorizer:
         `headers` are the values of the response's WWW-Authenticate headers.
 
         Errors:  NoCredentials, Forbidden (the realm's address is not allowed), RegistryRefused
-                 (TokenRefused by the token server), RegistryUnreachable.
+                 (TokenRequestDenied by the token server), RegistryUnreachable.
         """
         challenges = {
             challenge.scheme: challenge for challenge in reversed(parse_challenges(headers))
@@ -84,7 +84,7 @@ class Authorizer:
                 raise NoCredentials(url)
             header = basic_auth_header(credentials)
         else:
-            raise NotLoggedIn("unauthorized: authentication required")
+            raise RegistryUnauthorized("unauthorized: authentication required")
         self._headers.put(_cache_key(endpoint, scope, auth), header, ttl_s)
         return header
 
@@ -95,7 +95,7 @@ class Authorizer:
         for challenge in parse_challenges(headers):
             if challenge.scheme == "bearer" and challenge.parameters.get("realm"):
                 token = await self._fetch_token(endpoint, challenge, "", auth, offline=True)
-                return token.refresh
+                return token.refresh_token
         return ""
 
     async def _fetch_token(
@@ -130,7 +130,7 @@ class Authorizer:
             endpoint, method, token_url, headers, form
         ) as response:
             if response.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
-                raise TokenRefused
+                raise TokenRequestDenied
             if response.status != HTTPStatus.OK:
                 is_temporary = response.status >= 500 or response.status == 429
                 error_class = RegistryBusy if is_temporary else RegistryRefused

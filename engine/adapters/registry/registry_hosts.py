@@ -79,6 +79,6 @@ class RegistryHosts:
         self._failed_mirrors.put(endpoint.url, value=True)
 
     async def _is_insecure(self, host: str, insecure_registries: tuple[str, ...]) -> bool:
-        is_any_port = self._settings.current.is_insecure_on_any_port
-        is_listed = is_insecure(host, insecure_registries, [], is_any_port=is_any_port)
+        match_any_port = self._settings.current.is_insecure_on_any_port
+        is_listed = is_insecure(host, insecure_registries, [], match_any_port=match_any_port)
         return is_listed or is_insecure(host, insecure_registries, await self._resolve_host(host))

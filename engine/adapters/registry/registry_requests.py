@@ -27,9 +27,9 @@ from engine.core.images.auth import is_local_host
 from engine.core.images.registry_endpoints import RegistryEndpoint
 from engine.core.images.registry_errors import (
     NoCredentials,
-    NotLoggedIn,
     RegistryBusy,
     RegistryRefused,
+    RegistryUnauthorized,
     RegistryUnreachable,
     push_error,
     registry_error,
@@ -194,7 +194,7 @@ class RegistryRequests:
         challenges = response.headers.getall("WWW-Authenticate", [])
         header = await self.authorizer.authorize(endpoint, request.scope, auth, challenges, url)
         if header == initial_header:
-            raise NotLoggedIn("unauthorized: authentication required")
+            raise RegistryUnauthorized("unauthorized: authentication required")
         return await self._follow_redirects(endpoint, url, request, header)
 
     async def _get_initial_authorization(

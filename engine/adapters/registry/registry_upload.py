@@ -22,7 +22,7 @@ from engine.core.images.registry_errors import (
     NoCredentials,
     RegistryRefused,
     RegistryUnreachable,
-    TokenRefused,
+    TokenRequestDenied,
 )
 from engine.core.images.registry_retry import is_temporary
 from engine.ports.registry import BlobSource
@@ -54,7 +54,7 @@ class Uploader:
             try:
                 async with self._requests.write(reference, request, auth) as response:
                     return response.content_length or 0
-            except TokenRefused:
+            except TokenRequestDenied:
                 raise
             except (RegistryRefused, Forbidden) as error:
                 log.debug("push.blob_not_seen", digest=digest, error=error.message)

@@ -21,7 +21,7 @@ from engine.core.images.manifest import (
     OCI_MANIFEST,
     Descriptor,
     Manifest,
-    read_manifest,
+    parse_manifest,
 )
 from engine.core.images.push_plan import encode_manifest
 from engine.images.create_index import store_attestation, store_document
@@ -82,7 +82,7 @@ class Attester:
         self, target: PushTarget, document: bytes, media_type: str
     ) -> tuple[bytes, str]:
         registry, repository = self._env.images.registry, target.reference.bare()
-        original = read_manifest(document)
+        original = parse_manifest(document)
         assert isinstance(original, Manifest)
         manifest = to_oci_manifest(original)
         document = document if manifest is original else encode_manifest(manifest)
@@ -115,7 +115,7 @@ class Attester:
         """
         images = self._env.images
         image_descriptor, document = get_manifest(images, image)
-        manifest = read_manifest(document)
+        manifest = parse_manifest(document)
         assert isinstance(manifest, Manifest)
         attestation, blobs = await self._ensure_manifest(image_descriptor, manifest)
         for blob in blobs:

@@ -15,7 +15,7 @@ from engine.core.images.binfmt import (
     HEADER_BYTES,
     detect_platform,
     emulated_platforms,
-    read_handlers,
+    parse_handlers,
 )
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, matches_platform
@@ -56,7 +56,7 @@ class StderrTail:
 
 async def list_supported_platforms(env: BuildEnv) -> list[OciPlatform]:
     """Return the platforms that this host can execute, the native one first."""
-    handlers = read_handlers(await env.containers.kernel.binfmt_handlers())
+    handlers = parse_handlers(await env.containers.kernel.binfmt_handlers())
     native = env.images.platform
     return [
         native,
@@ -81,7 +81,7 @@ async def check_binary_platform(
         return
     matching = [
         handler
-        for handler in read_handlers(await env.kernel.binfmt_handlers())
+        for handler in parse_handlers(await env.kernel.binfmt_handlers())
         if handler.matches(header)
     ]
     if not matching:

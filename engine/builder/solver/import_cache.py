@@ -154,7 +154,7 @@ class ImportedCache:
         layer_chain_id = chain_id(parent, exported.diff_id)
         plan = LayerPlan(
             blob=imported.blob, diff_id=exported.diff_id, chain_id=layer_chain_id, parent=parent,
-            unpacked=False, fetched=False,
+            is_unpacked=False, is_fetched=False,
         )  # fmt: skip
         progress = PullProgress(self._journal, images.clock.now_ns, step)
         with images.store.holding([imported.blob.digest, layer_chain_id, *parent_chain_ids]):

@@ -18,7 +18,7 @@ from engine.builder.progress.report import compute_vertex_id, report_step
 from engine.builder.requests import BuildRequest, BuiltImage
 from engine.builder.sources.credentials import get_registry_auth
 from engine.builder.sources.oci_layout import OCI_LAYOUT_SCHEME, fetch_from_layout
-from engine.core.images.image_config import read_config
+from engine.core.images.image_config import parse_image_config
 from engine.core.images.platform import parse_platform
 from engine.images.pull import pull
 from engine.images.record import ImageRecord
@@ -91,7 +91,7 @@ class BaseImages:
             reference=request.reference,
             digest=image.manifest_digest or image.id,
             chain_ids=tuple(image.chain_ids),
-            config=read_config(document),
+            config=parse_image_config(document),
         )
 
     def _find_local(self, request: ImageRequest) -> ImageRecord | None:

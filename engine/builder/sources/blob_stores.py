@@ -11,7 +11,13 @@ from api.types.registry import AuthConfig
 from engine.builder.client import BuildClient
 from engine.builder.sources.credentials import get_registry_auth
 from engine.core.images.digest import algorithm_of, digest_of
-from engine.core.images.manifest import Descriptor, ImageIndex, Manifest, OciPlatform, read_manifest
+from engine.core.images.manifest import (
+    Descriptor,
+    ImageIndex,
+    Manifest,
+    OciPlatform,
+    parse_manifest,
+)
 from engine.core.images.pull_plan import LayerPlan, choose_manifest
 from engine.images.env import ImagesEnv
 from engine.images.fetch import fetch_layer
@@ -33,11 +39,11 @@ class RemoteBlobStore:
     async def fetch_manifest(self, platform: OciPlatform) -> Manifest:
         """Fetch the manifest, selecting the platform from an index. Errors: as `Registry`."""
         registry, reference = self.images.registry, self.reference
-        parsed = read_manifest((await registry.manifest(reference, self.auth)).document)
+        parsed = parse_manifest((await registry.manifest(reference, self.auth)).document)
         if isinstance(parsed, ImageIndex):
             entry = choose_manifest(parsed, platform)
             platform_reference = reference.bare().with_digest(entry.digest)
-            parsed = read_manifest(
+            parsed = parse_manifest(
                 (await registry.manifest(platform_reference, self.auth)).document
             )
         if isinstance(parsed, ImageIndex):

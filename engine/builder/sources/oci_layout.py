@@ -11,7 +11,7 @@ from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.plan.steps import BaseImage, ImageRequest
 from engine.builder.sources.blob_stores import RemoteBlobStore, open_client_store
-from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
+from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
 from engine.core.images.platform import parse_platform
 from engine.core.images.pull_plan import LayerPlan, check_image, plan_layers
 from engine.images.progress import ProgressOutput
@@ -36,7 +36,7 @@ async def fetch_from_layout(
     blob_store = open_client_store(images, client, f"oci:{store_name.partition(':')[0]}", digest)
     manifest = await blob_store.fetch_manifest(parse_platform(request.platform, images.platform))
     check_image(manifest)
-    config = read_config(await blob_store.fetch_blob(manifest.config, MAX_CONFIG_BYTES))
+    config = parse_image_config(await blob_store.fetch_blob(manifest.config, MAX_CONFIG_BYTES))
     plans = plan_layers(manifest, config.rootfs.diff_ids, lambda _: False, images.blobs.has)
     chain_ids = [plan.chain_id for plan in plans]
     env.cache.acquire(chain_ids)

@@ -22,9 +22,9 @@ from api.types.stats import (
 )
 
 _TICK_NS = 10_000_000
-_US_NS = 1000
+_MICROSECOND_NS = 1000
 # The columns of /proc/stat that add up to total CPU time: user nice system idle iowait irq softirq.
-_CPU_FIELDS = 7
+_CPU_FIELD_COUNT = 7
 _NO_LIMIT = (1 << 64) - 1
 
 
@@ -53,14 +53,14 @@ def parse_sample(
         (_parse_cpu_v2, _parse_memory_v2, _parse_blkio_v2) if version == 2 else _V1_PARSERS
     )
     system_ns, online_cpus = _parse_host_cpu(cpu_stat)
-    usage, throttled = parse_cpu(files)
+    usage, throttling = parse_cpu(files)
     return Sample(
         read_ns=read_ns,
         cpu=CpuStats(
             cpu_usage=usage,
             system_cpu_usage=system_ns,
             online_cpus=online_cpus,
-            throttling_data=throttled,
+            throttling_data=throttling,
         ),
         memory=parse_memory(files, host_memory_bytes),
         pids=_parse_pids(files, version),
@@ -94,7 +94,7 @@ def parse_net_dev(text: str) -> dict[str, NetworkStats]:
 def _parse_host_cpu(text: str) -> tuple[int, int]:
     """Return (total CPU time in nanoseconds, number of online CPUs) from /proc/stat."""
     lines = [line.split() for line in text.splitlines() if line.startswith("cpu")]
-    total = sum(int(item) for item in lines[0][1 : _CPU_FIELDS + 1]) * _TICK_NS if lines else 0
+    total = sum(int(item) for item in lines[0][1 : _CPU_FIELD_COUNT + 1]) * _TICK_NS if lines else 0
     return total, len(lines) - 1
 
 
@@ -108,7 +108,7 @@ def _parse_pids(files: Mapping[str, str], version: int) -> PidsStats:
 
 
 def _parse_cpu_v1(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
-    ticks, quota = (
+    ticks, cpu_stat = (
         parse_flat_keyed(files.get("cpuacct.stat", "")),
         parse_flat_keyed(files.get("cpu.stat", "")),
     )
@@ -119,23 +119,23 @@ def _parse_cpu_v1(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
         usage_in_usermode=ticks.get("user", 0) * _TICK_NS,
     )
     return usage, ThrottlingData(
-        periods=quota.get("nr_periods", 0),
-        throttled_periods=quota.get("nr_throttled", 0),
-        throttled_time=quota.get("throttled_time", 0),
+        periods=cpu_stat.get("nr_periods", 0),
+        throttled_periods=cpu_stat.get("nr_throttled", 0),
+        throttled_time=cpu_stat.get("throttled_time", 0),
     )
 
 
 def _parse_cpu_v2(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
     stat = parse_flat_keyed(files.get("cpu.stat", ""))
     usage = CpuUsage(
-        total_usage=stat.get("usage_usec", 0) * _US_NS,
-        usage_in_kernelmode=stat.get("system_usec", 0) * _US_NS,
-        usage_in_usermode=stat.get("user_usec", 0) * _US_NS,
+        total_usage=stat.get("usage_usec", 0) * _MICROSECOND_NS,
+        usage_in_kernelmode=stat.get("system_usec", 0) * _MICROSECOND_NS,
+        usage_in_usermode=stat.get("user_usec", 0) * _MICROSECOND_NS,
     )
     return usage, ThrottlingData(
         periods=stat.get("nr_periods", 0),
         throttled_periods=stat.get("nr_throttled", 0),
-        throttled_time=stat.get("throttled_usec", 0) * _US_NS,
+        throttled_time=stat.get("throttled_usec", 0) * _MICROSECOND_NS,
     )
 
 

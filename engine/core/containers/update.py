@@ -36,17 +36,17 @@ _DEVICE_FIELDS = (
     "BlkioDeviceReadIOps",
     "BlkioDeviceWriteIOps",
 )
-_PIDS_SINCE = (1, 40)
-_DEVICE_FIELDS_SINCE = (1, 55)
+_PIDS_LIMIT_MIN_VERSION = (1, 40)
+_DEVICE_FIELDS_MIN_VERSION = (1, 55)
 
 
 def without_ignored_fields(
     request: ContainerUpdateRequest, version: Version
 ) -> ContainerUpdateRequest:
     """Return the request without fields that its API version ignores."""
-    if version < _PIDS_SINCE:
+    if version < _PIDS_LIMIT_MIN_VERSION:
         request = replace(request, PidsLimit=None)
-    if version < _DEVICE_FIELDS_SINCE:
+    if version < _DEVICE_FIELDS_MIN_VERSION:
         request = replace(request, **dict.fromkeys(_DEVICE_FIELDS))
     return request
 

@@ -46,11 +46,11 @@ class Challenge:
 
 @dataclass(frozen=True, slots=True)
 class BearerToken:
-    """A bearer token, valid for `ttl_s` seconds from now; `refresh` is a refresh token."""
+    """A bearer token, valid for `ttl_s` seconds from now, with an optional refresh token."""
 
     value: str
     ttl_s: float
-    refresh: str = ""
+    refresh_token: str = ""
 
 
 class _TokenResponse(msgspec.Struct):
@@ -115,12 +115,12 @@ def expand_auth_field(auth: AuthConfig) -> AuthConfig:
     if not auth.auth or auth.username:
         return auth
     try:
-        name, colon, password = _from_base64(auth.auth).decode().partition(":")
+        username, colon, password = _from_base64(auth.auth).decode().partition(":")
     except ValueError as error:
         raise MalformedAuth("auth is not base64 of user:password") from error
     if not colon:
         raise MalformedAuth("auth is not base64 of user:password")
-    return msgspec.structs.replace(auth, username=name, password=password.strip("\0"), auth="")
+    return msgspec.structs.replace(auth, username=username, password=password.strip("\0"), auth="")
 
 
 def _from_base64(text: str) -> bytes:
@@ -222,8 +222,8 @@ def parse_token_response(document: bytes) -> BearerToken:
     return new_token(value, response.expires_in or 0, response.refresh_token or "")
 
 
-def new_token(value: str, ttl_s: float, refresh: str = "") -> BearerToken:
+def new_token(value: str, ttl_s: float, refresh_token: str = "") -> BearerToken:
     """Return a token with a clamped TTL; 0 selects the default TTL. Errors: InvalidArgument."""
     if not value or not value.isascii() or not value.isprintable():
         raise InvalidArgument("the token server's response has no usable token")
-    return BearerToken(value, min(max(ttl_s or _DEFAULT_TTL_S, 0), _MAX_TTL_S), refresh)
+    return BearerToken(value, min(max(ttl_s or _DEFAULT_TTL_S, 0), _MAX_TTL_S), refresh_token)

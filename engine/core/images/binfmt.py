@@ -56,7 +56,7 @@ class BinfmtHandler:
         )
 
 
-def read_handlers(files: Iterable[str]) -> list[BinfmtHandler]:
+def parse_handlers(files: Iterable[str]) -> list[BinfmtHandler]:
     """Parse binfmt_misc entries; skip those that are disabled or match by file extension."""
     handlers = []
     for content in files:
@@ -101,9 +101,9 @@ def emulated_platforms(handlers: Sequence[BinfmtHandler]) -> list[OciPlatform]:
     ]
 
 
-def _build_elf_header(elf_class: int, byte_order: int, machine: int) -> bytes:
+def _build_elf_header(elf_class: int, elf_data: int, machine: int) -> bytes:
     """Build a minimal ELF executable header for an architecture."""
     # e_ident, then e_type (ET_EXEC), e_machine and e_version.
-    ident = _ELF_MAGIC + bytes([elf_class, byte_order, 1]) + bytes(9)
-    rest = struct.pack(f"{'<' if byte_order == _LITTLE_ENDIAN else '>'}HHI", 2, machine, 1)
+    ident = _ELF_MAGIC + bytes([elf_class, elf_data, 1]) + bytes(9)
+    rest = struct.pack(f"{'<' if elf_data == _LITTLE_ENDIAN else '>'}HHI", 2, machine, 1)
     return (ident + rest).ljust(HEADER_BYTES, b"\0")

@@ -11,22 +11,22 @@ import hashlib
 
 from api.references import is_digest
 
-CANONICAL = "sha256"
+CANONICAL_ALGORITHM = "sha256"
 
 
-def digest_of(content: bytes, algorithm: str = CANONICAL) -> str:
+def digest_of(content: bytes, algorithm: str = CANONICAL_ALGORITHM) -> str:
     """Return the digest of some content."""
     return f"{algorithm}:{hashlib.new(algorithm, content).hexdigest()}"
 
 
 def is_canonical(text: str) -> bool:
     """Return whether the text is `sha256:` and 64 hex digits."""
-    return text.startswith(f"{CANONICAL}:") and is_digest(text)
+    return text.startswith(f"{CANONICAL_ALGORITHM}:") and is_digest(text)
 
 
 def algorithm_of(digest: str | None) -> str:
     """Return the algorithm of a digest; the canonical algorithm for None."""
-    return digest.partition(":")[0] if digest else CANONICAL
+    return digest.partition(":")[0] if digest else CANONICAL_ALGORITHM
 
 
 def hex_of(digest: str) -> str:
@@ -41,6 +41,6 @@ def layout_blob_path(digest: str) -> str:
 
 def parse_blob_path_algorithm(name: str) -> str:
     """Return the digest algorithm in a blob's path; the canonical algorithm for other paths."""
-    algorithm, _, digits = name.removeprefix("blobs/").partition("/")
-    is_blob = name.startswith("blobs/") and is_digest(f"{algorithm}:{digits}")
-    return algorithm if is_blob else CANONICAL
+    algorithm, _, hex_digits = name.removeprefix("blobs/").partition("/")
+    is_blob = name.startswith("blobs/") and is_digest(f"{algorithm}:{hex_digits}")
+    return algorithm if is_blob else CANONICAL_ALGORITHM

@@ -51,7 +51,7 @@ class ImageConfigFile(Struct, frozen=True, omit_defaults=True, kw_only=True):
     history: list[History] = field(default_factory=list)
 
 
-def read_config(document: bytes) -> ImageConfigFile:
+def parse_image_config(document: bytes) -> ImageConfigFile:
     """Parse a configuration blob; keys are case-insensitive, and null counts as absent.
 
     Errors:  InvalidArgument if it is malformed, too large, not for Linux, or has a diff id that is

@@ -91,12 +91,12 @@ def _check_conflicts(
     force: bool,
     reject_multiple_names: bool,
 ) -> None:
-    running = next((use for use in uses if use.running), None)
-    if running is not None:
+    running_use = next((use for use in uses if use.running), None)
+    if running_use is not None:
         raise _conflict_error(
             image_id,
             "cannot be forced",
-            f"image is being used by running container {short_id(running.container_id)}",
+            f"image is being used by running container {short_id(running_use.container_id)}",
         )
     if force:
         return

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from engine.core.images.digest import digest_of
 from engine.core.images.manifest import OCI_INDEX, Descriptor, ImageIndex, OciPlatform
 
+# Annotation keys that link an attestation manifest to its image.
 REFERENCE_TYPE = "vnd.docker.reference.type"
 REFERENCE_DIGEST = "vnd.docker.reference.digest"
 ATTESTATION = "attestation-manifest"

@@ -73,7 +73,7 @@ class ImageIndex(Struct, frozen=True, omit_defaults=True, kw_only=True):
     annotations: dict[str, str] = field(default_factory=dict)
 
 
-def read_manifest(document: bytes) -> Manifest | ImageIndex:
+def parse_manifest(document: bytes) -> Manifest | ImageIndex:
     """Parse an image manifest or an index.
 
     A document that has both `layers` and `manifests`, or whose media type contradicts its content,
@@ -92,13 +92,15 @@ def read_manifest(document: bytes) -> Manifest | ImageIndex:
         )
     if not is_index and "layers" not in keys:
         raw["layers"] = []
-    kind: type[ImageIndex | Manifest] = ImageIndex if is_index else Manifest
+    document_type: type[ImageIndex | Manifest] = ImageIndex if is_index else Manifest
     try:
-        manifest: Manifest | ImageIndex = msgspec.convert(_get_json_normalizer(kind)(raw), kind)
+        manifest: Manifest | ImageIndex = msgspec.convert(
+            _get_json_normalizer(document_type)(raw), document_type
+        )
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"malformed image manifest: {error}") from error
-    expected = (OCI_INDEX, DOCKER_LIST, "") if is_index else (OCI_MANIFEST, DOCKER_MANIFEST, "")
-    if manifest.mediaType not in expected or manifest.schemaVersion not in _SCHEMA_VERSIONS:
+    media_types = (OCI_INDEX, DOCKER_LIST, "") if is_index else (OCI_MANIFEST, DOCKER_MANIFEST, "")
+    if manifest.mediaType not in media_types or manifest.schemaVersion not in _SCHEMA_VERSIONS:
         raise InvalidArgument(f"unsupported image manifest: {manifest.mediaType or 'schema 1'}")
     _check_descriptors(
         manifest.manifests
@@ -118,8 +120,8 @@ def _decode(document: bytes) -> dict[str, Any]:
 
 
 @cache
-def _get_json_normalizer(kind: type) -> Normalizer:
-    return build_normalizer(kind)
+def _get_json_normalizer(document_type: type) -> Normalizer:
+    return build_normalizer(document_type)
 
 
 def _check_descriptors(descriptors: list[Descriptor]) -> None:

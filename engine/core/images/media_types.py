@@ -22,7 +22,7 @@ SCHEMA_1_MEDIA_TYPES = frozenset(
 _DOCKER_CONFIG = "application/vnd.docker.container.image.v1+json"
 _DOCKER_LAYER = "application/vnd.docker.image.rootfs.diff.tar"
 # Early registries and tools used the last four as config media types.
-_CONFIGS = frozenset({
+_CONFIG_MEDIA_TYPES = frozenset({
     _DOCKER_CONFIG, OCI_CONFIG, "application/octet-stream", "application/json", "text/html", "",
 })  # fmt: skip
 _LAYER_PREFIXES = (
@@ -31,7 +31,7 @@ _LAYER_PREFIXES = (
     "application/vnd.docker.image.rootfs.foreign.diff.tar",
     "application/vnd.oci.image.layer.nondistributable.v1.tar",
 )
-_COMPRESSIONS = frozenset({"", ".gzip", ".zstd", "+gzip", "+zstd"})
+_COMPRESSION_SUFFIXES = frozenset({"", ".gzip", ".zstd", "+gzip", "+zstd"})
 
 
 def parse_media_type(content_type: str) -> str:
@@ -41,13 +41,13 @@ def parse_media_type(content_type: str) -> str:
 
 def is_config(media_type: str) -> bool:
     """Return whether this is the media type of an image config, and not of a chart or signature."""
-    return media_type in _CONFIGS
+    return media_type in _CONFIG_MEDIA_TYPES
 
 
 def is_layer(media_type: str) -> bool:
     """Return whether a blob of this type is a tar that can be unpacked."""
     return any(
-        media_type.removeprefix(prefix) in _COMPRESSIONS
+        media_type.removeprefix(prefix) in _COMPRESSION_SUFFIXES
         for prefix in _LAYER_PREFIXES
         if media_type.startswith(prefix)
     )

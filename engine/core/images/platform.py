@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from api.errors import InvalidArgument
 from engine.core.images.manifest import Descriptor, OciPlatform
 
-_PART = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
+_COMPONENT = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 _ARCHITECTURE_ALIASES = {
     "x86_64": ("amd64", ""),
     "x86-64": ("amd64", ""),
@@ -63,7 +63,7 @@ def parse_platform(text: str, default: OciPlatform) -> OciPlatform:
     if not text:
         return normalize_platform(default)
     parts = text.split("/")
-    if len(parts) > 3 or not all(_PART.fullmatch(part) for part in parts):
+    if len(parts) > 3 or not all(_COMPONENT.fullmatch(part) for part in parts):
         raise InvalidArgument(
             f'"{text}" is an invalid platform: it is written OS[/architecture[/variant]]'
         )
@@ -86,15 +86,15 @@ def format_platform(platform: OciPlatform) -> str:
 def compatible_platforms(requested: OciPlatform) -> list[tuple[str, str, str]]:
     """Return (os, architecture, variant) of the images that a platform can run, best first."""
     requested = normalize_platform(requested)
-    system, architecture, variant = requested.os, requested.architecture, requested.variant
-    candidates = [(system, architecture, variant)]
+    os_name, architecture, variant = requested.os, requested.architecture, requested.variant
+    candidates = [(os_name, architecture, variant)]
     if architecture == "arm" and variant in _ARM_VARIANTS:
         older_variants = _ARM_VARIANTS[_ARM_VARIANTS.index(variant) + 1 :]
-        candidates += [(system, "arm", older_variant) for older_variant in older_variants]
+        candidates += [(os_name, "arm", older_variant) for older_variant in older_variants]
     elif architecture == "arm64" and not variant:
-        candidates += [(system, "arm", older_variant) for older_variant in _ARM_VARIANTS]
+        candidates += [(os_name, "arm", older_variant) for older_variant in _ARM_VARIANTS]
     elif architecture in {"amd64", "arm64"} and variant:
-        candidates.append((system, architecture, ""))
+        candidates.append((os_name, architecture, ""))
     return candidates
 
 

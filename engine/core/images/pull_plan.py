@@ -25,7 +25,7 @@ class NoMatchingManifest(NotFound):
         super().__init__(f"no matching manifest for {name} in the manifest list entries")
 
 
-class SchemaOneRefused(InvalidArgument):
+class Schema1Unsupported(InvalidArgument):
     """The registry sent a manifest of schema 1, which was deprecated in 2019."""
 
     def __init__(self, name: str) -> None:
@@ -39,7 +39,7 @@ class SchemaOneRefused(InvalidArgument):
 class LayerPlan:
     """One layer of a pull.
 
-    `fetched` and `unpacked` say whether its blob and its unpacked files already exist locally.
+    `is_fetched` and `is_unpacked` say whether its blob and its unpacked files exist locally.
     `parent` is the chain id of the layer below, or None for the base layer.
     """
 
@@ -47,8 +47,8 @@ class LayerPlan:
     diff_id: str
     chain_id: str
     parent: str | None
-    unpacked: bool
-    fetched: bool
+    is_unpacked: bool
+    is_fetched: bool
 
 
 def check_media_type(name: str, content_type: str, manifest: Manifest | ImageIndex) -> None:
@@ -59,7 +59,7 @@ def check_media_type(name: str, content_type: str, manifest: Manifest | ImageInd
     Errors:  InvalidArgument.
     """
     if content_type in SCHEMA_1_MEDIA_TYPES:
-        raise SchemaOneRefused(name)
+        raise Schema1Unsupported(name)
     if not content_type.startswith("application/vnd."):
         return
     is_declared_index = content_type in INDEX_MEDIA_TYPES
@@ -118,8 +118,8 @@ def plan_layers(
             diff_id=diff_ids[index],
             chain_id=chains[index],
             parent=chains[index - 1] if index else None,
-            unpacked=has_layer(chains[index]),
-            fetched=has_blob(blob.digest),
+            is_unpacked=has_layer(chains[index]),
+            is_fetched=has_blob(blob.digest),
         )
         for index, blob in enumerate(manifest.layers)
     ]

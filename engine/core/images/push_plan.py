@@ -45,15 +45,15 @@ def build_manifest(
     return Manifest(
         schemaVersion=2,
         mediaType=OCI_MANIFEST if as_oci else DOCKER_MANIFEST,
-        config=_descriptor(OCI_CONFIG if as_oci else _DOCKER_CONFIG, config),
+        config=_to_descriptor(OCI_CONFIG if as_oci else _DOCKER_CONFIG, config),
         layers=[
-            _descriptor(f"{OCI_LAYER}+{compression}" if as_oci else _DOCKER_LAYER, blob)
+            _to_descriptor(f"{OCI_LAYER}+{compression}" if as_oci else _DOCKER_LAYER, blob)
             for blob, compression in zip(layers, compressions, strict=True)
         ],
     )
 
 
-def _descriptor(media_type: str, blob: Blob) -> Descriptor:
+def _to_descriptor(media_type: str, blob: Blob) -> Descriptor:
     digest, size = blob
     return Descriptor(mediaType=media_type, digest=digest, size=size)
 
@@ -63,16 +63,16 @@ def encode_manifest(manifest: Manifest) -> bytes:
     return msgspec.json.encode(manifest)
 
 
-def list_mount_sources(target: Reference, names: Iterable[str]) -> list[str]:
+def list_mount_sources(target: Reference, references: Iterable[str]) -> list[str]:
     """Return the repositories from which a cross-repository mount may succeed.
 
     A digest reference in another repository of the target's registry means that the image was
     pulled from there or pushed there. The result is sorted, and excludes the target.
     """
     paths = {
-        name.path
-        for name in map(parse_normalized, names)
-        if name.digest and name.domain == target.domain and name.path != target.path
+        reference.path
+        for reference in map(parse_normalized, references)
+        if reference.digest and reference.domain == target.domain and reference.path != target.path
     }
     return sorted(paths)
 

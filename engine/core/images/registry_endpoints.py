@@ -65,20 +65,27 @@ def list_hosts(domain: str, mirrors: Sequence[str]) -> list[str]:
 
 
 def is_insecure(
-    host: str, listed: Collection[str], addresses: Collection[str], *, is_any_port: bool = False
+    host: str,
+    insecure_registries: Collection[str],
+    addresses: Collection[str],
+    *,
+    match_any_port: bool = False,
 ) -> bool:
     """Return whether a registry may be contacted without TLS.
 
-    That is allowed if `listed` (`insecure-registries`) contains its exact host and port, or if one
-    of its addresses is loopback or in a listed CIDR range. With `is_any_port`, a listed host
-    without a port matches all ports.
+    That is allowed if `insecure_registries` contains its exact host and port, or if one of its
+    addresses is loopback or in a listed CIDR range. With `match_any_port`, a listed host without a
+    port matches all ports.
     """
-    if host in listed or urlsplit(f"//{host}").hostname == "localhost":
+    if host in insecure_registries or urlsplit(f"//{host}").hostname == "localhost":
         return True
-    if is_any_port and host.rpartition(":")[0] in listed:
+    if match_any_port and host.rpartition(":")[0] in insecure_registries:
         return True
-    ranges = [ipaddress.ip_network(cidr, strict=False) for cidr in (*_LOOPBACK, *listed)
-              if is_cidr(cidr)]  # fmt: skip
+    ranges = [
+        ipaddress.ip_network(cidr, strict=False)
+        for cidr in (*_LOOPBACK, *insecure_registries)
+        if is_cidr(cidr)
+    ]
     return any(
         ipaddress.ip_address(address) in network for address in addresses for network in ranges
     )

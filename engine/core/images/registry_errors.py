@@ -27,7 +27,7 @@ class RegistryRefused(Internal):
     """The registry returned an error response."""
 
 
-class NotLoggedIn(RegistryRefused):
+class RegistryUnauthorized(RegistryRefused):
     """The credentials are missing or invalid (401); the Docker CLI then prompts for a login."""
 
     http = 401
@@ -46,7 +46,7 @@ class TooManyRequests(RegistryBusy):
     http = 429
 
 
-class TokenRefused(NotLoggedIn):
+class TokenRequestDenied(RegistryUnauthorized):
     """The token server rejects the username and password, or grants no access."""
 
     def __init__(self) -> None:
@@ -85,7 +85,7 @@ class PullDenied(NotFound):
 
 
 _ERRORS_BY_CODE: Mapping[str, type[RegistryRefused]] = {
-    "UNAUTHORIZED": NotLoggedIn,
+    "UNAUTHORIZED": RegistryUnauthorized,
     "TOOMANYREQUESTS": TooManyRequests,
 }
 
@@ -135,7 +135,7 @@ def push_error(status: int, url: str, body: bytes) -> SkepError:
         return RegistryRefused(cause)
     match status:
         case 401:
-            return NotLoggedIn("unauthorized: authentication required")
+            return RegistryUnauthorized("unauthorized: authentication required")
         case 403:
             return RegistryRefused("denied: requested access to the resource is denied")
         case _:
@@ -148,7 +148,7 @@ def push_error(status: int, url: str, body: bytes) -> SkepError:
 def _error_for_status(reference: Reference, status: int, url: str, body: bytes) -> SkepError:
     match status:
         case 401:
-            return NotLoggedIn("unauthorized: authentication required")
+            return RegistryUnauthorized("unauthorized: authentication required")
         case 403:
             return PullDenied(reference, "denied: requested access to the resource is denied")
         case 404:

@@ -20,7 +20,7 @@ class InvalidMirror(InvalidArgument):
         super().__init__(f"registry-mirrors: invalid mirror {redacted!r}: {reason}")
 
 
-class InvalidRegistry(InvalidArgument):
+class InvalidInsecureRegistry(InvalidArgument):
     """An `insecure-registries` entry is not a host, host:port or CIDR range."""
 
     def __init__(self, entry: str) -> None:
@@ -41,18 +41,18 @@ def parse_insecure_registries(entries: Iterable[str]) -> tuple[str, ...]:
 
 
 def registry_warnings(
-    insecure: Iterable[str], mirrors: Iterable[str], *, is_any_port: bool = False
+    insecure: Iterable[str], mirrors: Iterable[str], *, match_any_port: bool = False
 ) -> Iterator[str]:
     """Yield a warning for each ignored or questionable entry, with passwords redacted."""
     for entry in insecure:
         try:
             name = _parse_insecure(entry)
-        except InvalidRegistry as error:
+        except InvalidInsecureRegistry as error:
             yield f"{error.message}; it is ignored"
             continue
         if "://" in entry:
             yield f"insecure-registries: {entry!r} should not have a scheme; using {name!r}"
-        if is_any_port and not is_cidr(name) and urlsplit(f"//{name}").port is None:
+        if match_any_port and not is_cidr(name) and urlsplit(f"//{name}").port is None:
             yield f"insecure-registries: {name!r} has no port, so all its ports are insecure"
     for url in mirrors:
         try:
@@ -62,11 +62,11 @@ def registry_warnings(
 
 
 def _parse_skipping_invalid(parse: Callable[[str], str], entries: Iterable[str]) -> tuple[str, ...]:
-    names: dict[str, None] = {}
+    parsed_entries: dict[str, None] = {}
     for entry in entries:
-        with suppress(InvalidMirror, InvalidRegistry):
-            names[parse(entry)] = None
-    return tuple(names)
+        with suppress(InvalidMirror, InvalidInsecureRegistry):
+            parsed_entries[parse(entry)] = None
+    return tuple(parsed_entries)
 
 
 def _parse_mirror(url: str) -> str:
@@ -99,5 +99,5 @@ def _parse_insecure(entry: str) -> str:
     except ValueError:
         port = 0
     if port == 0 or not is_domain(host):
-        raise InvalidRegistry(entry)
+        raise InvalidInsecureRegistry(entry)
     return host

@@ -46,7 +46,7 @@ _CHUNK_ID_LENGTH = 24
 _ACK_BYTES = len(msgpack.encode({"ack": "x" * _CHUNK_ID_LENGTH}))
 
 
-def check(options: Mapping[str, str]) -> None:
+def check_options(options: Mapping[str, str]) -> None:
     """Reject values that Docker refuses. Errors: InvalidArgument."""
     for key in _BOOL_OPTIONS:
         _parse_bool(options, key)
@@ -63,10 +63,10 @@ def check(options: Mapping[str, str]) -> None:
         raise InvalidArgument(
             "conflicting options: cannot specify both 'fluentd-async' and 'fluentd-async-connect'"
         )
-    servers(options)
+    list_servers(options)
 
 
-def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
+def list_servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
     """Parse `fluentd-address`: `host:port`, or a tcp, tls or unix URL. Errors: InvalidArgument."""
     address = options.get("fluentd-address") or _DEFAULT_ADDRESS
     url = address if "://" in address else f"tcp://{address}"
@@ -79,20 +79,22 @@ def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
     )
     ack_bytes = _ACK_BYTES if _parse_bool(options, "fluentd-request-ack") else 0
     tls = TlsOptions() if url.startswith("tcp+tls:") else None
-    return (replace(server, tls=tls, is_optional=is_async, reply_bytes=ack_bytes),)
+    return (replace(server, tls=tls, is_optional=is_async, ack_bytes=ack_bytes),)
 
 
-def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
+def create_encoder(
+    source: LogSource, options: Mapping[str, str]
+) -> Callable[[LogLine], list[bytes]]:
     """Return a function that encodes a line as a message."""
     common_fields = {
         "container_id": source.container_id,
         "container_name": f"/{source.name}",
         **source.extra,
     }
-    is_precise = _parse_bool(options, "fluentd-sub-second-precision")
-    is_acknowledged = _parse_bool(options, "fluentd-request-ack")
+    sub_second_precision = _parse_bool(options, "fluentd-sub-second-precision")
+    request_ack = _parse_bool(options, "fluentd-request-ack")
 
-    def write(line: LogLine) -> list[bytes]:
+    def encode(line: LogLine) -> list[bytes]:
         record = {
             "source": line.stream.decode(),
             "log": line.text.decode(errors="replace"),
@@ -102,14 +104,14 @@ def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine],
             record |= _partial_fields(source, line)
         seconds, nanoseconds = divmod(parse_timestamp(line.timestamp.decode()), _SECOND_NS)
         event_time: object = seconds
-        if is_precise:
+        if sub_second_precision:
             event_time = msgpack.Ext(_EVENT_TIME_EXT_TYPE, struct.pack(">II", seconds, nanoseconds))
         # The id only has to differ from those of other messages on the same connection.
         chunk = line_id(source, line)[:_CHUNK_ID_LENGTH]
-        option = {"chunk": chunk} if is_acknowledged else {}
+        option = {"chunk": chunk} if request_ack else {}
         return [msgpack.encode((source.tag, event_time, record, option))]
 
-    return write
+    return encode
 
 
 def _partial_fields(source: LogSource, line: LogLine) -> dict[str, str]:

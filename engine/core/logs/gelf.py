@@ -41,9 +41,9 @@ _CHUNK_HEADER_BYTES = 12
 _MAX_CHUNKS = 128
 
 
-def check(options: Mapping[str, str]) -> None:
+def check_options(options: Mapping[str, str]) -> None:
     """Reject values that Docker refuses. Errors: InvalidArgument."""
-    network = servers(options)[0].network
+    network = list_servers(options)[0].network
     for key, allowed in (
         ("gelf-compression-type", _COMPRESSORS.keys()),
         ("gelf-compression-level", _COMPRESSION_LEVELS),
@@ -54,8 +54,8 @@ def check(options: Mapping[str, str]) -> None:
         if network != "udp":
             raise InvalidArgument("compression is only supported on UDP")
         if value not in allowed:
-            message_text = f'unknown value "{value}" for log opt "{key}" for gelf log driver'
-            raise InvalidArgument(message_text)
+            error_message = f'unknown value "{value}" for log opt "{key}" for gelf log driver'
+            raise InvalidArgument(error_message)
     for key in sorted(_RECONNECT_OPTIONS & options.keys()):
         if network != "tcp":
             raise InvalidArgument(f'"{key}" is only valid for TCP')
@@ -63,7 +63,7 @@ def check(options: Mapping[str, str]) -> None:
             raise InvalidArgument(f'"{key}" must be a positive integer')
 
 
-def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
+def list_servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
     """Parse `gelf-address`. Errors: InvalidArgument."""
     address = options.get("gelf-address", "")
     if not address:
@@ -76,7 +76,9 @@ def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
     return (server,)
 
 
-def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
+def create_encoder(
+    source: LogSource, options: Mapping[str, str]
+) -> Callable[[LogLine], list[bytes]]:
     """Return a function that encodes a line as messages; empty lines are dropped."""
     common_fields = {
         "_container_id": source.container_id,
@@ -92,7 +94,7 @@ def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine],
     compressor = _COMPRESSORS[options.get("gelf-compression-type", "gzip")]
     level = int(options.get("gelf-compression-level", _DEFAULT_COMPRESSION_LEVEL))
 
-    def write(line: LogLine) -> list[bytes]:
+    def encode(line: LogLine) -> list[bytes]:
         if not line.text:
             return []
         time_ms = parse_timestamp(line.timestamp.decode()) // _MILLISECOND_NS
@@ -108,7 +110,7 @@ def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine],
         )
         return _split_into_chunks(compressor(message, level)) if is_udp else [message + b"\0"]
 
-    return write
+    return encode
 
 
 def _split_into_chunks(message: bytes) -> list[bytes]:

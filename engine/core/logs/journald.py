@@ -22,12 +22,12 @@ SOCKET = "/run/systemd/journal/socket"
 _PRIORITIES = {b"stdout": b"PRIORITY=6\n", b"stderr": b"PRIORITY=3\n"}
 
 
-def servers(_: Mapping[str, str]) -> tuple[LogServer, ...]:
+def list_servers(_: Mapping[str, str]) -> tuple[LogServer, ...]:
     """Return the socket of the journal."""
     return (LogServer(network="unixgram", path=SOCKET, accepts_memfd=True),)
 
 
-def writer(source: LogSource, _: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
+def create_encoder(source: LogSource, _: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
     """Return a function that encodes a line as a message."""
     fields = {
         "CONTAINER_ID": source.container_id[:12],
@@ -36,18 +36,18 @@ def writer(source: LogSource, _: Mapping[str, str]) -> Callable[[LogLine], list[
         "CONTAINER_TAG": source.tag,
         "IMAGE_NAME": source.image_name,
         "SYSLOG_IDENTIFIER": source.tag,
-        **{_field_name(name): value for name, value in source.extra.items()},
+        **{_to_field_name(name): value for name, value in source.extra.items()},
     }
     common_fields = b"".join(
         _encode_field(key, value.encode()) for key, value in fields.items() if key
     )
 
-    def write(line: LogLine) -> list[bytes]:
+    def encode(line: LogLine) -> list[bytes]:
         message = b"MESSAGE=" + line.text + b"\n" + _PRIORITIES[line.stream] + common_fields
         message += b"SYSLOG_TIMESTAMP=" + record_timestamp(line.timestamp) + b"Z\n"
         return [message + _partial_fields(source, line) if line.ordinal else message]
 
-    return write
+    return encode
 
 
 def _partial_fields(source: LogSource, line: LogLine) -> bytes:
@@ -61,7 +61,7 @@ def _partial_fields(source: LogSource, line: LogLine) -> bytes:
     return b"".join(_encode_field(key, value.encode()) for key, value in fields.items())
 
 
-def _field_name(name: str) -> str:
+def _to_field_name(name: str) -> str:
     """Convert a label or variable name to a valid journal field name: `com.x` becomes COM_X."""
     return re.sub(r"[^A-Z0-9]", "_", name.upper()).lstrip("_")
 

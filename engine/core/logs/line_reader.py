@@ -85,10 +85,10 @@ class LineReader:
 
     def flush(self) -> list[LogLine]:
         """Return the unterminated lines, at the end of the log."""
-        buffered, self._partial = self._partial, {}
+        partial_lines, self._partial = self._partial, {}
         return [
             LogLine(stream, line.timestamp, line.text, line.sent and line.sent + 1)
-            for stream, line in buffered.items()
+            for stream, line in partial_lines.items()
             if line.text
         ]
 
@@ -97,14 +97,14 @@ class LineReader:
     ) -> list[LogLine]:
         line = self._partial.pop(stream, None) or PartialLine(timestamp, b"")
         text = line.text + text
-        sent = line.sent
+        sent_count = line.sent
         lines = []
         while len(text) > MAX_LINE_BYTES:
-            sent += 1
+            sent_count += 1
             part, text = text[:MAX_LINE_BYTES], text[MAX_LINE_BYTES:]
-            lines.append(LogLine(stream, line.timestamp, part, sent, is_last=False))
+            lines.append(LogLine(stream, line.timestamp, part, sent_count, is_last=False))
         if is_complete:
-            lines.append(LogLine(stream, line.timestamp, text, sent and sent + 1))
+            lines.append(LogLine(stream, line.timestamp, text, sent_count and sent_count + 1))
         else:
-            self._partial[stream] = PartialLine(line.timestamp, text, sent)
+            self._partial[stream] = PartialLine(line.timestamp, text, sent_count)
         return lines

@@ -9,7 +9,7 @@ from urllib.parse import quote_plus
 from api.errors import InvalidArgument
 from api.name_patterns import compile_re2
 
-PATTERN_LIMIT = 4096
+MAX_PATTERN_LENGTH = 4096
 
 
 def format_log_details(
@@ -35,7 +35,7 @@ def format_log_details(
 def extra_attributes(
     options: Mapping[str, str], labels: Mapping[str, str], variables: Sequence[str]
 ) -> dict[str, str]:
-    """Return the labels and variables that the options choose. Errors: InvalidArgument."""
+    """Return the labels and variables that the options select. Errors: InvalidArgument."""
     environment = dict(
         variable.split("=", 1) for variable in reversed(variables) if "=" in variable
     )
@@ -61,8 +61,8 @@ def compile_pattern(expression: str) -> Callable[[str], object]:
     Earlier releases accepted Python's syntax, such as lookaheads, so that is the fallback.
     Errors:  InvalidArgument.
     """
-    if len(expression) > PATTERN_LIMIT:
-        raise InvalidArgument(f"error parsing regexp: the limit is {PATTERN_LIMIT} characters")
+    if len(expression) > MAX_PATTERN_LENGTH:
+        raise InvalidArgument(f"error parsing regexp: the limit is {MAX_PATTERN_LENGTH} characters")
     if compiled := compile_re2(expression):
         search: Callable[[str], object] = compiled.search
         return search

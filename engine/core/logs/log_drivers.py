@@ -11,25 +11,32 @@ from engine.core.logs.log_server import LogServer
 from engine.core.logs.log_source import LogSource
 
 Options = Mapping[str, str]
-LineWriter = Callable[[LogLine], list[bytes]]
+LineEncoder = Callable[[LogLine], list[bytes]]
 
 
 @dataclass(frozen=True, slots=True)
 class LogDriver:
     """A remote log driver: its options, its servers in the order to try them, and its encoder.
 
-    `check` raises InvalidArgument for invalid values; `servers` and `writer` assume valid options.
+    `check_options` raises InvalidArgument for invalid values; `list_servers` and `create_encoder`
+    assume valid options.
     """
 
     options: frozenset[str]
-    check: Callable[[Options], object]
-    servers: Callable[[Options], tuple[LogServer, ...]]
-    writer: Callable[[LogSource, Options], LineWriter]
+    check_options: Callable[[Options], object]
+    list_servers: Callable[[Options], tuple[LogServer, ...]]
+    create_encoder: Callable[[LogSource, Options], LineEncoder]
 
 
 REMOTE_DRIVERS: Mapping[str, LogDriver] = {
-    "fluentd": LogDriver(fluentd.OPTIONS, fluentd.check, fluentd.servers, fluentd.writer),
-    "gelf": LogDriver(gelf.OPTIONS, gelf.check, gelf.servers, gelf.writer),
-    "journald": LogDriver(journald.OPTIONS, journald.servers, journald.servers, journald.writer),
-    "syslog": LogDriver(syslog.OPTIONS, syslog.check, syslog.servers, syslog.writer),
+    "fluentd": LogDriver(
+        fluentd.OPTIONS, fluentd.check_options, fluentd.list_servers, fluentd.create_encoder
+    ),
+    "gelf": LogDriver(gelf.OPTIONS, gelf.check_options, gelf.list_servers, gelf.create_encoder),
+    "journald": LogDriver(
+        journald.OPTIONS, journald.list_servers, journald.list_servers, journald.create_encoder
+    ),
+    "syslog": LogDriver(
+        syslog.OPTIONS, syslog.check_options, syslog.list_servers, syslog.create_encoder
+    ),
 }

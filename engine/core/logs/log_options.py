@@ -69,7 +69,7 @@ def check_log_config(config: LogConfig) -> None:
         if key not in _OPTIONS[driver]:
             raise InvalidArgument(_unknown_option_message(key, driver))
     if driver in REMOTE_DRIVERS:
-        REMOTE_DRIVERS[driver].check(options)
+        REMOTE_DRIVERS[driver].check_options(options)
         is_readable(config)  # validates `cache-disabled`
     parse_rotation(config)
     for key in ("labels-regex", "env-regex"):

@@ -141,16 +141,16 @@ class LogRenderer:
 
     def _update_position(self, records: list[bytes]) -> None:
         """Store the last record's timestamp, and how many consecutive records share it."""
-        last = records[-1][: _ZONE.stop]
+        last_timestamp = records[-1][: _ZONE.stop]
         count = 0
         for record in reversed(records):
-            if not record.startswith(last):
+            if not record.startswith(last_timestamp):
                 break
             count += 1
-        is_same = count == len(records) and last == self._last_timestamp
+        is_same_timestamp = count == len(records) and last_timestamp == self._last_timestamp
         self._last_timestamp, self._last_timestamp_count = (
-            last,
-            count + (self._last_timestamp_count if is_same else 0),
+            last_timestamp,
+            count + (self._last_timestamp_count if is_same_timestamp else 0),
         )
 
     def _select_fast_path(self) -> Callable[[list[bytes]], bytes | None] | None:
@@ -166,8 +166,10 @@ class LogRenderer:
             return True
         if self._skip:
             return False
-        inside = first[_ZONE] == last[_ZONE] == _UTC and first[:TIMESTAMP_BYTES] >= self._since
-        return inside and (not self._until or last[:TIMESTAMP_BYTES] <= self._until)
+        is_after_since = (
+            first[_ZONE] == last[_ZONE] == _UTC and first[:TIMESTAMP_BYTES] >= self._since
+        )
+        return is_after_since and (not self._until or last[:TIMESTAMP_BYTES] <= self._until)
 
     def _render_framed(self, records: list[bytes]) -> bytes | None:
         headers = self._headers

@@ -21,7 +21,7 @@ class LogServer:
     """A log server's address. `network` is tcp, udp, unix (stream) or unixgram, as in Go.
 
     `accepts_memfd`: a message too long for a datagram can be passed as a file descriptor.
-    `is_optional`: the container starts even if the server is unreachable. `reply_bytes` is the size
+    `is_optional`: the container starts even if the server is unreachable. `ack_bytes` is the size
     of the server's acknowledgement of each message, or 0.
     """
 
@@ -32,7 +32,7 @@ class LogServer:
     tls: TlsOptions | None = None
     accepts_memfd: bool = False
     is_optional: bool = False
-    reply_bytes: int = 0
+    ack_bytes: int = 0
 
     def __str__(self) -> str:
         """Format the address for error messages: `tcp 192.0.2.1:514`."""

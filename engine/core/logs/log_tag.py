@@ -37,7 +37,7 @@ class TagContext:
     env: Sequence[str] = ()
     labels: Mapping[str, str] = field(default_factory=dict)
     options: Mapping[str, str] = field(default_factory=dict)
-    extra: Mapping[str, str] = field(default_factory=dict)  # chosen by `labels`, `env` and the like
+    extra: Mapping[str, str] = field(default_factory=dict)  # the selected labels and variables
     log_path: str = ""
     hostname: str = ""
 
@@ -99,19 +99,19 @@ def _to_record(context: TagContext) -> Record:
     }
     extra = encode_map(context.extra)
     methods = {
-        b"ID": _getter(short_id(context.container_id)),
-        b"FullID": _getter(context.container_id),
-        b"Name": _getter(context.name),
-        b"ImageID": _getter(short_id(context.image_id)),
-        b"ImageFullID": _getter(context.image_id),
-        b"ImageName": _getter(context.image_name),
-        b"Hostname": _getter(context.hostname),
-        b"Command": _getter(" ".join([context.entrypoint, *context.args])),
+        b"ID": _create_getter(short_id(context.container_id)),
+        b"FullID": _create_getter(context.container_id),
+        b"Name": _create_getter(context.name),
+        b"ImageID": _create_getter(short_id(context.image_id)),
+        b"ImageFullID": _create_getter(context.image_id),
+        b"ImageName": _create_getter(context.image_name),
+        b"Hostname": _create_getter(context.hostname),
+        b"Command": _create_getter(" ".join([context.entrypoint, *context.args])),
         b"ExtraAttributes": Function(lambda *_: extra, (object,)),
     }
     return Record("*logger.Info", fields, methods)
 
 
-def _getter(text: str) -> Function:
+def _create_getter(text: str) -> Function:
     value = text.encode()
     return Function(lambda _: value)

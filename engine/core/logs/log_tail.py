@@ -13,7 +13,7 @@ _FLAG_OFFSET = PREFIX_BYTES - 2  # the position of a record's F (full) or P (par
 def find_tail_offset(
     read_at: Callable[[int, int], bytes], size_bytes: int, lines: int, *, is_continued: bool = False
 ) -> tuple[int, int]:
-    """Return (offset of the first of the last `lines` lines, number of lines found).
+    """Return the offset where a tail of `lines` lines starts, and the number of lines found.
 
     `read_at(offset, length)` returns bytes of the log. A line may consist of several records; an
     incomplete line at the end counts as one line, an incomplete record at the end does not count.
@@ -24,10 +24,10 @@ def find_tail_offset(
     count = 0
     tail_start = size_bytes
     for offset, is_partial in _iter_records_reversed(read_at, size_bytes):
-        ends_a_line = not is_partial or (count == 0 and not is_continued)
-        if ends_a_line and count == lines:
+        is_line_end = not is_partial or (count == 0 and not is_continued)
+        if is_line_end and count == lines:
             return tail_start, count
-        count += ends_a_line
+        count += is_line_end
         tail_start = offset
     return 0, count
 

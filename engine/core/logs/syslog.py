@@ -39,15 +39,15 @@ _MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct",
 _HeaderFormat = Callable[[LogSource, bytes, int], str]
 
 
-def check(options: Mapping[str, str]) -> None:
+def check_options(options: Mapping[str, str]) -> None:
     """Reject values that Docker refuses. Errors: InvalidArgument."""
-    servers(options)
+    list_servers(options)
     _parse_facility(options.get("syslog-facility", ""))
     if options.get("syslog-format", "") not in _HEADER_FORMATS:
         raise InvalidArgument("Invalid syslog format")
 
 
-def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
+def list_servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
     """Return the servers to try in order: the local sockets if no address is set.
 
     Errors:  InvalidArgument.
@@ -71,7 +71,9 @@ def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
     return (replace(server, tls=_parse_tls_options(options)) if _has_tls(options) else server,)
 
 
-def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
+def create_encoder(
+    source: LogSource, options: Mapping[str, str]
+) -> Callable[[LogLine], list[bytes]]:
     """Return a function that encodes a line as a message."""
     format_name = options.get("syslog-format", "")
     format_header = _HEADER_FORMATS[format_name]
@@ -79,14 +81,14 @@ def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine],
     # Over TLS, each RFC 5424 message is prefixed with its length.
     has_length_prefix = format_name.startswith("rfc5424") and _has_tls(options)
 
-    def write(line: LogLine) -> list[bytes]:
+    def encode(line: LogLine) -> list[bytes]:
         if not line.text:  # Docker sends no empty lines
             return []
         priority = facility_bits | _SEVERITIES[line.stream]
         message = format_header(source, line.timestamp, priority).encode() + line.text + b"\n"
         return [b"%d %b" % (len(message), message) if has_length_prefix else message]
 
-    return write
+    return encode
 
 
 def _format_unix(source: LogSource, timestamp: bytes, priority: int) -> str:
@@ -141,12 +143,12 @@ def _has_tls(options: Mapping[str, str]) -> bool:
     return options.get("syslog-address", "").startswith("tcp+tls:")
 
 
-def _skips_verification(options: Mapping[str, str]) -> bool:
+def _parse_skip_verify(options: Mapping[str, str]) -> bool:
     text = options.get("syslog-tls-skip-verify")
-    skips = parse_bool(text or "true")  # Docker only checks that the option is set.
-    if skips is None:
+    skip_verify = parse_bool(text or "true")  # Docker only checks that the option is set.
+    if skip_verify is None:
         raise InvalidArgument(f"invalid value for syslog-tls-skip-verify: {text}")
-    return skips and text is not None
+    return skip_verify and text is not None
 
 
 def _parse_tls_options(options: Mapping[str, str]) -> TlsOptions:
@@ -154,5 +156,5 @@ def _parse_tls_options(options: Mapping[str, str]) -> TlsOptions:
         ca=options.get("syslog-tls-ca-cert", ""),
         cert=options.get("syslog-tls-cert", ""),
         key=options.get("syslog-tls-key", ""),
-        verify=not _skips_verification(options),
+        verify=not _parse_skip_verify(options),
     )

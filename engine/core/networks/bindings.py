@@ -33,7 +33,7 @@ class PortInUse(Internal):
         )
 
 
-class HostAddressMissing(Internal):
+class HostAddressUnavailable(Internal):
     """No interface of the host has the address, or IPv6 is disabled."""
 
     def __init__(self, protocol: str, host_ip: str, port: int) -> None:
@@ -43,7 +43,7 @@ class HostAddressMissing(Internal):
         )
 
 
-class FamilyMissing(Internal):
+class AddressFamilyUnavailable(Internal):
     """The container has no address in the IP family of the host address."""
 
     def __init__(self, protocol: str, host_ip: str) -> None:
@@ -86,7 +86,7 @@ def parse_port(text: str) -> tuple[int, str]:
     protocol = (protocol or "tcp").lower()
     if protocol not in PROTOCOLS:
         raise InvalidArgument(f"invalid port specification: {text!r}: invalid proto: {protocol}")
-    return _parse_port_number(number, text, lowest=1), protocol
+    return _parse_port_number(number, text, minimum=1), protocol
 
 
 def parse_host_port(text: str) -> tuple[int, int]:
@@ -97,8 +97,8 @@ def parse_host_port(text: str) -> tuple[int, int]:
     if not text:
         return 0, 0
     low, dash, high = text.partition("-")
-    first = _parse_port_number(low, text, lowest=0)
-    last = _parse_port_number(high, text, lowest=0) if dash else first
+    first = _parse_port_number(low, text, minimum=0)
+    last = _parse_port_number(high, text, minimum=0) if dash else first
     if last < first or (dash and first == 0):
         raise InvalidArgument(f"invalid port specification: {text!r}")
     return first, last
@@ -158,12 +158,12 @@ def select_host_addresses(
     If the request has no host IP, the network's default is used, or else the wildcard addresses.
     For TCP and UDP, the userland proxy also serves an IP version that the container lacks. `routed`
     IP versions use no host port, because the container's own port is opened.
-    Errors:  FamilyMissing.
+    Errors:  AddressFamilyUnavailable.
     """
     supported_versions = {4, 6} if request.protocol in PROXIED_PROTOCOLS else families
     host_ip = request.host_ip or default_ip
     if host_ip and _ip_version(host_ip) not in {*supported_versions, *routed}:
-        raise FamilyMissing(request.protocol, host_ip)
+        raise AddressFamilyUnavailable(request.protocol, host_ip)
     versions = {*supported_versions} - {*routed}
     return [
         address
@@ -181,11 +181,11 @@ def _parse_host_ip(text: str) -> str:
         raise InvalidArgument(f"invalid IP address: {text}") from error
 
 
-def _parse_port_number(text: str, spec: str, *, lowest: int) -> int:
+def _parse_port_number(text: str, spec: str, *, minimum: int) -> int:
     if not (text.isascii() and text.isdigit()) or len(text) > 5:
         raise InvalidArgument(f"invalid port specification: {spec!r}")
     number = int(text)
-    if not lowest <= number <= 65535:
+    if not minimum <= number <= 65535:
         raise InvalidArgument(f"invalid port specification: {spec!r}")
     return number
 

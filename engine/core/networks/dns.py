@@ -109,13 +109,13 @@ class DnsDirectory:
         """Return a name's entries from the first network in the search order that has any."""
         name = view.links.get(name, name)
         host, _, suffix = name.rpartition(".")
-        for network_id, network in view.networks:
+        for network_id, network_name in view.networks:
             names = self._names.get(network_id, {})
             entries = names.get(name)
-            if not entries and host and suffix == network.lower():
+            if not entries and host and suffix == network_name.lower():
                 entries = names.get(host)
-            if not entries and host and name.endswith(f".{network.lower()}"):
-                entries = names.get(name[: -len(network) - 1])
+            if not entries and host and name.endswith(f".{network_name.lower()}"):
+                entries = names.get(name[: -len(network_name) - 1])
             if entries:
                 return list(entries.values())
         return []
@@ -125,10 +125,10 @@ class DnsDirectory:
 
         The network's name is appended if it is a valid domain suffix.
         """
-        for network_id, network in view.networks:
+        for network_id, network_name in view.networks:
             name = self._addresses.get(network_id, {}).get(address)
             if name:
-                return f"{name}.{network}" if _DOMAIN.fullmatch(network) else name
+                return f"{name}.{network_name}" if _DOMAIN.fullmatch(network_name) else name
         return ""
 
 
@@ -152,8 +152,8 @@ def answer_query(
     else:
         records = _find_address_records(query, directory, view)
     if records is not None:
-        first = rotation % len(records) if records else 0
-        return pack_answer(query, records[first:] + records[:first], limit=limit)
+        first_index = rotation % len(records) if records else 0
+        return pack_answer(query, records[first_index:] + records[:first_index], limit=limit)
     if _is_local_zone(query, view):
         return pack_answer(query, rcode=NXDOMAIN, limit=limit)
     if not view.may_forward:
@@ -193,8 +193,8 @@ def _is_local_zone(query: Query, view: DnsView) -> bool:
         return any(parsed in ip_network(subnet) for subnet in view.subnets)
     _, dot, suffix = query.name.rpartition(".")
     return bool(dot) and any(
-        suffix == network.lower() and not _POSSIBLE_TLD.fullmatch(suffix)
-        for _, network in view.networks
+        suffix == network_name.lower() and not _POSSIBLE_TLD.fullmatch(suffix)
+        for _, network_name in view.networks
     )
 
 

@@ -70,8 +70,10 @@ def parse_query(packet: bytes) -> Query | None:
     """Parse a packet; return None if it is malformed or not a query."""
     if len(packet) < _HEADER.size:
         return None
-    message_id, flags, questions, answers, authorities, additional = _HEADER.unpack_from(packet)
-    if flags & _IS_RESPONSE or questions != 1:
+    message_id, flags, question_count, answer_count, authority_count, additional_count = (
+        _HEADER.unpack_from(packet)
+    )
+    if flags & _IS_RESPONSE or question_count != 1:
         return None
     parsed = _parse_name(packet)
     if parsed is None:
@@ -81,7 +83,7 @@ def parse_query(packet: bytes) -> Query | None:
         return None
     qtype, qclass = struct.unpack_from("!HH", packet, end)
     udp_size = 0
-    if additional and not answers and not authorities:
+    if additional_count and not answer_count and not authority_count:
         udp_size = _parse_edns_size(packet, end + 4)
     return Query(
         message_id,
@@ -129,14 +131,14 @@ def is_answer_to(packet: bytes, query_packet: bytes) -> bool:
     """
     if len(packet) < _HEADER.size or packet[:2] != query_packet[:2]:
         return False
-    _, flags, questions, _, _, _ = _HEADER.unpack_from(packet)
+    _, flags, question_count, _, _, _ = _HEADER.unpack_from(packet)
     if not flags & _IS_RESPONSE:
         return False
     parsed = _parse_name(query_packet)
     assert parsed is not None, "the query was parsed before"
     end = parsed[1] + 4
     return (
-        not questions
+        not question_count
         or packet[_HEADER.size : end].lower() == query_packet[_HEADER.size : end].lower()
     )
 
@@ -181,13 +183,13 @@ def _parse_edns_size(packet: bytes, offset: int) -> int:
     """Return the UDP payload size from the EDNS0 OPT record at `offset`, or 0 if there is none."""
     if len(packet) < offset + _OPT_RECORD.size:
         return 0
-    root, kind, size, _, _ = _OPT_RECORD.unpack_from(packet, offset)
-    return max(size, _MAX_UDP_BYTES) if not root and kind == OPT else 0
+    root, record_type, size, _, _ = _OPT_RECORD.unpack_from(packet, offset)
+    return max(size, _MAX_UDP_BYTES) if not root and record_type == OPT else 0
 
 
-def _pack_record(kind: int, value: str) -> bytes:
-    data = _pack_name(value) if kind == PTR else ip_address(value).packed
-    return _QNAME_POINTER + struct.pack("!HHIH", kind, CLASS_IN, TTL_S, len(data)) + data
+def _pack_record(record_type: int, value: str) -> bytes:
+    data = _pack_name(value) if record_type == PTR else ip_address(value).packed
+    return _QNAME_POINTER + struct.pack("!HHIH", record_type, CLASS_IN, TTL_S, len(data)) + data
 
 
 def _pack_name(name: str) -> bytes:

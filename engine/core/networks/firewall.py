@@ -191,10 +191,10 @@ def masqueraded_clients_script(
 ) -> str:
     """Return the script that updates the masqueraded clients, or "" if nothing changes."""
     batch = NftBatch(table)
-    for change, changed in ((batch.delete, before - after), (batch.add, after - before)):
-        for clients in changed:
+    for apply, changed_clients in ((batch.delete, before - after), (batch.add, after - before)):
+        for clients in changed_clients:
             family = ip_address(clients.container_ip).version
-            change(f"clients{family}", f"{clients.container_ip} . {clients.subnet}")
+            apply(f"clients{family}", f"{clients.container_ip} . {clients.subnet}")
     return batch.script()
 
 
@@ -210,12 +210,14 @@ def table_script(
     Packets of IP versions that are not in `families` pass it untouched.
     """
     elements = (_format_network_elements("add", table, rules) for rules in networks)
-    ports = tunnel_ports_script(table, tunnel_ports)
+    tunnel_port_commands = tunnel_ports_script(table, tunnel_ports)
     bypass_rules = "".join(
         f"    meta nfproto ipv{version} accept\n" for version in FAMILIES - {*families}
     )
     content = re.sub(r"(?m)^    type .*\n", rf"\g<0>{bypass_rules}", _TABLE)
-    return replace_table_script(table, content, *elements, ports, publish_script(table, mappings))
+    return replace_table_script(
+        table, content, *elements, tunnel_port_commands, publish_script(table, mappings)
+    )
 
 
 def tunnel_ports_script(table: str, ports: Iterable[int]) -> str:
@@ -224,8 +226,8 @@ def tunnel_ports_script(table: str, ports: Iterable[int]) -> str:
     VXLAN has no authentication, so a container that can send raw packets could pose as a node.
     Traffic between containers of one bridge is not restricted.
     """
-    added = [f"add element inet {table} tunnel_ports {{ {port} }}" for port in sorted(ports)]
-    return "\n".join([f"flush set inet {table} tunnel_ports", *added])
+    add_commands = [f"add element inet {table} tunnel_ports {{ {port} }}" for port in sorted(ports)]
+    return "\n".join([f"flush set inet {table} tunnel_ports", *add_commands])
 
 
 def add_network_script(table: str, rules: NetworkRules) -> str:
@@ -238,8 +240,8 @@ def remove_network_script(table: str, rules: NetworkRules) -> str:
 
     It adds the elements first, since the deletion of a missing element would fail.
     """
-    added = _format_network_elements("add", table, rules)
-    return f"{added}\n{_format_network_elements('delete', table, rules)}"
+    add_commands = _format_network_elements("add", table, rules)
+    return f"{add_commands}\n{_format_network_elements('delete', table, rules)}"
 
 
 def publish_script(table: str, mappings: Iterable[PortMapping]) -> str:

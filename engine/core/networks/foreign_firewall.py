@@ -15,10 +15,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 # Maps each nftables family to the IP versions that it filters.
-_VERSIONS = {"ip": {4}, "ip6": {6}, "inet": {4, 6}}
+_IP_VERSIONS_BY_FAMILY = {"ip": {4}, "ip6": {6}, "inet": {4, 6}}
 _DIRECTIONS = ("iifname", "oifname")
 _DROP_VERDICTS = frozenset({"drop", "reject"})
-_MAY_DROP = _DROP_VERDICTS | {"jump", "goto", "queue", "vmap"}
+_MAY_DROP_STATEMENTS = _DROP_VERDICTS | {"jump", "goto", "queue", "vmap"}
 _DROP_TARGETS = frozenset({"DROP", "REJECT"})
 
 # Tables with a set of these names belong to a Skep daemon, not necessarily this one.
@@ -53,7 +53,7 @@ def add_accept_rules_script(
     rules = _group_rules_by_chain(ruleset)
     lines: list[str] = []
     for chain_ref, policy in _find_foreign_forward_chains(ruleset):
-        if not _VERSIONS[chain_ref.family] <= {*families}:
+        if not _IP_VERSIONS_BY_FAMILY[chain_ref.family] <= {*families}:
             continue
         chain_rules = rules.get(chain_ref, [])
         drop_index = next(
@@ -96,9 +96,13 @@ def _reposition_accept_rules(
 
     `drop_index` locates the catch-all drop rule; it is None if the chain has only a drop policy.
     """
-    last = len(chain_rules) if drop_index is None else drop_index
-    first = 1 + max(
-        (i for i, rule in enumerate(chain_rules[:last]) if _MAY_DROP & _statement_names(rule)),
+    end = len(chain_rules) if drop_index is None else drop_index
+    start = 1 + max(
+        (
+            i
+            for i, rule in enumerate(chain_rules[:end])
+            if _MAY_DROP_STATEMENTS & _get_rule_statement_kinds(rule)
+        ),
         default=-1,
     )
     present = set()
@@ -106,7 +110,7 @@ def _reposition_accept_rules(
         accepted = _parse_accept_rule(rule, bridges)
         if accepted is None:
             continue
-        if first <= index < last:
+        if start <= index < end:
             present.add(accepted)
         else:
             yield _format_delete_command(chain_ref, rule)
@@ -136,7 +140,7 @@ def _find_foreign_forward_chains(ruleset: Mapping[str, Any]) -> Iterator[tuple[_
         chain = item.get("chain", {})
         if (
             chain.get("hook") == "forward"
-            and chain["family"] in _VERSIONS
+            and chain["family"] in _IP_VERSIONS_BY_FAMILY
             and (chain["family"], chain["table"]) not in own_tables
         ):
             chain_ref = _ChainRef(chain["family"], chain["table"], chain["name"])
@@ -157,13 +161,13 @@ def _drops_all(rule: _Rule, chain_ref: _ChainRef, rules: _Rules) -> bool:
     match _significant_expressions(rule):
         case [{"jump": {"target": chain}}] | [{"goto": {"target": chain}}]:
             target_ref = chain_ref._replace(chain=chain)
-            first = next(
+            first_rule = next(
                 (other for other in rules.get(target_ref, ()) if _significant_expressions(other)),
                 None,
             )
-            return first is not None and _drops_all(first, target_ref, rules)
-        case [only]:
-            return bool(_DROP_VERDICTS & _get_statement_kinds(only))
+            return first_rule is not None and _drops_all(first_rule, target_ref, rules)
+        case [expression]:
+            return bool(_DROP_VERDICTS & _get_statement_kinds(expression))
     return False
 
 
@@ -176,12 +180,12 @@ def _significant_expressions(rule: _Rule) -> list[Expression]:
     ]
 
 
-def _statement_names(rule: _Rule) -> set[str]:
+def _get_rule_statement_kinds(rule: _Rule) -> set[str]:
     return {key for expression in rule.expressions for key in _get_statement_kinds(expression)}
 
 
 def _get_statement_kinds(expression: Expression) -> set[str]:
-    """Return an expression's statement names, mapping xtables extensions to nft equivalents.
+    """Return an expression's statement kinds, mapping xtables extensions to nft equivalents.
 
     The LOG target and comments map to "note", because they do not affect the packet.
     """

@@ -50,10 +50,10 @@ def mac_from_bytes(seed: bytes) -> str:
 
 def parse_mac(text: str) -> str:
     """Return a MAC address in lower case with colons. Errors: InvalidArgument."""
-    digits = text.lower().replace("-", ":").split(":")
-    is_valid = len(digits) == 6 and all(
-        len(octet) == 2 and all(digit in "0123456789abcdef" for digit in octet) for octet in digits
+    octets = text.lower().replace("-", ":").split(":")
+    is_valid = len(octets) == 6 and all(
+        len(octet) == 2 and all(digit in "0123456789abcdef" for digit in octet) for octet in octets
     )
     if not is_valid:
         raise InvalidArgument(f"invalid MAC address: {text}")
-    return ":".join(digits)
+    return ":".join(octets)

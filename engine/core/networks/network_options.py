@@ -47,7 +47,7 @@ _MODES = {"macvlan": ("bridge", "private", "vepa", "passthru"), "ipvlan": ("l2",
 _GATEWAY_MODES = ("nat", "nat-unprotected", "routed", "isolated")
 
 
-class OptionUnsupported(Unsupported):
+class UnsupportedNetworkOption(Unsupported):
     """A Docker option is unsupported, and ignoring it would open or misdirect traffic."""
 
     def __init__(self, option: str) -> None:
@@ -94,13 +94,13 @@ def parse_options(
 ) -> NetworkOptions:
     """Parse the driver options of a network, and fill in defaults.
 
-    Errors:  InvalidArgument, NoSuchNetworkDriver, OptionUnsupported.
+    Errors:  InvalidArgument, NoSuchNetworkDriver, UnsupportedNetworkOption.
     """
     if driver not in DRIVERS:
         raise NoSuchNetworkDriver(driver)
     for option in _UNSUPPORTED_OPTIONS:
         if options.get(option):
-            raise OptionUnsupported(option)
+            raise UnsupportedNetworkOption(option)
     prefix = options.get(_IFACE_PREFIX_OPTION, "") or "eth"
     # The prefix must leave room for an interface number of three digits.
     if not _INTERFACE_NAME.fullmatch(f"{prefix}999"):
@@ -165,19 +165,19 @@ def choose_interface_names(
     Requested names are assigned first, so that generated names do not take them.
     Errors:  InvalidArgument.
     """
-    used = {*taken}
+    used_names = {*taken}
     prefixes, names = [], []
     for prefix, options in endpoints:
         name = parse_interface_name(options)
-        if name in used:
+        if name in used_names:
             raise InvalidArgument(f"another interface of the container has the name {name}")
-        used |= {name} if name else set()
+        used_names |= {name} if name else set()
         prefixes.append(prefix)
         names.append(name)
     for index, prefix in enumerate(prefixes):
         if not names[index]:
-            names[index] = next(name for n in count() if (name := f"{prefix}{n}") not in used)
-            used.add(names[index])
+            names[index] = next(name for n in count() if (name := f"{prefix}{n}") not in used_names)
+            used_names.add(names[index])
     return names
 
 

@@ -59,18 +59,18 @@ class BalancerTable:
 
     def __init__(self) -> None:
         self._slots: dict[str, Slots] = {}
-        self._sizes: set[tuple[int, int]] = set()
+        self._chain_sizes: set[tuple[int, int]] = set()
 
     def rebuild(self, services: Services) -> str:
         """Return the script that replaces the whole table."""
-        self._slots, self._sizes = {}, set()
-        parts = "".join(
+        self._slots, self._chain_sizes = {}, set()
+        declarations = "".join(
             _PER_FAMILY_TEMPLATE.format(n=version, proto=proto, kind=kind)
             for version, (proto, kind) in _FAMILY.items()
         )
-        return replace_table_script(TABLE, parts + _CHAINS, self.change(services))
+        return replace_table_script(TABLE, declarations + _CHAINS, self.update(services))
 
-    def change(
+    def update(
         self, services: Services, removed: Iterable[str] = (), weights: Services = _NO_WEIGHTS
     ) -> str:
         """Return the script that sets the targets of `services` and deletes the `removed` VIPs.
@@ -103,9 +103,9 @@ class BalancerTable:
 
         Chains are never deleted. There is only one for each slot count that has ever been used.
         """
-        if not size or (version, size) in self._sizes:
+        if not size or (version, size) in self._chain_sizes:
             return
-        self._sizes.add((version, size))
+        self._chain_sizes.add((version, size))
         proto, chain = _FAMILY[version][0], chain_name(version, size)
         lookup = f"{proto} daddr . numgen random mod {size} map @slots{version}"
         batch.add_chain(chain, f"dnat {proto} to {lookup}")

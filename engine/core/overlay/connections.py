@@ -96,16 +96,16 @@ chain leaving {
 }
 """
 
-Key = tuple[str, int]
+CounterKey = tuple[str, int]
 """(IP address, port) in the kernel's counters, and (member id, port) in the results."""
-Counters = Mapping[str, Mapping[Key, int]]
+Counters = Mapping[str, Mapping[CounterKey, int]]
 """The kernel's counters: by set name, then by (address, port)."""
 
 
 class ConnectionTable:
     """The counting table of one network or of the host.
 
-    `rebuild` and `change` return nft scripts and record them as applied; if a script fails, call
+    `rebuild` and `update` return nft scripts and record them as applied; if a script fails, call
     `rebuild`. Connections from the interface `ignored_link` are not counted.
     """
 
@@ -115,7 +115,7 @@ class ConnectionTable:
         self._chains = _HOST_CHAINS if is_host else _NETWORK_CHAINS.format(ignored=ignored)
         self._targets: dict[str, str] = {}
         self._all_targets: dict[str, str] = {}
-        self._pending_history: list[dict[Key, int]] = []
+        self._pending_history: list[dict[CounterKey, int]] = []
 
     @property
     def sets(self) -> tuple[str, ...]:
@@ -133,13 +133,13 @@ class ConnectionTable:
         `targets` maps each address to the id of its member (the endpoint that owns it).
         """
         self._targets, self._all_targets, self._pending_history = {}, {}, []
-        parts = "".join(
+        declarations = "".join(
             _PER_FAMILY_TEMPLATE.format(n=n, ip=ip, kind=kind) for n, (ip, kind) in _FAMILY.items()
         )
-        content = f"{parts}{_CHAINS}{self._chains}"
-        return replace_table_script(self.name, content, self.change(targets), family=BRIDGE)
+        content = f"{declarations}{_CHAINS}{self._chains}"
+        return replace_table_script(self.name, content, self.update(targets), family=BRIDGE)
 
-    def change(self, targets: Mapping[str, str]) -> str:
+    def update(self, targets: Mapping[str, str]) -> str:
         """Return the script that limits counting to these targets, "" for no change.
 
         If an address was reassigned to another member, the whole table is rebuilt to reset the
@@ -162,14 +162,14 @@ class ConnectionTable:
         """Return the script that deletes the table, whether it exists or not."""
         return delete_table_script(self.name, BRIDGE)
 
-    def read(self, counters: Counters) -> dict[Key, ConnectionCount]:
+    def read(self, counters: Counters) -> dict[CounterKey, ConnectionCount]:
         """Return the counts by member and port. Call it every few seconds.
 
         A reply may still be in transit, so a connection counts as unanswered only after it has
         been pending for `_UNANSWERED_READS` consecutive reads.
         """
-        pending: dict[Key, int] = {}
-        counts: dict[Key, ConnectionCount] = {}
+        pending: dict[CounterKey, int] = {}
+        counts: dict[CounterKey, ConnectionCount] = {}
         for version in _FAMILY:
             for key, started in counters.get(f"{_STARTED}{version}", {}).items():
                 answered = counters.get(f"{_ANSWERED}{version}", {}).get(key, 0)
@@ -177,15 +177,17 @@ class ConnectionTable:
                 pending[key] = max(started - answered - refused, 0)
                 counts[key] = ConnectionCount(started, refused)
         self._pending_history = [*self._pending_history[1 - _UNANSWERED_READS :], pending]
-        total: dict[Key, ConnectionCount] = {}
+        counts_by_member: dict[CounterKey, ConnectionCount] = {}
         for (address, port), count in counts.items():
             if address in self._targets:
                 member_key = self._targets[address], port
                 unanswered = ConnectionCount(0, 0, self._count_unanswered((address, port)))
-                total[member_key] = total.get(member_key, ConnectionCount()) + count + unanswered
-        return total
+                counts_by_member[member_key] = (
+                    counts_by_member.get(member_key, ConnectionCount()) + count + unanswered
+                )
+        return counts_by_member
 
-    def _count_unanswered(self, key: Key) -> int:
+    def _count_unanswered(self, key: CounterKey) -> int:
         has_enough_reads = len(self._pending_history) == _UNANSWERED_READS
         return (
             min(counts.get(key, 0) for counts in self._pending_history) if has_enough_reads else 0

@@ -9,9 +9,9 @@ T = TypeVar("T", int, str)
 
 
 def format_differences(
-    desired: AbstractSet[T], present: AbstractSet[T], prefix: str = ""
+    desired: AbstractSet[T], actual: AbstractSet[T], prefix: str = ""
 ) -> list[str]:
     """Return sorted lines for entries in only one of the sets, missing ones first."""
-    return [f"{prefix}{entry} is missing" for entry in sorted(desired - present)] + [
-        f"{prefix}{entry} is unexpected" for entry in sorted(present - desired)
+    return [f"{prefix}{entry} is missing" for entry in sorted(desired - actual)] + [
+        f"{prefix}{entry} is unexpected" for entry in sorted(actual - desired)
     ]

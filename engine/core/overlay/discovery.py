@@ -39,8 +39,8 @@ def build_service_entries(
     entries = {}
     if service.addresses:
         entries[key] = build_dns_entry(service.names, service.addresses)
-    tasks_names = tuple(f"{TASKS_PREFIX}{name}" for name in service.names)
-    names = tasks_names if service.addresses else (*tasks_names, *service.names)
+    task_dns_names = tuple(f"{TASKS_PREFIX}{name}" for name in service.names)
+    names = task_dns_names if service.addresses else (*task_dns_names, *service.names)
     for member_id, weight in service.targets.items():
         member = members.get(member_id)
         if member is not None and weight > 0:

@@ -20,7 +20,7 @@ from engine.core.images.manifest import (
     OCI_MANIFEST,
     Descriptor,
     Manifest,
-    read_manifest,
+    parse_manifest,
 )
 from engine.core.images.push_plan import encode_manifest
 
@@ -68,7 +68,7 @@ def to_oci_manifest(manifest: Manifest) -> Manifest:
 
 def annotate_manifest(document: bytes, annotations: Mapping[str, str]) -> bytes:
     """Add annotations to an image manifest, converting it to OCI, which supports them."""
-    manifest = read_manifest(document)
+    manifest = parse_manifest(document)
     assert isinstance(manifest, Manifest)
     merged = {**manifest.annotations, **annotations}
     return encode_manifest(replace(to_oci_manifest(manifest), annotations=merged))

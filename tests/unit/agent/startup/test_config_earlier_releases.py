@@ -102,9 +102,11 @@ def test_lost_ca_file_does_not_open_port_again(tmp_path, tls_without_ca, certifi
 
 
 @pytest.mark.parametrize(
-    ("release", "is_any_port"), [("0.1.0", True), ("0.2.0", False), ("new", True)]
+    ("release", "match_any_port"), [("0.1.0", True), ("0.2.0", False), ("new", True)]
 )
-async def test_insecure_registry_without_a_port_keeps_its_meaning(tmp_path, release, is_any_port):
+async def test_insecure_registry_without_a_port_keeps_its_meaning(
+    tmp_path, release, match_any_port
+):
     keys = {"insecure-registries": ["10.0.0.5"]}
 
     starts = [_start(tmp_path, keys, release), _start(tmp_path, keys)]
@@ -116,7 +118,9 @@ async def test_insecure_registry_without_a_port_keeps_its_meaning(tmp_path, rele
         endpoints = await RegistryHosts(LiveSettings(config.settings), lookup).get_endpoints(
             "10.0.0.5:5000"
         )
-        assert ("http://10.0.0.5:5000" in [endpoint.url for endpoint in endpoints]) == is_any_port
+        assert (
+            "http://10.0.0.5:5000" in [endpoint.url for endpoint in endpoints]
+        ) == match_any_port
 
 
 @pytest.mark.parametrize(

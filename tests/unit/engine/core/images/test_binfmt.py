@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.core.images.binfmt import detect_platform, emulated_platforms, read_handlers
+from engine.core.images.binfmt import detect_platform, emulated_platforms, parse_handlers
 from engine.core.images.manifest import OciPlatform
 
 # As Debian's qemu-user-static registers it, without and with the flag F.
@@ -28,9 +28,9 @@ def test_emulated_platforms_need_enabled_fixed_handlers() -> None:
     arm64 = OciPlatform(os="linux", architecture="arm64")
     arm = [OciPlatform(os="linux", architecture="arm", variant=variant) for variant in ("v7", "v6")]
 
-    assert [arm64, *arm] == emulated_platforms(read_handlers([JAVA, ARM64, ARM]))
-    assert [] == emulated_platforms(read_handlers([ARM64.replace("OCF", "OC")]))
-    assert [] == emulated_platforms(read_handlers([ARM64.replace("enabled", "disabled")]))
+    assert [arm64, *arm] == emulated_platforms(parse_handlers([JAVA, ARM64, ARM]))
+    assert [] == emulated_platforms(parse_handlers([ARM64.replace("OCF", "OC")]))
+    assert [] == emulated_platforms(parse_handlers([ARM64.replace("enabled", "disabled")]))
 
 
 def test_platform_is_read_from_the_elf_header() -> None:

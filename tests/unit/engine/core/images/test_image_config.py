@@ -9,7 +9,7 @@ import pytest
 
 from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig
-from engine.core.images.image_config import encode_config, read_config
+from engine.core.images.image_config import encode_config, parse_image_config
 
 DIGEST = f"sha256:{'a' * 64}"
 
@@ -21,7 +21,7 @@ def test_config_keys_are_case_insensitive() -> None:
         "Config": {"cmd": ["hi"], "env": ["A=b", None], "Labels": {"a": None}},
     }
 
-    config = read_config(json.dumps(document).encode())
+    config = parse_image_config(json.dumps(document).encode())
 
     assert config.rootfs.diff_ids == [DIGEST]
     assert config.config == ContainerConfig(Cmd=["hi"], Env=["A=b", ""], Labels={"a": ""})
@@ -35,11 +35,11 @@ def test_null_in_config_counts_as_absent() -> None:
         "history": [{"created_by": "x", "comment": None}], "rootfs": {"diff_ids": None},
     }  # fmt: skip
 
-    config = read_config(json.dumps(document).encode())
+    config = parse_image_config(json.dumps(document).encode())
 
     assert config.config.Labels == {"a": "b"}
     assert config.config.User == ""
-    assert read_config(encode_config(config)) == config
+    assert parse_image_config(encode_config(config)) == config
 
 
 @pytest.mark.parametrize(
@@ -50,4 +50,4 @@ def test_null_in_config_counts_as_absent() -> None:
 def test_invalid_config_is_rejected(document: bytes) -> None:
     """Cases: wrong types, another OS, invalid digests."""
     with pytest.raises(InvalidArgument):
-        read_config(document)
+        parse_image_config(document)

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.images.manifest import ImageIndex, Manifest, read_manifest
+from engine.core.images.manifest import ImageIndex, Manifest, parse_manifest
 
 DIGEST = f"sha256:{'a' * 64}"
 BLOB = {"digest": DIGEST, "size": 1, "mediaType": "x"}
@@ -18,9 +18,9 @@ def test_manifest_and_index_are_distinguished_by_content() -> None:
     index = {"schemaVersion": 2, "manifests": [BLOB]}
 
     unnumbered = {**IMAGE, "schemaVersion": 0}
-    assert isinstance(read_manifest(json.dumps(IMAGE).encode()), Manifest)
-    assert isinstance(read_manifest(json.dumps(unnumbered).encode()), Manifest)
-    assert isinstance(read_manifest(json.dumps(index).encode()), ImageIndex)
+    assert isinstance(parse_manifest(json.dumps(IMAGE).encode()), Manifest)
+    assert isinstance(parse_manifest(json.dumps(unnumbered).encode()), Manifest)
+    assert isinstance(parse_manifest(json.dumps(index).encode()), ImageIndex)
 
 
 @pytest.mark.parametrize(
@@ -44,13 +44,13 @@ def test_manifest_and_index_are_distinguished_by_content() -> None:
 def test_ambiguous_and_invalid_manifests_are_rejected(document: object) -> None:
     """See CVE-2021-41190."""
     with pytest.raises(InvalidArgument):
-        read_manifest(json.dumps(document).encode())
+        parse_manifest(json.dumps(document).encode())
 
 
 @pytest.mark.parametrize("text", [b"", b"[" * 100_000, b" " * (5 << 20), b'{"a":' * 100_000])
 def test_oversized_or_deeply_nested_manifest_is_rejected(text: bytes) -> None:
     with pytest.raises(InvalidArgument):
-        read_manifest(text)
+        parse_manifest(text)
 
 
 def test_null_in_manifest_counts_as_absent() -> None:
@@ -58,8 +58,8 @@ def test_null_in_manifest_counts_as_absent() -> None:
     bare = {**IMAGE, "layers": None, "manifests": None, "annotations": None}
     index = {"schemaVersion": 2, "layers": None, "manifests": [{**BLOB, "urls": None}]}
 
-    image = read_manifest(json.dumps(bare).encode())
+    image = parse_manifest(json.dumps(bare).encode())
 
     assert isinstance(image, Manifest)
     assert image.layers == []
-    assert isinstance(read_manifest(json.dumps(index).encode()), ImageIndex)
+    assert isinstance(parse_manifest(json.dumps(index).encode()), ImageIndex)

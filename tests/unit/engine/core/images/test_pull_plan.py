@@ -19,7 +19,7 @@ from engine.core.images.manifest import (
 from engine.core.images.media_types import SCHEMA_1_MEDIA_TYPES, is_layer
 from engine.core.images.pull_plan import (
     NoMatchingManifest,
-    SchemaOneRefused,
+    Schema1Unsupported,
     check_image,
     check_media_type,
     choose_manifest,
@@ -53,7 +53,7 @@ def test_plan_marks_unpacked_and_fetched_layers() -> None:
     )
 
     assert [(True, False), (False, False), (False, True)] == [
-        (plan.unpacked, plan.fetched) for plan in plans
+        (plan.is_unpacked, plan.is_fetched) for plan in plans
     ]
     assert [None, chains[0], chains[1]] == [plan.parent for plan in plans]
     assert chains == [plan.chain_id for plan in plans]
@@ -93,7 +93,7 @@ def test_matching_generic_or_missing_content_type_is_accepted() -> None:
 def test_schema_1_is_rejected_with_advice() -> None:
     """It cannot be verified."""
     for media_type in SCHEMA_1_MEDIA_TYPES:
-        with pytest.raises(SchemaOneRefused, match="push the image again"):
+        with pytest.raises(Schema1Unsupported, match="push the image again"):
             check_media_type("x", media_type, manifest())
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.references import parse_normalized
-from engine.core.images.manifest import DOCKER_MANIFEST, OCI_MANIFEST, Manifest, read_manifest
+from engine.core.images.manifest import DOCKER_MANIFEST, OCI_MANIFEST, Manifest, parse_manifest
 from engine.core.images.media_types import is_config, is_layer
 from engine.core.images.push_plan import (
     build_manifest,
@@ -21,7 +21,7 @@ def test_manifest_keeps_the_original_format() -> None:
     for is_oci, expected in ((False, DOCKER_MANIFEST), (True, OCI_MANIFEST)):
         document = encode_manifest(build_manifest((A, 1), [(B, 2)], ["gzip"], is_oci=is_oci))
 
-        manifest = read_manifest(document)
+        manifest = parse_manifest(document)
 
         assert isinstance(manifest, Manifest)
         assert expected == manifest.mediaType

@@ -89,4 +89,6 @@ def test_same_origin_ignores_case_and_default_port(url: str, expected: bool) -> 
     [("r.lan:5000", True), ("[fd00::1]:5000", True), ("s.lan:5001", False), ("r.lan.io:1", False)],
 )
 def test_listed_host_without_a_port_can_stand_for_all_ports(host: str, expected: bool) -> None:
-    assert is_insecure(host, ["r.lan", "[fd00::1]", "s.lan:5000"], [], is_any_port=True) == expected
+    assert (
+        is_insecure(host, ["r.lan", "[fd00::1]", "s.lan:5000"], [], match_any_port=True) == expected
+    )

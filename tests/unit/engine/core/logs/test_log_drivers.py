@@ -34,7 +34,7 @@ SOURCE = LogSource(
 
 def write(driver: str, line: LogLine, options: Mapping[str, str] | None = None) -> list[bytes]:
     """Return the messages of a line."""
-    return REMOTE_DRIVERS[driver].writer(SOURCE, options or {})(line)
+    return REMOTE_DRIVERS[driver].create_encoder(SOURCE, options or {})(line)
 
 
 @pytest.mark.parametrize(
@@ -82,17 +82,17 @@ def test_stderr_has_the_severity_of_errors() -> None:
 )
 def test_syslog_addresses(address: str, servers: list[LogServer]) -> None:
     """The port is optional."""
-    assert servers == list(REMOTE_DRIVERS["syslog"].servers({"syslog-address": address}))
+    assert servers == list(REMOTE_DRIVERS["syslog"].list_servers({"syslog-address": address}))
 
 
 def test_only_a_true_value_skips_tls_verification() -> None:
     """Docker also skips verification for "false", which no user intends."""
     options = {"syslog-address": "tcp+tls://h", "syslog-tls-skip-verify": "false"}
-    (server,) = REMOTE_DRIVERS["syslog"].servers(options)
+    (server,) = REMOTE_DRIVERS["syslog"].list_servers(options)
     assert server.tls is not None
     assert server.tls.verify
 
-    (server,) = REMOTE_DRIVERS["syslog"].servers({**options, "syslog-tls-skip-verify": "true"})
+    (server,) = REMOTE_DRIVERS["syslog"].list_servers({**options, "syslog-tls-skip-verify": "true"})
     assert server.tls is not None
     assert not server.tls.verify
 
@@ -179,8 +179,8 @@ def test_fluentd_ack_has_the_size_of_the_chunk_id_reply() -> None:
     (message,) = write("fluentd", OUT, options)
 
     _, event_time, _, option = msgpack.decode(message)
-    (server,) = REMOTE_DRIVERS["fluentd"].servers(options)
-    assert server.reply_bytes == len(msgpack.encode({"ack": option["chunk"]}))
+    (server,) = REMOTE_DRIVERS["fluentd"].list_servers(options)
+    assert server.ack_bytes == len(msgpack.encode({"ack": option["chunk"]}))
     assert event_time == msgpack.Ext(0, struct.pack(">II", 1767362645, 123456789))
 
 
@@ -212,7 +212,7 @@ def test_fluentd_ack_has_the_size_of_the_chunk_id_reply() -> None:
 )
 def test_bad_values_are_refused(driver: str, options: dict[str, str], message: str) -> None:
     with pytest.raises(InvalidArgument, match=r".*") as caught:
-        REMOTE_DRIVERS[driver].check(options)
+        REMOTE_DRIVERS[driver].check_options(options)
     assert message in caught.value.message
 
 
@@ -226,7 +226,7 @@ def test_bad_values_are_refused(driver: str, options: dict[str, str], message: s
     ],
 )
 def test_docker_address_forms_are_parsed(driver: str, address: str, expected: LogServer) -> None:
-    assert REMOTE_DRIVERS[driver].servers({f"{driver}-address": address}) == (expected,)
+    assert REMOTE_DRIVERS[driver].list_servers({f"{driver}-address": address}) == (expected,)
 
 
 def test_fluentd_accepts_a_reconnect_interval() -> None:

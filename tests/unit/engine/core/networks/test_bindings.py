@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from api.errors import InvalidArgument
 from api.types.networks import PortBinding
 from engine.core.networks.bindings import (
-    FamilyMissing,
+    AddressFamilyUnavailable,
     PortRequest,
     iter_candidate_ports,
     parse_host_port,
@@ -115,7 +115,7 @@ def test_default_host_ip_applies_without_an_explicit_one() -> None:
 
 
 def test_sctp_across_ip_families_is_rejected() -> None:
-    with pytest.raises(FamilyMissing):
+    with pytest.raises(AddressFamilyUnavailable):
         select_host_addresses(PortRequest(80, "sctp", "::1"), "", [4])
 
 

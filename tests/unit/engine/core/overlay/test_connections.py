@@ -24,16 +24,16 @@ def counters(begun: int, answered: int = 0, refused: int = 0) -> Counters:
 def test_added_or_removed_target_changes_one_element() -> None:
     counting = table()
 
-    assert counting.change({ONE: "a"}) == f"delete element bridge t targets6 {{ {OTHER} }}"
-    assert counting.change({ONE: "a"}) == ""
-    assert counting.change({ONE: "a", OTHER: "a"}) == f"add element bridge t targets6 {{ {OTHER} }}"
+    assert counting.update({ONE: "a"}) == f"delete element bridge t targets6 {{ {OTHER} }}"
+    assert counting.update({ONE: "a"}) == ""
+    assert counting.update({ONE: "a", OTHER: "a"}) == f"add element bridge t targets6 {{ {OTHER} }}"
 
 
 def test_address_reused_by_another_task_rebuilds_the_table() -> None:
     counting = table()
-    counting.change({})
+    counting.update({})
 
-    text = counting.change({ONE: "b"})
+    text = counting.update({ONE: "b"})
 
     assert text.startswith("add table bridge t\ndelete table bridge t")
     assert f"targets4 {{ {ONE} }}" in text
@@ -78,7 +78,7 @@ def test_counts_of_both_families_are_summed_per_task() -> None:
 
 def test_counts_of_removed_target_are_omitted() -> None:
     counting = table()
-    counting.change({OTHER: "a"})
+    counting.update({OTHER: "a"})
 
     assert counting.read(counters(5)) == {}
 
