@@ -26,12 +26,12 @@ from process.tasks import finish_in_thread
 log = structlog.get_logger(__name__)
 
 _CHUNK_BYTES = 32 << 10
-_MOUNT_FLAGS = MS_NOSUID | MS_NODEV | MS_NOEXEC
-_SOCKET = "agent"
+_TMPFS_FLAGS = MS_NOSUID | MS_NODEV | MS_NOEXEC
+_AGENT_SOCKET_NAME = "agent"
 _ConnectionHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
-Forwarder = Callable[[AsyncIterator[bytes]], Awaitable[AsyncIterator[bytes]]]
+StreamForwarder = Callable[[AsyncIterator[bytes]], Awaitable[AsyncIterator[bytes]]]
 """Handles one socket connection: takes the received bytes, and returns the bytes to send."""
 
 
@@ -45,7 +45,7 @@ class FilePermissions:
 
 
 class StepMounts:
-    """Creates the temporary files of a command, and the cache directories that outlive it."""
+    """Creates a step's secret files and SSH agent sockets, and persistent cache directories."""
 
     def __init__(self, data_root: Path, ids: IdMaps | None = None) -> None:
         self._id_maps = ids
@@ -67,21 +67,21 @@ class StepMounts:
 
     @asynccontextmanager
     async def listen(
-        self, directory: Path, permissions: FilePermissions, forward: Forwarder
+        self, directory: Path, permissions: FilePermissions, forward: StreamForwarder
     ) -> AsyncIterator[Path]:
         """Serve a unix socket in an empty directory, and yield the socket's path."""
         directory_fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             # Bind through /proc/self/fd: the real path may be too long for a socket address.
             server = await asyncio.start_unix_server(
-                _create_handler(forward), f"/proc/self/fd/{directory_fd}/{_SOCKET}"
+                _create_handler(forward), f"/proc/self/fd/{directory_fd}/{_AGENT_SOCKET_NAME}"
             )
             try:
-                self._set_permissions(directory / _SOCKET, permissions)
-                yield directory / _SOCKET
+                self._set_permissions(directory / _AGENT_SOCKET_NAME, permissions)
+                yield directory / _AGENT_SOCKET_NAME
             finally:
                 server.close()
-                (directory / _SOCKET).unlink()
+                (directory / _AGENT_SOCKET_NAME).unlink()
         finally:
             os.close(directory_fd)
 
@@ -123,11 +123,11 @@ class StepMounts:
         self, directory: Path, secrets: Sequence[tuple[bytes, FilePermissions]]
     ) -> list[Path]:
         try:
-            mount("tmpfs", directory, "tmpfs", _MOUNT_FLAGS, "mode=700,noswap")
+            mount("tmpfs", directory, "tmpfs", _TMPFS_FLAGS, "mode=700,noswap")
         except OSError as error:
             if error.errno != errno.EINVAL:  # kernels before 6.4
                 raise
-            mount("tmpfs", directory, "tmpfs", _MOUNT_FLAGS, "mode=700")
+            mount("tmpfs", directory, "tmpfs", _TMPFS_FLAGS, "mode=700")
         paths = []
         for number, (content, permissions) in enumerate(secrets):
             path = directory / str(number)
@@ -142,7 +142,7 @@ class StepMounts:
         path.chmod(permissions.mode)
 
 
-def _create_handler(forward: Forwarder) -> _ConnectionHandler:
+def _create_handler(forward: StreamForwarder) -> _ConnectionHandler:
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             async for chunk in await forward(_read_chunks(reader)):

@@ -167,7 +167,7 @@ def _parse_options(query: Query, native_platform: OciPlatform) -> BuildOptions:
         build_args=build_args,
         hostname=build_args.get(HOSTNAME) or "",
         context_kind=_parse_context_kind(query),
-        exports_stages=query.text("version") != "2",
+        export_stages=query.text("version") != "2",
         labels=_parse_json(query, "labels", dict[str, str]) or {},
         platforms=(parse_platform(platform, native_platform),) if platform else (),
         no_cache=() if query.boolean("nocache") else None,

@@ -245,7 +245,7 @@ async def test_git_directory_is_kept_only_if_asked_for(
     assert {"a", "docs", "docs/b", "docs/link"} == (
         await checkout_files(sources, f"{server.url}/repo")
     ).keys()
-    git_url = parse_git_url(f"{server.url}/repo", keeps_git_dir=True)
+    git_url = parse_git_url(f"{server.url}/repo", keep_git_dir=True)
 
     lease = await sources.clone(git_url, GitCredentials())
 
@@ -369,7 +369,7 @@ async def test_git_password_is_in_no_file_and_no_error(
     async with serve_git_http(server.root, "ci:s3cret") as host:
         url = f"http://ci:s3cret@{host}/repo"
 
-        lease = await sources.clone(parse_git_url(url, keeps_git_dir=True), GitCredentials())
+        lease = await sources.clone(parse_git_url(url, keep_git_dir=True), GitCredentials())
         (server.root / "inner").rename(server.root / "gone")
         with pytest.raises(InvalidArgument) as failure:
             await sources.clone(parse_git_url(url), GitCredentials())
@@ -389,7 +389,7 @@ async def test_kept_git_directory_has_the_requested_ref(
     server.git("repo", "tag", "-a", "v1.0", "-m", "first")
     server.git("repo", "tag", "light")
     for suffix in ("#v1.0", fragment):  # the same commit under another ref is another checkout
-        git_url = parse_git_url(f"{server.url}/repo{suffix}", keeps_git_dir=True)
+        git_url = parse_git_url(f"{server.url}/repo{suffix}", keep_git_dir=True)
         lease = await sources.clone(git_url, GitCredentials())
 
     assert server.git(str(lease.tree.root), "describe", "--all") == described

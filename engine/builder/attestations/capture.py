@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from engine.builder.attestations.core.capture import ProvenanceCapture
 from engine.builder.plan.builtin_args import check_build_args
-from engine.builder.plan.export_options import check_cache
+from engine.builder.plan.export_options import check_cache_attributes
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.steps import BuildPlan
 from engine.builder.progress.events import VertexWarning
@@ -56,6 +56,6 @@ def warn_unsupported_options(
     ]
     warnings += check_build_args(request.options.build_args, definition.dockerfile)
     for cache in (*request.cache_from, *request.cache_to):
-        warnings += check_cache(cache.kind, cache.attributes)
+        warnings += check_cache_attributes(cache.kind, cache.attributes)
     for message in dict.fromkeys(warnings):
         journal.add(VertexWarning(step=definition.step, short=message))

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from api.errors import Unsupported
 from engine.builder.env import BuildEnv
-from engine.builder.executor.runc import Output
+from engine.builder.executor.runc import OutputHandler
 from engine.containers.env import ContainersEnv
 from engine.core.images.binfmt import (
     HEADER_BYTES,
@@ -39,12 +39,12 @@ class UnsupportedBinaryPlatform(Unsupported):
 class StderrTail:
     """Forwards a command's output, and keeps the tail of its stderr."""
 
-    def __init__(self, output: Output) -> None:
+    def __init__(self, output: OutputHandler) -> None:
         self._output = output
         self._tail = b""
 
     def __call__(self, stream: int, content: bytes) -> None:
-        """Implement `Output`."""
+        """Implement `OutputHandler`."""
         if stream == _STDERR:
             self._tail = (self._tail + content)[-_TAIL_BYTES:]
         self._output(stream, content)

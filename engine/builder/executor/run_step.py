@@ -16,7 +16,7 @@ from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.executor.emulation import StderrTail, check_binary_platform
 from engine.builder.executor.executor import RunExecutor
 from engine.builder.executor.run_mounts import RunMounts, prepare_mounts
-from engine.builder.executor.runc import Output, RunRequest
+from engine.builder.executor.runc import OutputHandler, RunRequest
 from engine.builder.executor.step_container import (
     create_container_record,
     create_runtime_spec,
@@ -44,7 +44,7 @@ async def run_command(
     parents: LayerChain,
     command: RunCommand,
     results: Mapping[str, LayerChain],
-    output: Output,
+    output: OutputHandler,
     *,
     no_cache: bool = False,
 ) -> None:
@@ -104,7 +104,7 @@ async def _run_container(
     sandbox: Sandbox | None,
     run_mounts: RunMounts,
     command: RunCommand,
-    output: Output,
+    output: OutputHandler,
 ) -> int:
     env = executor.env
     config = container.config

@@ -39,7 +39,7 @@ _LOG_FILE = "runtime.log"
 _PID_FILE = "pid"
 
 
-Output = Callable[[int, bytes], None]
+OutputHandler = Callable[[int, bytes], None]
 """Receives a stream number (1 for stdout, 2 for stderr) and the bytes written to it."""
 
 
@@ -60,7 +60,7 @@ class ForegroundRunner:
         self._settings = settings
         self._migration_warmup = MigrationWarmup()
 
-    async def run(self, request: RunRequest, output: Output) -> int:
+    async def run(self, request: RunRequest, output: OutputHandler) -> int:
         """Run a container; return its exit code after all output was forwarded.
 
         On cancellation, the container is killed and awaited.
@@ -68,10 +68,10 @@ class ForegroundRunner:
         Errors:  RuntimeFailed if the command could not start.
         """
         process = await self._start_in_thread(request)
-        pipes = [_Pipe(fd, number, output) for number, fd in enumerate(process.pipes, 1)]
+        pipes = [_PipeReader(fd, number, output) for number, fd in enumerate(process.pipes, 1)]
         try:
             await pidfd.wait_for_exit(process.pidfd)
-            code = pidfd.exit_code(process.pidfd)
+            exit_code = pidfd.exit_code(process.pidfd)
             for pipe in pipes:
                 await pipe.drain()
         except BaseException:
@@ -81,11 +81,11 @@ class ForegroundRunner:
             for pipe in pipes:
                 pipe.close()
             os.close(process.pidfd)
-        if code < 0:
-            raise Internal(f"{get_runtime_name(request.runtime)} was killed by signal {-code}")
-        if code != 0:
+        if exit_code < 0:
+            raise Internal(f"{get_runtime_name(request.runtime)} was killed by signal {-exit_code}")
+        if exit_code != 0:
             _raise_if_runtime_failed(request)
-        return code
+        return exit_code
 
     async def _start_in_thread(self, request: RunRequest) -> _Process:
         """Start the runtime. On cancellation, no process is left behind."""
@@ -153,10 +153,10 @@ class _Process:
     pipes: tuple[int, int]
 
 
-class _Pipe:
+class _PipeReader:
     """Forwards the output of a pipe as it arrives."""
 
-    def __init__(self, fd: int, stream: int, output: Output) -> None:
+    def __init__(self, fd: int, stream: int, output: OutputHandler) -> None:
         self._fd = fd
         self._stream = stream
         self._output = output

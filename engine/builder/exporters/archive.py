@@ -103,15 +103,15 @@ async def _create_image(
 ) -> ImageRecord:
     """Return an unregistered image in the requested compression; add its blobs to `blobs`."""
     layers = [blob for _, blob in await prepare_image_layers(env, built_image.layers, leases)]
-    config = await write_config(env, built_image, layers, leases)
-    blobs.append(config)
+    config_digest = await write_config(env, built_image, layers, leases)
+    blobs.append(config_digest)
     if not compression and select_layers_to_decompress(env.images, layers):
         compression = GZIP  # readers of archives expect one compression for all layers
     conversions = [await convert_blob(env, layer.digest, compression, leases) for layer in layers]
     blobs += [digest for digests in conversions for digest in digests]
     diff_ids = [layer.diff_id for layer in layers]
     return ImageRecord(
-        id=config, layer_digests=[digests[-1] for digests in conversions], diff_ids=diff_ids
+        id=config_digest, layer_digests=[digests[-1] for digests in conversions], diff_ids=diff_ids
     )
 
 

@@ -9,7 +9,7 @@ from api.errors import Unsupported
 from engine.builder.env import BuildEnv
 from engine.core.images.push_plan import detect_compression
 
-GZIP, PLAIN = "gzip", "uncompressed"
+GZIP, UNCOMPRESSED = "gzip", "uncompressed"
 
 _MAGIC_BYTES = 4
 
@@ -20,7 +20,7 @@ def parse_compression(attributes: Mapping[str, str]) -> str:
     Errors:  Unsupported.
     """
     requested = attributes.get("compression", "")
-    if requested not in {"", GZIP, PLAIN}:
+    if requested not in {"", GZIP, UNCOMPRESSED}:
         raise Unsupported(f"unsupported layer compression type: {requested[:64]}")
     return requested
 

@@ -64,7 +64,7 @@ async def export(
         ) as status_lines:
             for warning in warnings:
                 status_lines.warn(warning)
-            response |= await _export(
+            response |= await _run_exporter(
                 env, _apply_epoch(result, exporter), exporter, client, status_lines
             )
     for index, entry in enumerate(result.cache_to):
@@ -76,7 +76,7 @@ async def export(
     return response
 
 
-async def _export(
+async def _run_exporter(
     env: BuildEnv,
     result: BuildResult,
     exporter: Export,
@@ -201,14 +201,14 @@ def _report_export(
 ) -> Iterator[StatusLines]:
     """Report an export as a progress vertex, and yield its status lines."""
     now_ns = env.clock.now_ns
-    step = compute_vertex_id(f"{name} {exporter.index}")
-    status_lines = StatusLines(journal, now_ns, step)
-    with report_step(journal, now_ns, Vertex(id=step, name=name)):
+    vertex_id = compute_vertex_id(f"{name} {exporter.index}")
+    status_lines = StatusLines(journal, now_ns, vertex_id)
+    with report_step(journal, now_ns, Vertex(id=vertex_id, name=name)):
         yield status_lines
         status_lines.finish()
 
 
 def _parse_names(exporter: Export) -> list[Reference]:
     """Return the normalized names for the image. Errors: InvalidArgument."""
-    texts = exporter.attributes.get("name", "").split(",")
-    return list(dict.fromkeys(parse_new_tag(text, "") for text in texts if text))
+    names = exporter.attributes.get("name", "").split(",")
+    return list(dict.fromkeys(parse_new_tag(name, "") for name in names if name))

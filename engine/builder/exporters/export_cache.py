@@ -19,7 +19,7 @@ from engine.builder.cache.core.manifest import (
 )
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.compression import GZIP, PLAIN, convert_blob, parse_compression
+from engine.builder.exporters.compression import GZIP, UNCOMPRESSED, convert_blob, parse_compression
 from engine.builder.exporters.layers import prepare_image_layers
 from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.progress.report import StatusLines
@@ -88,8 +88,8 @@ def _check_local_caches(entries: Sequence[CacheEntry]) -> None:
     Errors:  InvalidArgument.
     """
     local_caches = [entry.attributes for entry in entries if entry.kind == _LOCAL]
-    formats = {(cache.get("mode") or "min", cache.get("compression")) for cache in local_caches}
-    if len(formats) > 1:
+    settings = {(cache.get("mode") or "min", cache.get("compression")) for cache in local_caches}
+    if len(settings) > 1:
         raise InvalidArgument("all local cache exports must have the same mode and compression")
 
 
@@ -136,19 +136,23 @@ async def _upload_cache(
             status_lines.start("preparing build cache for export")
             for chain in _collect_chains(env, result, with_sources=mode == "max"):
                 await layers.add(env, chain, leases)
-            steps = [
+            cacheable_layers = [
                 (layer_id, blob)
                 for layer_id, blob in layers.blob_by_id.items()
                 if _has_cache_key(env, layer_id)
             ]
             descriptors = []
-            for _, blob in steps:
+            for _, blob in cacheable_layers:
                 status_lines.start(f"writing layer {blob.diff_id}")
                 descriptors.append(await _upload_layer(env, store, blob, compression))
-            cache = _to_cache_config(env, steps, [descriptor.digest for descriptor in descriptors])
+            cache_config = _to_cache_config(
+                env, cacheable_layers, [descriptor.digest for descriptor in descriptors]
+            )
     finally:
         await release(env.images, [blob.digest for blob in layers.blob_by_id.values()], [])
-    return await _upload_manifest(store, msgspec.json.encode(cache), descriptors, status_lines)
+    return await _upload_manifest(
+        store, msgspec.json.encode(cache_config), descriptors, status_lines
+    )
 
 
 def _has_cache_key(env: BuildEnv, layer_id: str) -> bool:
@@ -158,12 +162,12 @@ def _has_cache_key(env: BuildEnv, layer_id: str) -> bool:
 
 
 async def _upload_manifest(
-    store: RemoteBlobStore, cache: bytes, layers: list[Descriptor], status_lines: StatusLines
+    store: RemoteBlobStore, cache_config: bytes, layers: list[Descriptor], status_lines: StatusLines
 ) -> Descriptor:
     registry, reference = store.images.registry, store.reference
-    status_lines.start(f"writing config {digest_of(cache)}")
-    await registry.upload(reference, BytesBlobSource(cache), store.auth)
-    config = _to_descriptor(CACHE_CONFIG, cache)
+    status_lines.start(f"writing config {digest_of(cache_config)}")
+    await registry.upload(reference, BytesBlobSource(cache_config), store.auth)
+    config = _to_descriptor(CACHE_CONFIG, cache_config)
     manifest = encode_manifest(
         Manifest(schemaVersion=2, mediaType=OCI_MANIFEST, config=config, layers=layers)
     )
@@ -186,7 +190,7 @@ async def _upload_layer(
             digest, size = await push_layer(store.images, target, layer, NO_PROGRESS)
     finally:
         await release(store.images, digests[1:], [])
-    suffix = "" if compression == PLAIN else f"+{actual_compression or GZIP}"
+    suffix = "" if compression == UNCOMPRESSED else f"+{actual_compression or GZIP}"
     return Descriptor(mediaType=f"{OCI_LAYER}{suffix}", digest=digest, size=size)
 
 

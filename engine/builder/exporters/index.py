@@ -44,11 +44,11 @@ async def export_index(
     images = env.images
     async with rollback_on_failure(images):
         with ExitStack() as leases:
-            compressed, records = _find_compressed_blobs(images), []
+            blob_by_diff_id, records = _find_compressed_blobs(images), []
             for built_image in result.images:
                 image = await export_image(env, built_image, (), report)
                 leases.enter_context(images.store.holding([image.id]))
-                image = await _compress_layers(env, image, compressed, leases)
+                image = await _compress_layers(env, image, blob_by_diff_id, leases)
                 annotations = get_manifest_annotations(attributes, built_image.target.platform)
                 records.append(await annotate_image(images, image, annotations, leases))
             index = await create_build_index(
@@ -117,12 +117,12 @@ async def annotate_image(
 
 
 async def _compress_layers(
-    env: BuildEnv, image: ImageRecord, compressed: Mapping[str, str], leases: ExitStack
+    env: BuildEnv, image: ImageRecord, blob_by_diff_id: Mapping[str, str], leases: ExitStack
 ) -> ImageRecord:
-    """Return the image with compressed layers. `compressed` maps diff IDs to existing blobs."""
+    """Return the image with compressed layers. `blob_by_diff_id` holds reusable blobs."""
     images, layers = env.images, []
     for digest, diff_id in zip(image.layer_digests, image.diff_ids, strict=True):
-        existing = compressed.get(diff_id)
+        existing = blob_by_diff_id.get(diff_id)
         digests = [existing] if existing else await convert_blob(env, digest, GZIP, leases)
         leases.enter_context(images.store.holding(digests))
         images.store.indexes.gc_candidates.update(digests)

@@ -40,13 +40,13 @@ async def prepare_image_layers(
             return await _ensure_blob(env, layer_id, leases)
 
     blobs = await asyncio.gather(*map(ensure_blob, layer_ids))
-    chains = chain_ids([blob.diff_id for blob in blobs])
-    leases.enter_context(images.store.holding(chains))
+    new_chain_ids = chain_ids([blob.diff_id for blob in blobs])
+    leases.enter_context(images.store.holding(new_chain_ids))
     # A cancellation between a rename and its record would hide the layer from other builds.
     await run_to_completion(
-        asyncio.ensure_future(_rename_to_chain_ids(env, layer_ids, blobs, chains))
+        asyncio.ensure_future(_rename_to_chain_ids(env, layer_ids, blobs, new_chain_ids))
     )
-    parents = [None, *chains]
+    parents = [None, *new_chain_ids]
     layers = [await unpack_layer(images, *pair) for pair in zip(parents, blobs, strict=False)]
     return list(zip(layers, blobs, strict=True))
 
@@ -101,8 +101,8 @@ async def _rename_to_chain_ids(
         ids_to_rename = {
             layer for layer in layer_ids if (entry := env.cache.get(layer)) and not entry.chain_id
         }
-        for name in dict.fromkeys((*new_chain_ids, *sorted(ids_to_rename))):
-            await locks.enter_async_context(locks.enter_context(images.store.chain_lock(name)))
+        for lock_id in dict.fromkeys((*new_chain_ids, *sorted(ids_to_rename))):
+            await locks.enter_async_context(locks.enter_context(images.store.chain_lock(lock_id)))
         renamed_records = {
             layer_id: replace(record, diff_id=blob.diff_id, chain_id=chain_id)
             for layer_id, blob, chain_id in zip(layer_ids, blobs, new_chain_ids, strict=True)

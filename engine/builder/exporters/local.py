@@ -27,8 +27,8 @@ async def export_directory(
     Errors:  Conflict (two platforms have a file of the same name), and errors of the client.
     """
     for image, subdirectory in await _plan_layout(env, result, exporter.attributes):
-        async with mount_with_attestations(env, result, image, exporter.attributes) as files:
-            await client.send_directory(exporter.index, files.root, subdirectory)
+        async with mount_with_attestations(env, result, image, exporter.attributes) as tree:
+            await client.send_directory(exporter.index, tree.root, subdirectory)
 
 
 async def export_tar(
@@ -46,8 +46,8 @@ async def _stream_tar(
     env: BuildEnv, result: BuildResult, exporter: Export, image: BuiltImage, subdirectory: str
 ) -> AsyncGenerator[bytes, None]:
     archiver = env.archiver
-    async with mount_with_attestations(env, result, image, exporter.attributes) as files:
-        rootfs = StoppedRootfs(files.root, ids=env.export_id_maps)
+    async with mount_with_attestations(env, result, image, exporter.attributes) as tree:
+        rootfs = StoppedRootfs(tree.root, ids=env.export_id_maps)
         if subdirectory:
             _, chunks = await archiver.pack(rootfs, "/", subdirectory)
         else:
@@ -79,8 +79,8 @@ async def _check_no_overlap(env: BuildEnv, result: BuildResult) -> None:
     platform_by_path: dict[str, str] = {}
     for image in result.images:
         platform = format_platform(image.target.platform)
-        async with view_layers(env, image.layers) as files:
-            checksums = await env.files.checksums(files)
+        async with view_layers(env, image.layers) as tree:
+            checksums = await env.files.checksums(tree)
         for path in checksums:
             if path in platform_by_path:
                 raise Conflict(

@@ -27,7 +27,7 @@ TYPE_CHECKING = False  # importing typing would slow down the worker process
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_CHUNK_BYTES = 8 << 20
+_CHUNK_BYTES = 8 << 20  # larger files are hashed in parallel, in chunks of this size
 _READ_BYTES = 256 << 10  # the buffer size of each thread
 
 # (mode, size, mtime in ns, inode, digest). The digest is reused while the first four are unchanged.
@@ -103,8 +103,8 @@ class ContentHasher:
         for name in directory.subdirs:
             child_path = f"{path}/{name}"
             child_stats = os.stat(f".{child_path}", dir_fd=self._root, follow_symlinks=False)
-            content, attributes_hash = self._hash_subtree(child_path, child_stats, depth + 1)
-            entries[name] = child_stats.st_mode, content + attributes_hash
+            content_hash, attributes_hash = self._hash_subtree(child_path, child_stats, depth + 1)
+            entries[name] = child_stats.st_mode, content_hash + attributes_hash
         return _combine_hashes(entries), directory.attributes_hash
 
     def _hash_filtered(
@@ -131,11 +131,11 @@ class ContentHasher:
             if not is_included and not path_filter.may_include_children(child_relative_path):
                 continue
             child_stats = os.stat(f".{child_path}", dir_fd=self._root, follow_symlinks=False)
-            content, attributes_hash = self._hash_filtered(
+            content_hash, attributes_hash = self._hash_filtered(
                 child_path, f"{child_relative_path}/", child_stats, path_filter, depth + 1
             )
-            if is_included or content:
-                entries[name] = child_stats.st_mode, content + attributes_hash
+            if is_included or content_hash:
+                entries[name] = child_stats.st_mode, content_hash + attributes_hash
         return _combine_hashes(entries) if entries else b"", directory.attributes_hash
 
     def _read_directory(self, path: str, stats: os.stat_result, depth: int) -> DirectoryRecord:

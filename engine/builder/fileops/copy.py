@@ -21,7 +21,7 @@ from engine.builder.fileops.select_sources import (
     SourceMatch,
     open_source,
 )
-from engine.builder.fileops.xattrs import CAPABILITY, read_xattrs, set_xattr
+from engine.builder.fileops.xattrs import CAPABILITY_XATTR, read_xattrs, set_xattr
 from engine.core.runtime.file_capabilities import capability_to_host
 
 TYPE_CHECKING = False  # importing typing would slow down the worker process
@@ -39,22 +39,22 @@ _CANNOT_LINK_ERRNOS = frozenset({errno.EXDEV, errno.EMLINK, errno.EPERM, errno.E
 class CopyAttributes:
     """The owner and mode of copied files; None keeps the value of the source file.
 
-    With the ID maps `ids`, an owner that has no mapping in the user namespace is replaced by the
+    With `id_maps`, an owner that has no mapping in the user namespace is replaced by the
     namespace's root user.
     """
 
     __slots__ = ("_id_maps", "_mode", "_owner", "preserves_all")
 
     def __init__(
-        self, owner: tuple[int, int] | None, mode: ChmodSpec | None, ids: IdMaps | None
+        self, owner: tuple[int, int] | None, mode: ChmodSpec | None, id_maps: IdMaps | None
     ) -> None:
         self._owner = owner
         self._mode = mode
-        self._id_maps = ids
-        self.preserves_all = owner is None and mode is None and ids is None
+        self._id_maps = id_maps
+        self.preserves_all = owner is None and mode is None and id_maps is None
 
     @property
-    def new_owner(self) -> tuple[int, int]:
+    def new_directory_owner(self) -> tuple[int, int]:
         """The owner of directories that are created for the destination."""
         return self._owner or (self._id_maps.root if self._id_maps else (0, 0))
 
@@ -94,7 +94,7 @@ class CopyAttributes:
         """
         os.fchown(target, *self.owner(stats))
         for name, value in read_xattrs(source).items():
-            if name == CAPABILITY and self._id_maps:
+            if name == CAPABILITY_XATTR and self._id_maps:
                 value = capability_to_host(value, self._id_maps.root[0])  # noqa: PLW2901
             set_xattr(target, name, value)
         os.fchmod(target, self.mode(stats))
@@ -184,18 +184,21 @@ class Copier:
         """
         resolved = ResolvedPath(self._root, path)
         try:
-            return self._create_missing(
+            return self._create_missing_directories(
                 resolved, resolved.missing, template and _get_times(template)
             ).path
         finally:
             resolved.close()
 
-    def _create_missing(
+    def _create_missing_directories(
         self, resolved: ResolvedPath, names: list[str], times: tuple[int, int] | None
     ) -> LayerDirectory:
         copy_attributes = self._attributes
         return resolved.make_directories(
-            names, copy_attributes.new_owner, times, inherits_group=copy_attributes.inherits_group
+            names,
+            copy_attributes.new_directory_owner,
+            times,
+            inherits_group=copy_attributes.inherits_group,
         )
 
     def _copy_contents(
@@ -206,7 +209,7 @@ class Copier:
         stats: os.stat_result,
     ) -> None:
         try:
-            target = self._create_missing(resolved, resolved.missing, _get_times(stats))
+            target = self._create_missing_directories(resolved, resolved.missing, _get_times(stats))
             target.times = _get_times(stats)  # even if it already existed, as in BuildKit
             self._copy_entries(source, target, path_filter, "", 0)
         finally:
@@ -225,7 +228,7 @@ class Copier:
             missing = resolved.missing
             if missing and not destination.endswith("/"):
                 missing, new_name = missing[:-1], missing[-1]
-            target = self._create_missing(resolved, missing, _get_times(stats))
+            target = self._create_missing_directories(resolved, missing, _get_times(stats))
             self._copy_non_directory(source, name, stats, target, new_name)
         finally:
             source.close()
@@ -349,11 +352,11 @@ class Copier:
         """Hard-link to an earlier copy of the same inode; return False if there is none."""
         identity = stats.st_dev, stats.st_ino
         path = f"{target.path.rstrip('/')}/{name}"
-        first = self._copy_path_by_inode.setdefault(identity, path)
-        if first == path:
+        first_copy_path = self._copy_path_by_inode.setdefault(identity, path)
+        if first_copy_path == path:
             return False
         os.link(
-            f".{first}", name, src_dir_fd=self._root.upper, dst_dir_fd=target.upper,
+            f".{first_copy_path}", name, src_dir_fd=self._root.upper, dst_dir_fd=target.upper,
             follow_symlinks=False,
         )  # fmt: skip
         return True

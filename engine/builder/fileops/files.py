@@ -20,7 +20,7 @@ from engine.adapters.worker_launcher import (
 from engine.builder.dockerfile.wildcards import escape_wildcards
 from engine.builder.fileops import jobs, read_files
 from engine.builder.fileops.content_hash import HashBudgetExceeded
-from engine.builder.fileops.core.chown import NamedOwnerWithLink, resolve_owner
+from engine.builder.fileops.core.chown import LinkRequiresNumericOwner, resolve_owner
 from engine.builder.fileops.errors import decode_error, encode_error
 from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.fileops.hash_cache import (
@@ -79,16 +79,18 @@ class FileOps:
         """
         is_cacheable = tree.layers == (tree.root,) and not with_owners
         cache_file = str(get_cache_file(self._cache_dir, tree.root)) if is_cacheable else ""
-        selection = _get_source_patterns(tree, part), list(exclude), keeps_parents, with_owners
+        selection_args = _get_source_patterns(tree, part), list(exclude), keeps_parents, with_owners
 
-        def run(processes: ProcessRunner) -> str:
+        def run(runner: ProcessRunner) -> str:
             if cache_file and not os.path.exists(cache_file):
                 remove_stale_files(self._cache_dir)
             with _open_directory(tree.root) as root:
                 try:
-                    return jobs.digest(root, cache_file, *selection, budget=jobs.MAX_THREAD_ENTRIES)
+                    return jobs.digest(
+                        root, cache_file, *selection_args, budget=jobs.MAX_THREAD_ENTRIES
+                    )
                 except HashBudgetExceeded:
-                    return run_job(processes, "digest", (root, cache_file, *selection), [root])
+                    return run_job(runner, "digest", (root, cache_file, *selection_args), [root])
 
         return await self._run(run)
 
@@ -150,14 +152,14 @@ def _copy(
     action: CopyFiles,
     layer: NewLayer,
     ids: IdMaps | None,
-    processes: ProcessRunner,
+    runner: ProcessRunner,
 ) -> None:
     if action.is_link:
         layer = NewLayer(layer.upper)
     with ExitStack() as stack:
         upper, lower = _open_layer(stack, layer)
         if action.is_link and not action.owner.replace(":", "").isdecimal() and action.owner:
-            raise NamedOwnerWithLink(action.owner)
+            raise LinkRequiresNumericOwner(action.owner)
         owner = _resolve_host_owner(action.owner, lower, ids) if action.owner else None
         parts = [
             (
@@ -168,20 +170,21 @@ def _copy(
             )
             for tree, part in zip(trees, action.parts, strict=True)
         ]
-        selection = list(action.exclude), action.keeps_parents
+        selection_args = list(action.exclude), action.keeps_parents
         job_arguments = (
-            parts, action.destination, owner, action.mode, *selection, ids.to_text() if ids else "",
+            parts, action.destination, owner, action.mode, *selection_args,
+            ids.to_text() if ids else "",
         )  # fmt: skip
         preserves_attributes = not (action.owner or action.mode or ids)
         if not jobs.needs_worker_process(
-            parts, *selection, preserves_attributes=preserves_attributes
+            parts, *selection_args, preserves_attributes=preserves_attributes
         ):
             jobs.copy((upper, lower, ""), *job_arguments)
             return
         scratch = Path(tempfile.mkdtemp(prefix="unpack-", dir=layer.upper.parent))
         stack.callback(delete_tree_best_effort, scratch)
         descriptors = [upper, *([lower] if lower >= 0 else []), *_list_descriptors(parts)]
-        run_job(processes, "copy", ((upper, lower, str(scratch)), *job_arguments), descriptors)
+        run_job(runner, "copy", ((upper, lower, str(scratch)), *job_arguments), descriptors)
 
 
 def _with_open_root(tree: FileTree, read: Callable[[int], Result]) -> Result:
@@ -189,7 +192,7 @@ def _with_open_root(tree: FileTree, read: Callable[[int], Result]) -> Result:
         return read(root)
 
 
-def _list_descriptors(parts: Sequence[jobs.Part]) -> Iterator[int]:
+def _list_descriptors(parts: Sequence[jobs.OpenPart]) -> Iterator[int]:
     for root, layers, _, _ in parts:
         yield root
         yield from layers
@@ -240,8 +243,8 @@ def _open_directory(path: Path) -> Iterator[int]:
         os.close(directory)
 
 
-def _translate_errors(work: Callable[[ProcessRunner], Result], processes: ProcessRunner) -> Result:
+def _translate_errors(work: Callable[[ProcessRunner], Result], runner: ProcessRunner) -> Result:
     try:
-        return work(processes)
+        return work(runner)
     except (MissingPath, CopyConflict, OSError) as error:
         raise decode_error(encode_error(error)) from error

@@ -117,10 +117,10 @@ class HashCache:
         """Write the cache file if any record has changed. Errors: OSError."""
         if not self._dirty:
             return
-        limit_ns = time.time_ns() - _TICK_NS
+        cutoff_ns = time.time_ns() - _TICK_NS
         for path in self._dirty:
             record = self._directories.get(path)
-            if record is not None and DirectoryRecord(*record).ctime_ns > limit_ns:
+            if record is not None and DirectoryRecord(*record).ctime_ns > cutoff_ns:
                 # Another change could still get the same ctime. Clear it to force a rehash.
                 self._directories[path] = (0, *record[1:])
         self._dirty = []

@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     # (root fd, fds of the layers to hard-link files from, source paths, whether to unpack archives)
-    Part = tuple[int, Sequence[int], Sequence[str], bool]
+    OpenPart = tuple[int, Sequence[int], Sequence[str], bool]
     # (upper directory fd, lower directory fd or -1, scratch directory on the same file system)
-    Layer = tuple[int, int, str]
+    OpenLayer = tuple[int, int, str]
 
 # A thread finishes this much work in the time that a worker process needs to start.
 MAX_THREAD_ENTRIES = 2000
@@ -57,8 +57,8 @@ def digest(
 
 
 def copy(
-    layer: Layer,
-    parts: Sequence[Part],
+    layer: OpenLayer,
+    parts: Sequence[OpenPart],
     destination: str,
     owner: tuple[int, int] | None,
     mode: str,
@@ -94,7 +94,7 @@ def copy(
 
 
 def make_directory(
-    layer: Layer, path: str, owner: tuple[int, int] | None, ids: IdMaps | None
+    layer: OpenLayer, path: str, owner: tuple[int, int] | None, ids: IdMaps | None
 ) -> None:
     """Create a directory and its missing parents. Errors: CopyConflict, OSError."""
     upper, lower, _ = layer
@@ -106,7 +106,7 @@ def make_directory(
 
 
 def needs_worker_process(
-    parts: Sequence[Part],
+    parts: Sequence[OpenPart],
     exclude: Sequence[str],
     keeps_parents: bool,
     *,
@@ -118,7 +118,7 @@ def needs_worker_process(
     """
     counter = _SizeCounter()
     for root, layers, paths, should_unpack in parts:
-        counter.counts_bytes = not (layers and preserves_attributes)
+        counter.count_bytes = not (layers and preserves_attributes)
         for match in select_sources(root, paths, exclude, keeps_parents=keeps_parents):
             fd = open_source(root, match.path, os.O_PATH)
             try:
@@ -138,12 +138,12 @@ def needs_worker_process(
 
 
 class _SizeCounter:
-    """Counts entries until a limit is exceeded; sizes count only if `counts_bytes`."""
+    """Counts entries until a limit is exceeded; sizes count only if `count_bytes`."""
 
     def __init__(self) -> None:
         self._entries = 0
         self._bytes = 0
-        self.counts_bytes = True
+        self.count_bytes = True
 
     @property
     def is_large(self) -> bool:
@@ -152,7 +152,7 @@ class _SizeCounter:
     def add_file(self, size: int) -> None:
         """Count a file."""
         self._entries += 1
-        self._bytes += size if self.counts_bytes else 0
+        self._bytes += size if self.count_bytes else 0
 
     def add_directory(self, fd: int) -> None:
         """Count the contents of an open directory, and close it."""
@@ -170,8 +170,8 @@ class _SizeCounter:
             os.close(fd)
 
 
-def _is_archive_path(name: str) -> bool:
-    fd = os.open(name, os.O_RDONLY | os.O_CLOEXEC)
+def _is_archive_path(path: str) -> bool:
+    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         return has_archive_header(fd)
     finally:

@@ -17,7 +17,7 @@ from engine.builder.fileops.xattrs import read_xattrs, set_xattr
 _NO_FD = -1
 _MAX_SYMLINKS = 40
 _NEW_DIRECTORY_MODE = 0o755
-_OPAQUE = "trusted.overlay.opaque"
+_OPAQUE_XATTR = "trusted.overlay.opaque"
 
 
 class CopyConflict(Exception):
@@ -116,7 +116,7 @@ class LayerDirectory:
             os.mkdir(self.name, 0o700, dir_fd=parent_fd)
             self.upper = os.open(self.name, DIRECTORY_FLAGS, dir_fd=parent_fd)
             if is_opaque:
-                os.setxattr(self.upper, _OPAQUE, b"y")
+                os.setxattr(self.upper, _OPAQUE_XATTR, b"y")
             if self.lower != _NO_FD:
                 copy_up_attributes(self.lower, self.upper)
         return self.upper
@@ -197,7 +197,7 @@ class ResolvedPath:
 
     def _resolve(self, path: str) -> None:
         parts = path.split("/")[::-1]
-        links = 0
+        symlink_count = 0
         while parts:
             part = parts.pop()
             if part in {"", "."}:
@@ -209,8 +209,8 @@ class ResolvedPath:
             if stats is None:
                 self.missing.append(part)
             elif stat.S_ISLNK(stats.st_mode):
-                links += 1
-                if links > _MAX_SYMLINKS:
+                symlink_count += 1
+                if symlink_count > _MAX_SYMLINKS:
                     raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
                 target = self.directory.read_link(part)
                 if target.startswith("/"):
@@ -270,6 +270,6 @@ def _is_whiteout(stats: os.stat_result) -> bool:
 
 def _is_opaque(directory: int) -> bool:
     try:
-        return os.getxattr(directory, _OPAQUE) == b"y"
+        return os.getxattr(directory, _OPAQUE_XATTR) == b"y"
     except OSError:
         return False

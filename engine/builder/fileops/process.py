@@ -21,7 +21,7 @@ def run_job(
     """Run a job with inherited descriptors, and return its result. Errors: SkepError."""
     command = worker_command("fileops", find_package_path("re2", "zstandard"))
     request = marshal.dumps((name, arguments))
-    code, stdout, stderr = runner.run(command, request, descriptors=descriptors)
-    if code != 0:
+    exit_code, stdout, stderr = runner.run(command, request, descriptors=descriptors)
+    if exit_code != 0:
         raise decode_error(parse_worker_error(stderr))
     return os.fsdecode(stdout)

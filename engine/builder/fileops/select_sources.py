@@ -92,17 +92,17 @@ def select_sources(
 
     Errors:  MissingPath, InvalidArgument (a malformed pattern), OSError.
     """
-    patterns = None
+    exclude_patterns = None
     if exclude:
         from engine.builder.dockerfile.path_patterns import PathPatterns  # noqa: PLC0415 lazy
 
-        patterns = PathPatterns(exclude) or None
+        exclude_patterns = PathPatterns(exclude) or None
     matches: list[SourceMatch] = []
     for path in paths:
         matches += (
-            _select_with_parents(root, path, patterns)
+            _select_with_parents(root, path, exclude_patterns)
             if keeps_parents
-            else _select(root, path, patterns)
+            else _select(root, path, exclude_patterns)
         )
     return matches
 
@@ -117,8 +117,8 @@ def open_source(root: int, path: str, flags: int) -> int:
         raise
 
 
-def read_small_file(root: int, path: str, limit: int) -> bytes | None:
-    """Return the first `limit` bytes of a file, None if it is missing. Errors: OSError."""
+def read_small_file(root: int, path: str, max_bytes: int) -> bytes | None:
+    """Return the first `max_bytes` of a file, None if it is missing. Errors: OSError."""
     try:
         fd = open_source(root, path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
     except MissingPath:
@@ -127,7 +127,7 @@ def read_small_file(root: int, path: str, limit: int) -> bytes | None:
         stats = os.fstat(fd)
         if not stat.S_ISREG(stats.st_mode):
             return None
-        return os.read(fd, min(stats.st_size, limit))
+        return os.read(fd, min(stats.st_size, max_bytes))
     finally:
         os.close(fd)
 

@@ -6,7 +6,7 @@ import errno
 import os
 from contextlib import suppress
 
-CAPABILITY = "security.capability"
+CAPABILITY_XATTR = "security.capability"
 _EXCLUDED_PREFIXES = ("security.", "system.", "trusted.overlay.", "user.overlay.")
 _UNSUPPORTED_ERRNOS = frozenset({errno.ENOTSUP, errno.EPERM, errno.ENODATA})
 
@@ -23,7 +23,7 @@ def read_xattrs(fd: int) -> dict[str, bytes]:
         {
             name: os.getxattr(fd, name)
             for name in sorted(names)
-            if name == CAPABILITY or not name.startswith(_EXCLUDED_PREFIXES)
+            if name == CAPABILITY_XATTR or not name.startswith(_EXCLUDED_PREFIXES)
         }
         if names
         else {}
@@ -57,5 +57,5 @@ def remove_xattrs(root: str) -> None:
 def _remove_from_path(path: str) -> None:
     with suppress(OSError):
         for name in os.listxattr(path, follow_symlinks=False):
-            if name not in {CAPABILITY, "security.selinux"}:
+            if name not in {CAPABILITY_XATTR, "security.selinux"}:
                 os.removexattr(path, name, follow_symlinks=False)

@@ -17,11 +17,11 @@ from engine.builder.dockerfile.instructions import (
 from engine.builder.linter import rules
 from engine.builder.linter.warnings import Linter
 
-_SECRET = re.compile(
+_SECRET_NAME = re.compile(
     "(?:_|^)(?:apikey|auth|credentials?|key|password|pword|passwd|psw|secret|token)(?:_|$)",
     re.IGNORECASE,
 )
-_NOT_SECRET = re.compile("(?:_|^)(?:public|file|version)(?:_|$)", re.IGNORECASE)
+_NON_SECRET_NAME = re.compile("(?:_|^)(?:public|file|version)(?:_|$)", re.IGNORECASE)
 _SINGLE_USE = frozenset({"CMD", "ENTRYPOINT", "HEALTHCHECK"})
 
 
@@ -54,7 +54,7 @@ def check_instruction(instruction: Instruction, linter: Linter, *, has_shell: bo
 
 def _check_secrets(instruction: Instruction, keys: Sequence[str], linter: Linter) -> None:
     for key in keys:
-        if _SECRET.search(key) and not _NOT_SECRET.search(key):
+        if _SECRET_NAME.search(key) and not _NON_SECRET_NAME.search(key):
             message = (
                 "Do not use ARG or ENV instructions for sensitive data "
                 f'({instruction.name} "{key}")'

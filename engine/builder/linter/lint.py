@@ -21,7 +21,7 @@ from engine.builder.linter.instruction_checks import check_instruction, check_re
 from engine.builder.linter.stage_checks import check_bases, check_stage_names
 from engine.builder.linter.warnings import Linter, parse_lint_config
 
-_CHECK = re.compile(r"check\s*=\s*(\S.*)")
+_CHECK_COMMENT = re.compile(r"check\s*=\s*(\S.*)")
 
 
 def create_linter(dockerfile: Dockerfile, setting: str | None = None) -> Linter:
@@ -32,7 +32,9 @@ def create_linter(dockerfile: Dockerfile, setting: str | None = None) -> Linter:
     text = dockerfile.directives.get("check", "") if setting is None else setting
     skipped = {}
     for statement in _read_statements(dockerfile):
-        options = [match[1] for line in statement.comments if (match := _CHECK.fullmatch(line))]
+        options = [
+            match[1] for line in statement.comments if (match := _CHECK_COMMENT.fullmatch(line))
+        ]
         if options:
             with suppress(InvalidArgument):
                 skipped[statement.lines.first] = parse_lint_config(options[0]).skipped
@@ -99,10 +101,12 @@ def _check_casing(dockerfile: Dockerfile, linter: Linter) -> None:
     nodes: list[Stage | Instruction] = []
     for stage in dockerfile.stages:
         nodes += [stage, *stage.instructions]
-    words = [node.text.split(None, 1)[0] for node in nodes]
-    is_lower = sum(map(str.islower, words)) > sum(map(str.isupper, words))
+    keywords = [node.text.split(None, 1)[0] for node in nodes]
+    is_lower = sum(map(str.islower, keywords)) > sum(map(str.isupper, keywords))
     casing = "lowercase" if is_lower else "uppercase"
-    for node, word in zip(nodes, words, strict=True):
-        if not (word.islower() if is_lower else word.isupper()):
-            message = f"Command '{word}' should match the case of the command majority ({casing})"
+    for node, keyword in zip(nodes, keywords, strict=True):
+        if not (keyword.islower() if is_lower else keyword.isupper()):
+            message = (
+                f"Command '{keyword}' should match the case of the command majority ({casing})"
+            )
             linter.warn(rules.CONSISTENT_CASING, node.lines, message)

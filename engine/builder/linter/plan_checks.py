@@ -11,12 +11,12 @@ from engine.builder.linter.warnings import Linter
 
 # Suggestions compare every undefined name with every defined one, so they stop at these limits.
 _MAX_VARIABLES = 1000
-_MAX_ATTEMPTS = 100
+_MAX_WARNINGS_WITH_SUGGESTIONS = 100
 
 
 def may_suggest(linter: Linter, defined: Collection[str]) -> bool:
     """Return whether a search for a similar name is cheap enough."""
-    return len(defined) <= _MAX_VARIABLES and linter.warn_count < _MAX_ATTEMPTS
+    return len(defined) <= _MAX_VARIABLES and linter.warn_count < _MAX_WARNINGS_WITH_SUGGESTIONS
 
 
 def check_variables(
@@ -40,9 +40,10 @@ def check_workdir(linter: Linter, lines: LineRange, path: str) -> None:
         linter.warn(rules.WORKDIR_RELATIVE_PATH, lines, message)
 
 
-def warn_ignored_source(linter: Linter, lines: LineRange, name: str, path: str) -> None:
+def warn_ignored_source(linter: Linter, lines: LineRange, instruction_name: str, path: str) -> None:
     """Warn that `.dockerignore` excludes a source path of COPY or ADD."""
-    message = f'Attempting to {name.capitalize()} file "{path}" that is excluded by .dockerignore'
+    verb = instruction_name.capitalize()
+    message = f'Attempting to {verb} file "{path}" that is excluded by .dockerignore'
     linter.warn(rules.COPY_IGNORED_FILE, lines, message)
 
 

@@ -15,10 +15,10 @@ from engine.builder.linter import rules
 from engine.builder.linter.plan_checks import may_suggest
 from engine.builder.linter.warnings import Linter
 
-_RESERVED = frozenset({"context", "scratch"})
+_RESERVED_STAGE_NAMES = frozenset({"context", "scratch"})
 _TARGET_PLATFORM = re.compile(r"\$TARGETPLATFORM|\$\{TARGETPLATFORM\}")
 # Placeholder values: the checks only need the built-in platform ARGs to be defined.
-_PLATFORM = {
+_PLACEHOLDER_PLATFORM = {
     "OS": "linux",
     "ARCH": "amd64",
     "PLATFORM": "linux/amd64",
@@ -26,7 +26,9 @@ _PLATFORM = {
     "OSVERSION": "",
 }
 _BUILTIN_ARGS = {
-    f"{prefix}{part}": _PLATFORM[part] for prefix in ("BUILD", "TARGET") for part in _PLATFORM
+    f"{prefix}{part}": _PLACEHOLDER_PLATFORM[part]
+    for prefix in ("BUILD", "TARGET")
+    for part in _PLACEHOLDER_PLATFORM
 }
 
 
@@ -45,7 +47,7 @@ def check_stage_names(stages: Sequence[Stage], linter: Linter) -> None:
         ):
             message = f"'{as_keyword}' and '{from_keyword}' keywords' casing do not match"
             linter.warn(rules.FROM_AS_CASING, stage.lines, message)
-        if stage.alias in _RESERVED:
+        if stage.alias in _RESERVED_STAGE_NAMES:
             message = f'Stage name should not use the same name as reserved stage "{stage.alias}"'
             linter.warn(rules.RESERVED_STAGE_NAME, stage.lines, message)
         if stage.alias in seen:
@@ -56,15 +58,19 @@ def check_stage_names(stages: Sequence[Stage], linter: Linter) -> None:
 
 def check_bases(dockerfile: Dockerfile, linter: Linter) -> None:
     """Check the variables and platform of each FROM, using the ARG defaults."""
-    names = {name for argument in dockerfile.arguments for name, _ in argument.variables}
+    declared_names = {name for argument in dockerfile.arguments for name, _ in argument.variables}
     budget = ExpansionBudget()
     defaults = _compute_default_args(dockerfile, budget)
     for stage in dockerfile.stages:
         undefined: set[str] = set()
         image = _try_expand(stage.image, defaults, dockerfile.escape, undefined, budget)
         _try_expand(stage.platform, defaults, dockerfile.escape, undefined, budget)
-        for name in sorted(undefined - names):
-            hint = suggest(name, [*names, *_BUILTIN_ARGS]) if may_suggest(linter, names) else ""
+        for name in sorted(undefined - declared_names):
+            hint = (
+                suggest(name, [*declared_names, *_BUILTIN_ARGS])
+                if may_suggest(linter, declared_names)
+                else ""
+            )
             message = f"FROM argument '{name}' is not declared{hint}"
             linter.warn(rules.UNDEFINED_ARG_IN_FROM, stage.lines, message)
         if image is not None and not _is_valid_reference(image):

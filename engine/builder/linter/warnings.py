@@ -108,7 +108,7 @@ class Linter:
         if self._config.is_enabled(rule) and not {rule.name, _ALL} & skipped:
             self._warnings[LintWarning(rule, text[:_MAX_TEXT_LENGTH], lines)] = None
 
-    def raise_if_error(self, dockerfile: Dockerfile) -> None:
+    def raise_if_fatal(self, dockerfile: Dockerfile) -> None:
         """Fail the build if there are warnings and the Dockerfile sets `error=true`.
 
         Errors:  DockerfileError.

@@ -79,15 +79,15 @@ def resolve_from_source(state: StageState, name: str) -> tuple[StageState, Sourc
 
     Errors:  InvalidArgument.
     """
-    referenced = resolve_from_flag(state.scope, state.stages, state.resolved, name)
-    if isinstance(referenced, int):
-        rootfs_step = state.planned[referenced].rootfs_step
+    from_target = resolve_from_flag(state.scope, state.stages, state.resolved, name)
+    if isinstance(from_target, int):
+        rootfs_step = state.planned[from_target].rootfs_step
         if rootfs_step is not None:
             return state, StepFiles(rootfs_step)
-        referenced = None
-    if not (referenced is None or isinstance(referenced, ImageRequest)):
-        return state, referenced
-    image = state.scope.images[referenced] if referenced else None
+        from_target = None
+    if not (from_target is None or isinstance(from_target, ImageRequest)):
+        return state, from_target
+    image = state.scope.images[from_target] if from_target else None
     action = _to_use_image_action(image)
     step = BuildStep(
         id=compute_step_id(action, None), name=f"FROM {action.reference}", action=action
@@ -99,11 +99,13 @@ def _check_platform(state: StageState, image: BaseImage) -> None:
     actual = OciPlatform(os=image.config.os, architecture=image.config.architecture)
     expected = state.resolved.platform
     if actual.os and actual.architecture:
-        names = [
+        platform_names = [
             f"{platform.os}/{platform.architecture}"
             for platform in (expected, normalize_platform(actual))
         ]
-        check_base_platform(state.scope.linter, state.lines, state.resolved.stage.image, *names)
+        check_base_platform(
+            state.scope.linter, state.lines, state.resolved.stage.image, *platform_names
+        )
 
 
 def _creates_layer(instruction: Instruction) -> bool:

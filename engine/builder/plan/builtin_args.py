@@ -17,9 +17,9 @@ KEEP_GIT_DIR = "BUILDKIT_CONTEXT_KEEP_GIT_DIR"
 MULTI_PLATFORM = "BUILDKIT_MULTI_PLATFORM"
 SYNTAX = "BUILDKIT_SYNTAX"
 
-_FLAGS = frozenset({INLINE_CACHE, KEEP_GIT_DIR, MULTI_PLATFORM})
+_BOOLEAN_ARGS = frozenset({INLINE_CACHE, KEEP_GIT_DIR, MULTI_PLATFORM})
 # Clients read BUILDKIT_BUILD_NAME from the build's history record.
-_SUPPORTED = _FLAGS | {
+_SUPPORTED_ARGS = _BOOLEAN_ARGS | {
     CACHE_MOUNT_NS, HOSTNAME, SYNTAX, "BUILDKIT_BUILD_NAME", "BUILDKIT_DOCKERFILE_CHECK",
     "BUILDKIT_SBOM_SCAN_CONTEXT", "BUILDKIT_SBOM_SCAN_STAGE",
 }  # fmt: skip
@@ -43,8 +43,8 @@ def check_build_args(build_args: Mapping[str, str | None], dockerfile: Dockerfil
     }
     warnings = []
     for name, value in sorted(build_args.items()):
-        is_used = name in _SUPPORTED or name in declared or name.startswith("BUILDKIT_ATTEST_")
-        if name in _FLAGS and value and parse_bool(value) is None:
+        is_used = name in _SUPPORTED_ARGS or name in declared or name.startswith("BUILDKIT_ATTEST_")
+        if name in _BOOLEAN_ARGS and value and parse_bool(value) is None:
             warnings.append(f"build argument {name} is neither true nor false and has no effect")
         elif name.startswith("BUILDKIT_") and not is_used:
             warnings.append(f"build argument {name[:100]} is not supported and has no effect")

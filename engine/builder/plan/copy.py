@@ -49,18 +49,18 @@ def apply_copy(state: StageState, instruction: Copy) -> StageState:
     """Apply COPY or ADD."""
     is_add = isinstance(instruction, Add)
     owner, mode = state.expand_word(instruction.chown), state.expand_word(instruction.chmod)
-    target = state.expand_word(instruction.destination)
+    destination = state.expand_word(instruction.destination)
     sources = [
         source if source.startswith("<<") else state.expand_word(source)
         for source in instruction.sources
     ]
     _check_checksum(instruction, sources)
-    files: Source = LocalFiles(CONTEXT)
+    from_source: Source = LocalFiles(CONTEXT)
     if instruction.from_:
-        state, files = resolve_from_source(state, instruction.from_)
+        state, from_source = resolve_from_source(state, instruction.from_)
     action = CopyFiles(
-        parts=_build_parts(state, instruction, sources, files),
-        destination=resolve_destination(state.directory, target),
+        parts=_build_parts(state, instruction, sources, from_source),
+        destination=resolve_destination(state.directory, destination),
         owner=owner,
         mode=mode,
         exclude=tuple(map(state.expand_word, instruction.exclude)),
@@ -76,7 +76,7 @@ def apply_copy(state: StageState, instruction: Copy) -> StageState:
     flags += [f"--chown={owner}"] if owner else []
     flags += [f"--chmod={mode}"] if mode else []
     history_text = " ".join(
-        [instruction.name, *flags, *map(redact_credentials, sources), target, "# buildkit"]
+        [instruction.name, *flags, *map(redact_credentials, sources), destination, "# buildkit"]
     )
     state.scope.budget.charge_strings([action.destination])
     _check_ignored(state, instruction, action)
@@ -103,7 +103,7 @@ def _check_ignored(state: StageState, instruction: Copy, action: CopyFiles) -> N
 
 
 def _build_parts(
-    state: StageState, instruction: Copy, sources: list[str], files: Source
+    state: StageState, instruction: Copy, sources: list[str], from_source: Source
 ) -> tuple[CopyPart, ...]:
     """Return the sources in order, grouping consecutive paths of the same context or stage."""
     heredocs = {f"<<{heredoc.name}": heredoc for heredoc in instruction.heredocs}
@@ -117,11 +117,11 @@ def _build_parts(
             kind = "a git ref" if is_git_url(path) else "a URL"
             raise InvalidArgument(f"source can't be {kind} for COPY")
         else:
-            part = CopyPart(source=files, paths=(path,))
+            part = CopyPart(source=from_source, paths=(path,))
         parts.append(part)
     merged: list[CopyPart] = []
     for source, group in groupby(parts, key=lambda part: part.source):
-        if isinstance(source, type(files)):
+        if isinstance(source, type(from_source)):
             paths = tuple(path for part in group for path in part.paths)
             merged.append(CopyPart(source=source, paths=paths))
         else:

@@ -77,19 +77,24 @@ def parse_triggers(
     scope: PlatformScope, stages: Sequence[ResolvedStage], resolved: ResolvedStage
 ) -> tuple[Instruction, ...]:
     """Return the ONBUILD triggers of a stage's base. Errors: DockerfileError."""
-    texts: Sequence[str] = ()
+    triggers: Sequence[str] = ()
     if resolved.is_replaced or {"all", "onbuild"} & set(resolved.stage.reset):
         return ()
     match resolved.base:
         case int(number):
             parent_instructions = stages[number].instructions
-            texts = [item.trigger for item in parent_instructions if isinstance(item, OnBuild)]
+            triggers = [
+                instruction.trigger
+                for instruction in parent_instructions
+                if isinstance(instruction, OnBuild)
+            ]
         case ImageRequest() as request if request in scope.images:
-            texts = scope.images[request].config.config.OnBuild or ()
+            triggers = scope.images[request].config.config.OnBuild or ()
         case _:
             return ()
-    scope.budget.charge(sum(map(len, texts)) * ITEM_OVERHEAD_BYTES)  # each stage parses them again
-    return tuple(parse_trigger(text, resolved.stage.lines) for text in texts)
+    # Each stage parses the triggers again.
+    scope.budget.charge(sum(map(len, triggers)) * ITEM_OVERHEAD_BYTES)
+    return tuple(parse_trigger(text, resolved.stage.lines) for text in triggers)
 
 
 def _find_from_targets(

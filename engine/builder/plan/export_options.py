@@ -17,7 +17,7 @@ from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import normalize_platform, parse_platform
 
 _ANNOTATION = re.compile(r"annotation(?:-([a-z-]+))?(?:\[([\w/.-]+)\])?\.(\S+)")
-_LEVELS = frozenset({"manifest", "index", "manifest-descriptor", "index-descriptor"})
+_ANNOTATION_LEVELS = frozenset({"manifest", "index", "manifest-descriptor", "index-descriptor"})
 _BOOLEAN_ATTRIBUTES = frozenset({
     "attestation-inline", "force-compression", "ignore-error", "image-manifest", "name-canonical",
     "oci-artifact", "oci-mediatypes", "platform-split", "prefer-nondist-layers", "push",
@@ -38,7 +38,7 @@ _FILE_ATTRIBUTES = frozenset(
     {"name", "dest", "platform-split", "attestation-prefix", "attestation-inline"}
 )
 _CACHE_ATTRIBUTES = frozenset({"mode", "compression", "force-compression", "ignore-error"})
-_SUPPORTED = {
+_SUPPORTED_BY_EXPORTER = {
     "moby": _IMAGE_ATTRIBUTES, "image": _IMAGE_ATTRIBUTES,
     "docker": _ARCHIVE_ATTRIBUTES, "oci": _ARCHIVE_ATTRIBUTES,
     "local": _FILE_ATTRIBUTES, "tar": _FILE_ATTRIBUTES,
@@ -92,7 +92,7 @@ def parse_annotations(attributes: Mapping[str, str]) -> list[Annotation]:
     for name, value in attributes.items():
         if match := _ANNOTATION.fullmatch(name):
             level = match[1] or "manifest"
-            if level not in _LEVELS:
+            if level not in _ANNOTATION_LEVELS:
                 raise InvalidArgument(f"unrecognized annotation type {level[:64]}")
             annotations.append(Annotation(level, match[2] or "", match[3], value))
     return annotations
@@ -127,7 +127,7 @@ def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
 
     Errors:  Unsupported (the exporter, `push-by-digest`), InvalidArgument (a value).
     """
-    if kind not in _SUPPORTED:
+    if kind not in _SUPPORTED_BY_EXPORTER:
         raise Unsupported(
             f"exporter {kind[:64]!r} is not supported: use image, docker, oci, local or tar"
         )
@@ -137,7 +137,7 @@ def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
         raise Unsupported("push-by-digest is not supported: push the image under a tag")
     parse_epoch_s(attributes.get("source-date-epoch", ""), "source-date-epoch")
     parse_annotations(attributes)
-    supported = _SUPPORTED[kind]
+    supported = _SUPPORTED_BY_EXPORTER[kind]
     if supported is _IMAGE_ATTRIBUTES and attributes.get("compression") == "gzip":
         supported |= {"compression"}  # a push compresses new layers with gzip
     names = _find_unsupported(attributes, supported)
@@ -146,7 +146,7 @@ def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
     return [_format_warning(f"the {kind} exporter", name, attributes) for name in names]
 
 
-def check_cache(kind: str, attributes: Mapping[str, str]) -> list[str]:
+def check_cache_attributes(kind: str, attributes: Mapping[str, str]) -> list[str]:
     """Return a warning for each attribute of a cache that has no effect.
 
     Errors:  InvalidArgument (a value).

@@ -47,8 +47,8 @@ class GitUrl:
     ref: str = ""
     subdir: str = ""
     checksum: str = ""
-    keeps_git_dir: bool = False
-    has_submodules: bool = True
+    keep_git_dir: bool = False
+    fetch_submodules: bool = True
 
     @property
     def commit(self) -> str:
@@ -66,7 +66,7 @@ def is_http_url(url: str) -> bool:
     return url.startswith(("http://", "https://")) and not is_git_url(url)
 
 
-def parse_git_url(url: str, *, keeps_git_dir: bool = False, checksum: str = "") -> GitUrl:
+def parse_git_url(url: str, *, keep_git_dir: bool = False, checksum: str = "") -> GitUrl:
     """Parse a Git URL, and merge in the `--keep-git-dir` and `--checksum` flags.
 
     Errors:  InvalidGitUrl.
@@ -74,7 +74,7 @@ def parse_git_url(url: str, *, keeps_git_dir: bool = False, checksum: str = "") 
     remote, query, fragment = _split_url(url)
     ref, _, subdir = fragment.partition(":")
     parsed = GitUrl(
-        remote=remote, ref=ref, subdir=subdir, checksum=checksum, keeps_git_dir=keeps_git_dir
+        remote=remote, ref=ref, subdir=subdir, checksum=checksum, keep_git_dir=keep_git_dir
     )
     parsed = _apply_query(url, parsed, query)
     if parsed.checksum and not _COMMIT_PREFIX.fullmatch(parsed.checksum):
@@ -107,10 +107,10 @@ def is_commit_prefix(ref: str) -> bool:
 
 def compute_url_cache_key(url: str) -> str:
     """Return a cache key that distinguishes credentials without containing them."""
-    public = redact_credentials(url)
-    if public == url:
+    redacted_url = redact_credentials(url)
+    if redacted_url == url:
         return url
-    return f"{public} {hashlib.sha256(url.encode(errors='replace')).hexdigest()}"
+    return f"{redacted_url} {hashlib.sha256(url.encode(errors='replace')).hexdigest()}"
 
 
 def _split_url(url: str) -> tuple[str, str, str]:
@@ -147,9 +147,9 @@ def _apply_query(url: str, parsed: GitUrl, query: str) -> GitUrl:
             case "checksum" | "commit":
                 parsed = replace(parsed, checksum=_merge_value(url, name, parsed.checksum, value))
             case "keep-git-dir":
-                parsed = replace(parsed, keeps_git_dir=_parse_bool(url, name, value))
+                parsed = replace(parsed, keep_git_dir=_parse_bool(url, name, value))
             case "submodules":
-                parsed = replace(parsed, has_submodules=_parse_bool(url, name, value))
+                parsed = replace(parsed, fetch_submodules=_parse_bool(url, name, value))
             case _:
                 raise InvalidGitUrl(url, f"unexpected query {name!r}")
     return parsed

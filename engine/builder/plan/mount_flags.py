@@ -16,8 +16,8 @@ from api.go_text import parse_bool, parse_size
 from engine.builder.dockerfile.suggest import suggest
 from engine.builder.plan.steps import Mount
 
-_KINDS = ("bind", "cache", "tmpfs", "secret", "ssh")
-_SHARING = ("shared", "private", "locked")
+_MOUNT_TYPES = ("bind", "cache", "tmpfs", "secret", "ssh")
+_SHARING_MODES = ("shared", "private", "locked")
 _ALIASES = {
     "src": "source",
     "dst": "target",
@@ -92,10 +92,10 @@ def _parse_fields(text: str, expand_word: Callable[[str], str]) -> dict[str, str
         values.pop(name, None)  # keep the keys ordered by their last occurrence
         values[name] = expand_word(value) if equals else "true"
     kind = values["type"] = values["type"].lower()
-    if kind not in _KINDS:
-        raise InvalidArgument(f'unsupported mount type "{kind[:64]}"{suggest(kind, _KINDS)}')
+    if kind not in _MOUNT_TYPES:
+        raise InvalidArgument(f'unsupported mount type "{kind[:64]}"{suggest(kind, _MOUNT_TYPES)}')
     for name in values:
-        if kind not in _TYPES_BY_RESTRICTED_KEY.get(name, _KINDS):
+        if kind not in _TYPES_BY_RESTRICTED_KEY.get(name, _MOUNT_TYPES):
             raise InvalidArgument(f"unexpected key '{name}' for mount type '{kind}'")
     return values
 
@@ -167,8 +167,8 @@ def _is_read_only(kind: str, values: Mapping[str, str]) -> bool:
 
 def _parse_sharing(values: Mapping[str, str]) -> str:
     sharing = values.get("sharing", "shared").lower()
-    if sharing not in _SHARING:
-        hint = suggest(sharing, _SHARING)
+    if sharing not in _SHARING_MODES:
+        hint = suggest(sharing, _SHARING_MODES)
         raise InvalidArgument(f'unsupported sharing value "{sharing[:64]}"{hint}')
     return sharing
 

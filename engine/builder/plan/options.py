@@ -77,7 +77,7 @@ class BuildOptions:
     add_hosts: extra /etc/hosts entries, as (name, address).
     network: "" for the default, "none", "host", or the name of a network.
     sbom_generator: the SBOM scanner image, or "" for no SBOM.
-    exports_stages: also create an image for each stage before the target.
+    export_stages: also create an image for each stage before the target.
     """
 
     target: str = ""
@@ -95,4 +95,4 @@ class BuildOptions:
     limits: StepLimits = field(default_factory=StepLimits)
     sbom_generator: str = ""
     context_kind: ContextKind = ContextKind.LOCAL
-    exports_stages: bool = False
+    export_stages: bool = False

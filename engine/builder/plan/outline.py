@@ -78,15 +78,15 @@ def build_outline(
         )
         for name, (lines, value) in build_args
     ]
-    secrets, agents = _collect_mounts(planned, "secret"), _collect_mounts(planned, "ssh")
-    content = {"args": arguments, "secrets": secrets, "ssh": agents}
+    secrets, ssh_agents = _collect_mounts(planned, "secret"), _collect_mounts(planned, "ssh")
+    content = {"args": arguments, "secrets": secrets, "ssh": ssh_agents}
     header = {"name": stage.alias, "description": stage.comment}
     parts = [
         f"TARGET:      {stage.alias}\n" if stage.alias else "",
         f"DESCRIPTION: {stage.comment}\n" if stage.comment else "",
         _format_section(("BUILD ARG", "VALUE", "DESCRIPTION"), arguments, "value", "description"),
         _format_section(("SECRET", "REQUIRED"), secrets, "required"),
-        _format_section(("SSH", "REQUIRED"), agents, "required"),
+        _format_section(("SSH", "REQUIRED"), ssh_agents, "required"),
     ]
     return SubrequestResult(_encode_json(dockerfile, {**header, **content}), "".join(parts))
 
@@ -165,9 +165,9 @@ def _build_row(lines: LineRange, **fields: str | bool) -> Row:
     return {**non_empty, "location": {"ranges": [line_range]}}
 
 
-def _format_section(heading: tuple[str, ...], rows: Sequence[Row], *names: str) -> str:
+def _format_section(heading: tuple[str, ...], rows: Sequence[Row], *columns: str) -> str:
     """Return an empty line and a table, or "" if there are no rows."""
-    cells = [tuple(_format_cell(row.get(name, "")) for name in ("name", *names)) for row in rows]
+    cells = [tuple(_format_cell(row.get(name, "")) for name in ("name", *columns)) for row in rows]
     return f"\n{_format_table([heading, *cells], gap=3)}" if cells else ""
 
 

@@ -45,14 +45,14 @@ def plan_build(
     steps: list[BuildStep] = []
     targets: list[BuildTarget] = []
     stages: list[BuildTarget] = []
-    missing: dict[ImageRequest, None] = {}
+    missing_images: dict[ImageRequest, None] = {}
     generator = _find_sbom_generator(options, images, build_platform)
     if isinstance(generator, ImageRequest):
-        missing[generator] = None
+        missing_images[generator] = None
     for scope in create_scopes(dockerfile, options, images, build_platform):
         planned = plan_stages(replace(scope, linter=linter or scope.linter, ignored=ignored))
         if isinstance(planned, MissingImages):
-            missing |= dict.fromkeys(planned.requests)
+            missing_images |= dict.fromkeys(planned.requests)
         else:
             steps += [step for stage in planned.stages for step in stage.steps]
             target = _build_target(scope, planned.target)
@@ -60,19 +60,19 @@ def plan_build(
                 steps += (sbom_steps := plan_sbom_scan(scope, planned, generator))
                 target = replace(target, sbom_step=sbom_steps[-1].id)
             targets.append(target)
-            if options.exports_stages:
+            if options.export_stages:
                 scope_without_labels = replace(scope, options=replace(options, labels={}))
                 stages += [
                     _build_target(scope_without_labels, stage) for stage in planned.stages[:-1]
                 ]
-    if missing:
-        return MissingImages(tuple(missing))
-    merged = _deduplicate(steps)
+    if missing_images:
+        return MissingImages(tuple(missing_images))
+    unique_steps = _deduplicate(steps)
     return BuildPlan(
-        steps=merged,
+        steps=unique_steps,
         targets=tuple(targets),
         stages=tuple(stages),
-        local_paths=collect_local_paths(merged),
+        local_paths=collect_local_paths(unique_steps),
     )
 
 

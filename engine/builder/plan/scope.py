@@ -17,7 +17,7 @@ from engine.builder.plan.steps import BaseImage, ImageRequest
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, normalize_platform
 
-_EPOCH = "SOURCE_DATE_EPOCH"
+_EPOCH_ARG = "SOURCE_DATE_EPOCH"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,8 +41,8 @@ class PlatformScope:
     @property
     def epoch_s(self) -> int | None:
         """The value of SOURCE_DATE_EPOCH. Errors: InvalidArgument."""
-        text = self.options.build_args.get(_EPOCH) or self.arguments.get(_EPOCH)
-        return parse_epoch_s(text or "", _EPOCH)
+        text = self.options.build_args.get(_EPOCH_ARG) or self.arguments.get(_EPOCH_ARG)
+        return parse_epoch_s(text or "", _EPOCH_ARG)
 
 
 def create_scopes(

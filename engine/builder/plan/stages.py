@@ -60,7 +60,7 @@ def find_stage(stages: Sequence[ResolvedStage], name: str) -> int | None:
     return None
 
 
-def find_target(stages: Sequence[ResolvedStage], name: str) -> ResolvedStage:
+def get_target_stage(stages: Sequence[ResolvedStage], name: str) -> ResolvedStage:
     """Return the target stage; the default is the last stage. Errors: DockerfileError."""
     if not name:
         return stages[-1]
@@ -92,7 +92,7 @@ def _resolve_stage(
     return ResolvedStage(
         number=number,
         stage=stage,
-        label=(stage.alias or f"stage-{number}") if _shows_stage_labels(scope.dockerfile) else "",
+        label=(stage.alias or f"stage-{number}") if _needs_stage_labels(scope.dockerfile) else "",
         platform=platform,
         base=base,
         instructions=() if is_replaced else stage.instructions,
@@ -100,7 +100,7 @@ def _resolve_stage(
     )
 
 
-def _shows_stage_labels(dockerfile: Dockerfile) -> bool:
+def _needs_stage_labels(dockerfile: Dockerfile) -> bool:
     """Return whether step names are prefixed with their stage, as in `[build 2/4]`.
 
     The prefix is omitted only if there is a single stage, without `--from` or cache mounts.

@@ -29,7 +29,7 @@ from engine.builder.plan.steps import (
 )
 from engine.core.images.image_config import History, ImageConfigFile
 
-_COMMENT = "buildkit.dockerfile.v0"
+_HISTORY_COMMENT = "buildkit.dockerfile.v0"
 _POINTER_BYTES = 8  # the cost of copying a reference to a history entry
 _STEP_BYTES = 1024  # estimated memory per step, charged to the expansion budget
 
@@ -96,7 +96,7 @@ class StageState:
     def with_history(self, text: str, *, has_layer: bool = False) -> StageState:
         """Append an entry to the image's history in place, and return this state."""
         self.scope.budget.charge_strings([text])
-        entry = History(created_by=text, comment=_COMMENT, empty_layer=not has_layer)
+        entry = History(created_by=text, comment=_HISTORY_COMMENT, empty_layer=not has_layer)
         self.history.append(entry)
         return self
 
@@ -113,7 +113,7 @@ class StageState:
         Errors:  BudgetExceeded.
         """
         self.scope.budget.charge_strings(config.Env or ())
-        entries = [
+        collections = [
             config.Labels,
             config.ExposedPorts,
             config.Volumes,
@@ -121,7 +121,7 @@ class StageState:
             self.arguments,
         ]
         self.scope.budget.charge(
-            ITEM_OVERHEAD_BYTES * sum(len(items or ()) for items in entries)
+            ITEM_OVERHEAD_BYTES * sum(len(items or ()) for items in collections)
             + _POINTER_BYTES * history_length
         )
 

@@ -11,7 +11,7 @@ from engine.builder.plan.bases import start_stage
 from engine.builder.plan.dependencies import find_dependencies, parse_triggers
 from engine.builder.plan.dispatch import dispatch
 from engine.builder.plan.scope import PlatformScope
-from engine.builder.plan.stages import ResolvedStage, find_target, resolve_stages
+from engine.builder.plan.stages import ResolvedStage, get_target_stage, resolve_stages
 from engine.builder.plan.state import StageState
 from engine.builder.plan.steps import MissingImages
 
@@ -34,7 +34,7 @@ def plan_stages(scope: PlatformScope) -> PlannedStages | MissingImages:
     Errors:  DockerfileError.
     """
     stages = resolve_stages(scope)
-    dependencies = find_dependencies(scope, stages, find_target(stages, scope.options.target))
+    dependencies = find_dependencies(scope, stages, get_target_stage(stages, scope.options.target))
     missing = tuple(request for request in dependencies.images if request not in scope.images)
     if missing:
         return MissingImages(missing)

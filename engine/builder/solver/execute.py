@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack
 from api.ids import new_id
 from engine.builder.cache.record import LayerChain, StepRecord
 from engine.builder.executor.run_step import run_command
-from engine.builder.executor.runc import Output
+from engine.builder.executor.runc import OutputHandler
 from engine.builder.plan.steps import CopyFiles, MakeDirectory, RunCommand, StepFiles, UseImage
 from engine.builder.snapshots.views import view_layers
 from engine.builder.solver.cache_lookup import CacheQuery
@@ -18,7 +18,7 @@ from process.tasks import run_to_completion
 
 
 async def execute_step(
-    job: BuildJob, query: CacheQuery, results: Mapping[str, LayerChain], output: Output
+    job: BuildJob, query: CacheQuery, results: Mapping[str, LayerChain], output: OutputHandler
 ) -> StepRecord:
     """Execute a step in a new snapshot, and commit it as a layer. A failure discards it.
 
@@ -38,7 +38,7 @@ async def _run_action(
     snapshot_id: str,
     query: CacheQuery,
     results: Mapping[str, LayerChain],
-    output: Output,
+    output: OutputHandler,
 ) -> None:
     env = job.env
     match query.step.action:

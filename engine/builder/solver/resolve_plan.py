@@ -66,4 +66,4 @@ def report_lint_warnings(
         # Each warning carries the whole Dockerfile, so that the client can show an excerpt.
         includes_source = number * len(event.source) <= _MAX_ATTACHED_SOURCE_BYTES
         journal.add(event if includes_source else replace(event, source=b"", lines=()))
-    linter.raise_if_error(definition.dockerfile)
+    linter.raise_if_fatal(definition.dockerfile)

@@ -10,7 +10,7 @@ from typing import Any
 
 from engine.builder.cache.record import StepRecord
 from engine.builder.dockerfile.errors import StepFailed
-from engine.builder.executor.runc import Output
+from engine.builder.executor.runc import OutputHandler
 
 _MAX_BACKLOG_BYTES = 2 << 20
 _MIN_CONCURRENCY = 4
@@ -26,7 +26,7 @@ class _RunningStep:
 
     finished: asyncio.Event = field(default_factory=asyncio.Event)
     outcome: StepRecord | StepFailed | None = None
-    subscribers: list[Output] = field(default_factory=list)
+    subscribers: list[OutputHandler] = field(default_factory=list)
     backlog: list[tuple[int, bytes]] = field(default_factory=list)
     backlog_bytes: int = 0
 
@@ -72,7 +72,10 @@ class RunningSteps:
             await finished.wait()
 
     async def run_once(
-        self, key: str, work: Callable[[Output], Awaitable[StepRecord]], output: Output
+        self,
+        key: str,
+        work: Callable[[OutputHandler], Awaitable[StepRecord]],
+        output: OutputHandler,
     ) -> StepRecord:
         """Run `work`, or wait for the result of a running step with the same key.
 

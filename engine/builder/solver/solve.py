@@ -12,7 +12,7 @@ from api.errors import SkepError
 from engine.builder.cache.core.keys import list_inputs
 from engine.builder.cache.record import LayerChain
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.executor.runc import Output
+from engine.builder.executor.runc import OutputHandler
 from engine.builder.plan.steps import BuildStep, StepFiles, UseImage
 from engine.builder.progress.events import Vertex, VertexLog
 from engine.builder.progress.report import report_step
@@ -119,7 +119,7 @@ def _to_vertex(step: BuildStep) -> Vertex:
     )
 
 
-def _create_log_output(job: BuildJob, step: BuildStep) -> Output:
+def _create_log_output(job: BuildJob, step: BuildStep) -> OutputHandler:
     def log(stream: int, content: bytes) -> None:
         now = job.env.clock.now_ns()
         job.journal.add(VertexLog(step=step.id, stream=stream, data=content, at_ns=now))

@@ -111,7 +111,7 @@ class SourceFetcher:
                 )
             case GitFiles():
                 git_url = parse_git_url(
-                    source.url, keeps_git_dir=source.keep_git_dir, checksum=source.checksum
+                    source.url, keep_git_dir=source.keep_git_dir, checksum=source.checksum
                 )
                 title = f"[internal] load git source {redact_credentials(source.url)}"
                 with report_step(self._journal, self._now_ns, _create_internal_vertex(title)):

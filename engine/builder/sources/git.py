@@ -180,7 +180,7 @@ class _GitCli:
         """Check out a commit and its submodules into an empty directory."""
         self._init_repository(directory)
         chdir_args = ("-C", str(directory))
-        ref = revision.ref if self._url.keeps_git_dir else ""
+        ref = revision.ref if self._url.keep_git_dir else ""
         is_tag = ref.startswith("refs/tags/")
         refspecs = [revision.commit, f"+{ref}:{ref}"] if is_tag else [revision.commit]
         try:
@@ -190,11 +190,11 @@ class _GitCli:
         self._run_git(*chdir_args, "checkout", "-q", "--detach", revision.commit, "--")
         if ref.startswith("refs/") and not is_tag:
             self._run_git(*chdir_args, "update-ref", ref, revision.commit)
-        if self._url.has_submodules and (directory / ".gitmodules").exists():
+        if self._url.fetch_submodules and (directory / ".gitmodules").exists():
             self._run_git(
                 *chdir_args, "submodule", "-q", "update", "--init", "--recursive", "--depth=1"
             )
-        if not self._url.keeps_git_dir:
+        if not self._url.keep_git_dir:
             for parent, directories, files in os.walk(directory):
                 if ".git" in directories or ".git" in files:
                     delete_tree_best_effort(Path(parent, ".git"))
@@ -229,8 +229,8 @@ class _GitCli:
 
 def _compute_cache_key(url: GitUrl, commit: str) -> str:
     """Return the cache key of a checkout."""
-    flags = f"{url.keeps_git_dir:d}{url.has_submodules:d}"
-    ref = f" ref={url.ref}" if url.keeps_git_dir or url.checksum else ""
+    flags = f"{url.keep_git_dir:d}{url.fetch_submodules:d}"
+    ref = f" ref={url.ref}" if url.keep_git_dir or url.checksum else ""
     return f"git {compute_url_cache_key(url.remote)} {commit} {flags}{ref}"
 
 

@@ -44,15 +44,13 @@ class ChmodSpec:
         if self.octal is not None:
             return self.octal
         for classes, operator, permissions in self._operations:
-            changed = _compute_permission_bits(
-                classes, permissions, mode, is_directory=is_directory
-            )
+            bits = _compute_permission_bits(classes, permissions, mode, is_directory=is_directory)
             if operator == "+":
-                mode |= changed
+                mode |= bits
             elif operator == "-":
-                mode &= ~changed
+                mode &= ~bits
             else:
-                mode = mode & ~_compute_cleared_bits(classes, is_directory=is_directory) | changed
+                mode = mode & ~_compute_cleared_bits(classes, is_directory=is_directory) | bits
         return mode & _MODE_MASK
 
 
@@ -71,7 +69,7 @@ def _parse_clause(clause: str, text: str) -> list[tuple[str, str, str]]:
     rest = clause.lstrip("ugoa")
     classes = clause[: len(clause) - len(rest)]
     classes = "ugo" if not classes or "a" in classes else classes
-    changes = []
+    operations = []
     while rest:
         operator, rest = rest[0], rest[1:]
         permissions = rest[: len(rest) - len(rest.lstrip("rwxXstugo"))]
@@ -79,10 +77,10 @@ def _parse_clause(clause: str, text: str) -> list[tuple[str, str, str]]:
         is_copy = permissions in _SHIFTS
         if operator not in "+-=" or (not is_copy and permissions.strip("rwxXst")):
             raise InvalidChmod(text)
-        changes.append((classes, operator, permissions))
-    if not changes:
+        operations.append((classes, operator, permissions))
+    if not operations:
         raise InvalidChmod(text)
-    return changes
+    return operations
 
 
 def _compute_permission_bits(

@@ -6,7 +6,7 @@ from api.errors import InvalidArgument
 from engine.core.runtime.users import resolve_user
 
 
-class NamedOwnerWithLink(InvalidArgument):
+class LinkRequiresNumericOwner(InvalidArgument):
     """`COPY --link` has no lower layers in which to look up user and group names."""
 
     def __init__(self, spec: str) -> None:

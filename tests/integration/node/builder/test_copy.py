@@ -14,7 +14,7 @@ import pytest
 
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import NoSuchSource
-from engine.builder.fileops.core.chown import NamedOwnerWithLink
+from engine.builder.fileops.core.chown import LinkRequiresNumericOwner
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.core.runtime.users import NoSuchUser
 from tests.integration.node.builder.fileops_harness import (
@@ -193,7 +193,7 @@ async def test_chown_applies_to_all_new_files_and_directories(
 async def test_unknown_owner_is_refused(fileops: FileOpsHarness) -> None:
     with pytest.raises(NoSuchUser):
         await fileops.copy("a.txt", "/new", owner="nobody")
-    with pytest.raises(NamedOwnerWithLink):
+    with pytest.raises(LinkRequiresNumericOwner):
         await fileops.copy("a.txt", "/new", owner="web", is_link=True)
 
 

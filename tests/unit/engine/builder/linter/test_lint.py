@@ -189,11 +189,11 @@ def test_instructions_of_stages_that_are_not_built_are_not_checked() -> None:
 def test_warnings_fail_the_build_with_error_true() -> None:
     dockerfile = parse_dockerfile(b"# check=error=true\nFROM a\nCMD x\nENV a b")
     linter = create_linter(dockerfile)
-    linter.raise_if_error(dockerfile)
+    linter.raise_if_fatal(dockerfile)
     check_dockerfile(dockerfile, linter)
 
     with pytest.raises(DockerfileError) as caught:
-        linter.raise_if_error(dockerfile)
+        linter.raise_if_fatal(dockerfile)
 
     rules = "JSONArgsRecommended, LegacyKeyValueFormat"
     assert f"lint violation found for rules: {rules}" == caught.value.message

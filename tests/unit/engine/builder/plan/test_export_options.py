@@ -9,7 +9,7 @@ from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.plan.builtin_args import check_build_args
 from engine.builder.plan.export_options import (
-    check_cache,
+    check_cache_attributes,
     check_exporter,
     get_manifest_annotations,
     parse_bool_attribute,
@@ -71,8 +71,11 @@ def test_supported_options_and_defaults_cause_no_warning() -> None:
     attributes = {"push": "1", "compression": "gzip", "annotation.k": "v", "store": "true"}
 
     assert check_exporter("image", attributes) == []
-    assert check_cache("registry", {"ref": "r", "mode": "max", "image-manifest": "true"}) == []
-    assert len(check_cache("inline", {"mode": "max"})) == 1
+    assert (
+        check_cache_attributes("registry", {"ref": "r", "mode": "max", "image-manifest": "true"})
+        == []
+    )
+    assert len(check_cache_attributes("inline", {"mode": "max"})) == 1
 
 
 def test_annotation_for_a_platform_overrides_the_general_one() -> None:

@@ -9,7 +9,7 @@ import pytest
 from api.errors import InvalidArgument
 from engine.builder.cache.record import StepRecord
 from engine.builder.dockerfile.errors import StepFailed
-from engine.builder.executor.runc import Output
+from engine.builder.executor.runc import OutputHandler
 from engine.builder.solver.running_steps import RunningSteps
 
 
@@ -21,7 +21,7 @@ class FakeStep:
         self.may_end = asyncio.Event()
         self.error = error
 
-    async def __call__(self, output: Output) -> StepRecord:
+    async def __call__(self, output: OutputHandler) -> StepRecord:
         self.count += 1
         output(1, b"begun ")
         await self.may_end.wait()

@@ -86,7 +86,7 @@ async def test_repository_is_read_with_the_clients_token(harness: FetchHarness) 
 
     await harness.sources.fetch_source(GitFiles(f"{REPO}#v1", keep_git_dir=True))
 
-    assert [GitUrl(remote=REPO, ref="v1", keeps_git_dir=True)] == harness.provider.requests
+    assert [GitUrl(remote=REPO, ref="v1", keep_git_dir=True)] == harness.provider.requests
     [access] = harness.provider.credentials
     kind, _, pair = access.header.removeprefix("Authorization: ").partition(" ")
     assert ("Basic", b"x-access-token:own") == (kind, base64.b64decode(pair))
