@@ -27,7 +27,7 @@ from engine.gateway.core.plan import (
 from engine.gateway.holds import ConnectionHolds
 from engine.gateway.proxy import Proxy
 from engine.gateway.routes import ServedRoutes
-from engine.gateway.steering import Steering
+from engine.gateway.steering import GatewayDnat
 from engine.networks.sandbox import SYSTEM_SANDBOXES
 from engine.overlay.env import OverlayEnv
 from process.backoff import Backoff
@@ -46,8 +46,8 @@ class Gateway:
         self._env = env
         self._proxy = proxy
         self._clock = clock
-        self._steering = Steering(env)
-        self._routes = ServedRoutes(env, proxy, self._steering)
+        self._dnat = GatewayDnat(env)
+        self._routes = ServedRoutes(env, proxy, self._dnat)
         self._holds = ConnectionHolds(env, clock)
         self._lock = asyncio.Lock()
         # None until the first update: an adopted gateway keeps serving unchanged.
@@ -137,12 +137,12 @@ class Gateway:
         record = self._env.store.sandbox(container_id)
         if record is not None and container_id not in SYSTEM_SANDBOXES:
             await self._holds.apply_to_sandbox(record)
-            await self._steering.steer(record)
+            await self._dnat.apply_to_sandbox(record)
 
     def forget(self, container_id: str) -> None:
         """Drop the state of a sandbox that is being removed."""
         self._holds.forget(container_id)
-        self._steering.forget(container_id)
+        self._dnat.forget(container_id)
 
     async def list_draining_tasks(self) -> frozenset[str]:
         """Return the tasks that were removed from their routes but have in-flight requests."""
@@ -173,7 +173,7 @@ class Gateway:
         messages = [report.problem] if report is not None and report.problem else []
         async with self._lock:
             if self._is_synced and self._is_running:
-                messages += await self._steering.diagnose()
+                messages += await self._dnat.diagnose()
         return [f"HTTP gateway: {message}" for message in messages]
 
     async def detach(self) -> None:
@@ -192,7 +192,7 @@ class Gateway:
     async def _apply_changes(self, plans: Mapping[str, RoutePlan | None]) -> None:
         """Apply an incremental change. After a failure, the gateway is no longer in sync."""
         try:
-            await self._routes.change(plans)
+            await self._routes.update(plans)
         except SkepError as error:
             log.warning("gateway.change_failed", error=error.message)
             self._is_synced = False
@@ -214,7 +214,7 @@ class Gateway:
     async def _serve(self, addresses: AddressesByNetwork) -> None:
         env = self._env
         for network_id in sandbox.find_outdated_networks(env, addresses):
-            await self._routes.change(dict.fromkeys(self._routes.list_keys_on_network(network_id)))
+            await self._routes.update(dict.fromkeys(self._routes.list_keys_on_network(network_id)))
             await sandbox.leave_network(env, network_id)
         if not self._is_running:
             await self._start()

@@ -32,7 +32,7 @@ class ConnectionHolds:
         self._clock = clock
         # The deadline and the held addresses, by network.
         self._holds_by_network: dict[str, tuple[float, Elements]] = {}
-        self._containers: set[str] = set()
+        self._containers_with_holds: set[str] = set()
         self._lock = asyncio.Lock()
 
     async def hold_new_services(self, update: NetworkUpdate) -> None:
@@ -72,21 +72,21 @@ class ConnectionHolds:
         A network is ready once the gateway either serves it or has failed.
         """
         async with self._lock:
-            finished = [
+            releasable = [
                 id_
                 for id_ in self._holds_by_network
                 if is_ready(id_) or not self._get_active_holds(id_)
             ]
-            for network_id in finished:
+            for network_id in releasable:
                 del self._holds_by_network[network_id]
-            if finished:
+            if releasable:
                 await self._write_tables(
-                    filter(None, map(self._env.store.sandbox, self._containers))
+                    filter(None, map(self._env.store.sandbox, self._containers_with_holds))
                 )
 
     def forget(self, container_id: str) -> None:
         """Drop the state of a container's sandbox."""
-        self._containers.discard(container_id)
+        self._containers_with_holds.discard(container_id)
 
     def _get_active_holds(self, network_id: str) -> dict[tuple[str, str], str]:
         deadline_s, elements = self._holds_by_network.get(network_id, (0.0, {}))
@@ -100,15 +100,15 @@ class ConnectionHolds:
             if elements := {
                 element: "" for id_ in networks for element in self._get_active_holds(id_)
             }:
-                self._containers.add(container_id)
+                self._containers_with_holds.add(container_id)
                 script = HOLD_TABLE.rebuild(elements)
-            elif container_id in self._containers:
-                self._containers.discard(container_id)
+            elif container_id in self._containers_with_holds:
+                self._containers_with_holds.discard(container_id)
                 script = delete_table_script(HOLD_TABLE.name)
             else:
                 continue
             path = self._env.links.namespace_path(container_id)
             transactions.append(NftTransaction(container_id, path, script))
-        failed = await self._env.nft.run_all(transactions) if transactions else {}
-        for container_id, error in failed.items():
+        errors = await self._env.nft.run_all(transactions) if transactions else {}
+        for container_id, error in errors.items():
             log.info("gateway.hold_failed", container_id=container_id, error=error.message)

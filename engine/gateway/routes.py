@@ -1,4 +1,4 @@
-"""Configure the HTTP gateway's proxy with routes, and keep the nftables redirects in step.
+"""Configure the HTTP gateway's proxy with routes, and keep the nftables redirects in sync.
 
 A `RoutePlan` is a proxy route together with the VIPs and published ports that redirect to it.
 """
@@ -13,7 +13,7 @@ from engine.gateway.core.tables import RouteRules, build_host_name_rules, build_
 from engine.gateway.host_ports import HostNamePorts
 from engine.gateway.proxy import Proxy
 from engine.gateway.sandbox import get_gwbridge_addresses
-from engine.gateway.steering import Steering
+from engine.gateway.steering import GatewayDnat
 from engine.overlay.env import OverlayEnv
 
 _HOST_NAMES_KEY = "host names"
@@ -22,10 +22,10 @@ _HOST_NAMES_KEY = "host names"
 class ServedRoutes:
     """The node's routes by key. After an error or cancellation, call `replace` or `clear`."""
 
-    def __init__(self, env: OverlayEnv, proxy: Proxy, steering: Steering) -> None:
+    def __init__(self, env: OverlayEnv, proxy: Proxy, dnat: GatewayDnat) -> None:
         self._env = env
         self._proxy = proxy
-        self._steering = steering
+        self._dnat = dnat
         self._ports = HostNamePorts(env)
         self._plans: dict[str, RoutePlan] = {}
         self._keys_with_hosts: set[str] = set()
@@ -39,7 +39,7 @@ class ServedRoutes:
         """Return the keys of a network's routes."""
         return [key for key, plan in self._plans.items() if plan.network_id == network_id]
 
-    async def change(self, changes: Mapping[str, RoutePlan | None]) -> None:
+    async def update(self, changes: Mapping[str, RoutePlan | None]) -> None:
         """Add or update route plans by key; None removes a route. Errors: Internal."""
         changed = {key: plan for key, plan in changes.items() if self._plans.get(key) != plan}
         if not changed:
@@ -49,13 +49,13 @@ class ServedRoutes:
             for key, plan in changed.items()
             if _get_route(plan) != _get_route(self._plans.get(key))
         }
-        self._record(changed)
+        self._store_plans(changed)
         # Remove redirects first: the proxy may reassign a removed route's port to another route.
-        await self._steering.change({key: None for key, plan in changed.items() if plan is None})
+        await self._dnat.update_rules({key: None for key, plan in changed.items() if plan is None})
         if routes:
             await self._proxy.apply(routes)
         rules = {key: self._build_rules(key) for key in changed}
-        await self._steering.change(rules | {_HOST_NAMES_KEY: self._sync_host_name_ports()})
+        await self._dnat.update_rules(rules | {_HOST_NAMES_KEY: self._sync_host_name_ports()})
 
     async def replace(self, plans: Mapping[str, RoutePlan], *, replace_all: bool) -> None:
         """Replace all plans and tables. Errors: Internal.
@@ -63,25 +63,25 @@ class ServedRoutes:
         Unless `replace_all` is set, the proxy keeps the routes that it has from an earlier daemon.
         """
         removed: dict[str, None] = dict.fromkeys(self._plans.keys() - plans.keys())
-        self._record({**removed, **plans})
-        await self._steering.change(removed)
+        self._store_plans({**removed, **plans})
+        await self._dnat.update_rules(removed)
         routes = {key: plan.route for key, plan in plans.items()}
         await self._proxy.apply({**removed, **routes}, replace_all=replace_all)
         rules = {key: self._build_rules(key) for key in plans}
         rules[_HOST_NAMES_KEY] = self._sync_host_name_ports()
-        await self._steering.rebuild({key: value for key, value in rules.items() if value})
+        await self._dnat.rebuild({key: value for key, value in rules.items() if value})
 
     async def retry_ports(self) -> None:
         """Retry reserving ports 80 and 443, and redirect them on success. Errors: Internal."""
-        await self._steering.change({_HOST_NAMES_KEY: self._sync_host_name_ports()})
+        await self._dnat.update_rules({_HOST_NAMES_KEY: self._sync_host_name_ports()})
 
     async def clear(self) -> None:
         """Stop redirecting connections to the proxy. Errors: Internal."""
-        self._record(dict.fromkeys(self._plans))
+        self._store_plans(dict.fromkeys(self._plans))
         self._ports.release()
-        await self._steering.rebuild({})
+        await self._dnat.rebuild({})
 
-    def _record(self, changes: Mapping[str, RoutePlan | None]) -> None:
+    def _store_plans(self, changes: Mapping[str, RoutePlan | None]) -> None:
         for key, plan in changes.items():
             self._keys_with_hosts.discard(key)
             if plan is None:

@@ -39,7 +39,7 @@ def sandbox_path(env: OverlayEnv) -> str:
 
 async def ensure_sandbox(env: OverlayEnv) -> None:
     """Create the sandbox with all ports closed, or repair an existing one. Errors: SkepError."""
-    tables = [ISOLATION_TABLE.rebuild({})]
+    scripts = [ISOLATION_TABLE.rebuild({})]
     record = env.store.sandbox(GATEWAY_SANDBOX)
     if record is None:
         request = SandboxRequest(
@@ -52,9 +52,9 @@ async def ensure_sandbox(env: OverlayEnv) -> None:
         await open_sandbox(env.networks, request)
         record = env.store.sandbox(GATEWAY_SANDBOX)
         assert record is not None
-        tables.append(OPEN_PORTS_TABLE.rebuild({}))
-    await env.nft.run(GATEWAY_SANDBOX, sandbox_path(env), "\n".join(tables))
-    # Route replies by source address: an external client's IP may lie in an overlay's subnet.
+        scripts.append(OPEN_PORTS_TABLE.rebuild({}))
+    await env.nft.run(GATEWAY_SANDBOX, sandbox_path(env), "\n".join(scripts))
+    # Route replies by source address: an external client's IP may be in an overlay's subnet.
     routes = {
         get_ip_version(route.gateway): route
         for route in compute_default_routes(env.networks, record)
@@ -112,7 +112,7 @@ async def leave_network(env: OverlayEnv, network_id: str) -> None:
 
 async def join_networks(env: OverlayEnv, desired: AddressesByNetwork) -> list[str]:
     """Connect the sandbox to missing networks; return an error message for each failure."""
-    problems = []
+    error_messages = []
     for network_id in sorted(desired.keys() - get_overlay_endpoints(env).keys()):
         by_family = {get_ip_version(address): address for address in desired[network_id]}
         addresses = EndpointIPAMConfig(
@@ -125,8 +125,8 @@ async def join_networks(env: OverlayEnv, desired: AddressesByNetwork) -> list[st
         except SkepError as error:
             network = env.store.find(network_id)
             name = network_id if network is None else network.name
-            problems.append(f"cannot join the network {name}: {error.message}")
-    return problems
+            error_messages.append(f"cannot join the network {name}: {error.message}")
+    return error_messages
 
 
 def _list_endpoints(env: OverlayEnv) -> list[EndpointRecord]:

@@ -1,4 +1,4 @@
-"""Maintain the nftables tables that steer (DNAT) connections to the HTTP gateway.
+"""Maintain the nftables tables that redirect (DNAT) connections to the HTTP gateway.
 
 There is one table in each client's sandbox, one on the host, and one in the gateway's sandbox.
 """
@@ -32,12 +32,12 @@ log = structlog.get_logger(__name__)
 _HOST_KEY = "host"
 
 
-class Steering:
+class GatewayDnat:
     """The nftables rules of all routes, by key. Call `rebuild` before any incremental change."""
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
-        self._host = build_host_table(env.settings.current.firewall_table)
+        self._host_table = build_host_table(env.settings.current.firewall_table)
         self._rules: dict[str, RouteRules] = {}
         # The containers whose tables are in sync with `_rules`.
         self._clients: set[str] = set()
@@ -53,7 +53,7 @@ class Steering:
             finally:
                 await self._rebuild_clients(list_client_sandboxes(self._env))
 
-    async def change(self, changes: Mapping[str, RouteRules | None]) -> None:
+    async def update_rules(self, changes: Mapping[str, RouteRules | None]) -> None:
         """Add or update rules by route key; None removes a route's rules. Errors: Internal."""
         async with self._lock:
             keys = [key for key, rules in changes.items() if self._rules.get(key) != rules]
@@ -61,11 +61,11 @@ class Steering:
             after = {key: rules for key in keys if (rules := changes[key]) is not None}
             self._rules |= after
             # A port opens before connections are redirected to it, and closes afterwards.
-            steps = [self._change_gateway, self._change_host, self._change_clients]
+            steps = [self._update_gateway, self._update_host, self._update_clients]
             for step in steps if after else reversed(steps):
                 await step(before, after.values())
 
-    async def steer(self, record: SandboxRecord) -> None:
+    async def apply_to_sandbox(self, record: SandboxRecord) -> None:
         """Install the table for a container's current networks. Errors: Internal."""
         async with self._lock:
             if record.container_id in self._clients or self._client_elements(record):
@@ -84,7 +84,7 @@ class Steering:
         async with self._lock:
             all_rules = self._rules.values()
             tables = [
-                ("on the host", HOST_NETNS, self._host, self._host_elements()),
+                ("on the host", HOST_NETNS, self._host_table, self._host_elements()),
                 (
                     "in its sandbox",
                     sandbox_path(env),
@@ -97,9 +97,9 @@ class Steering:
                 location = f"in container {record.container_name}"
                 tables.append((location, path, CLIENT_TABLE, self._client_elements(record)))
             return [
-                f"{location}: {line}"
+                f"{location}: {difference}"
                 for location, path, table, elements in tables
-                for line in await self._diff_table(path, table, elements)
+                for difference in await self._diff_table(path, table, elements)
             ]
 
     async def _diff_table(self, path: str, table: GatewayTable, elements: Elements) -> list[str]:
@@ -110,34 +110,34 @@ class Steering:
         present = await self._env.nft.elements(path, table.name, with_maps=True)
         return format_differences(desired, present)
 
-    async def _change_gateway(
+    async def _update_gateway(
         self, before: Iterable[RouteRules], after: Iterable[RouteRules]
     ) -> None:
         script = OPEN_PORTS_TABLE.update(
             _merge(route_rules.gateway for route_rules in before),
             _merge(route_rules.gateway for route_rules in after),
         )
-        if not await self._try_change(GATEWAY_SANDBOX, sandbox_path(self._env), script):
+        if not await self._try_update(GATEWAY_SANDBOX, sandbox_path(self._env), script):
             await self._rebuild_gateway()
 
-    async def _change_host(self, before: Iterable[RouteRules], after: Iterable[RouteRules]) -> None:
+    async def _update_host(self, before: Iterable[RouteRules], after: Iterable[RouteRules]) -> None:
         if not self._env.settings.current.iptables:
             return
-        script = self._host.update(
+        script = self._host_table.update(
             _merge(route_rules.host for route_rules in before),
             _merge(route_rules.host for route_rules in after),
         )
-        if not await self._try_change(_HOST_KEY, HOST_NETNS, script):
+        if not await self._try_update(_HOST_KEY, HOST_NETNS, script):
             await self._rebuild_host()
 
-    async def _change_clients(
+    async def _update_clients(
         self, before: Collection[RouteRules], after: Collection[RouteRules]
     ) -> None:
         networks = {rules.network_id for rules in (*before, *after) if rules.client}
         if not networks:
             return
         transactions = [
-            self._wrap_script(record, script)
+            self._to_transaction(record, script)
             for record in list_client_sandboxes(self._env, networks)
             if record.container_id in self._clients
             and (
@@ -146,14 +146,14 @@ class Steering:
                 )
             )
         ]
-        failed = await self._env.nft.run_all(transactions)
-        self._clients -= failed.keys()
+        errors = await self._env.nft.run_all(transactions)
+        self._clients -= errors.keys()
         records = list_client_sandboxes(self._env, networks)
         await self._rebuild_clients(
             record for record in records if record.container_id not in self._clients
         )
 
-    async def _try_change(self, key: str, path: str, script: str) -> bool:
+    async def _try_update(self, key: str, path: str, script: str) -> bool:
         """Run an incremental script; return False if it failed and the table must be rebuilt."""
         try:
             if script:
@@ -173,27 +173,27 @@ class Steering:
     async def _rebuild_host(self) -> None:
         is_needed = self._rules and self._env.settings.current.iptables
         script = (
-            self._host.rebuild(self._host_elements())
+            self._host_table.rebuild(self._host_elements())
             if is_needed
-            else delete_table_script(self._host.name)
+            else delete_table_script(self._host_table.name)
         )
         await self._env.nft.run(_HOST_KEY, HOST_NETNS, script)
 
     async def _rebuild_clients(self, records: Iterable[SandboxRecord]) -> None:
         transactions = [self._build_client_transaction(record) for record in records]
-        failed = await self._env.nft.run_all(transactions) if transactions else {}
-        for container_id, error in failed.items():
+        errors = await self._env.nft.run_all(transactions) if transactions else {}
+        for container_id, error in errors.items():
             self._clients.discard(container_id)
             log.warning("gateway.not_steered", container_id=container_id, error=error.message)
 
     def _build_client_transaction(self, record: SandboxRecord) -> NftTransaction:
         if elements := self._client_elements(record):
             self._clients.add(record.container_id)
-            return self._wrap_script(record, CLIENT_TABLE.rebuild(elements))
+            return self._to_transaction(record, CLIENT_TABLE.rebuild(elements))
         self._clients.discard(record.container_id)
-        return self._wrap_script(record, delete_table_script(CLIENT_TABLE.name))
+        return self._to_transaction(record, delete_table_script(CLIENT_TABLE.name))
 
-    def _wrap_script(self, record: SandboxRecord, script: str) -> NftTransaction:
+    def _to_transaction(self, record: SandboxRecord, script: str) -> NftTransaction:
         path = self._env.links.namespace_path(record.container_id)
         return NftTransaction(record.container_id, path, script)
 

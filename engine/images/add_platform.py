@@ -29,7 +29,7 @@ async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str])
     """
     name = names[-1]
     # The lock serializes updates of this tag. `holds` protects the blobs from garbage collection.
-    with env.store.chain_lock(f"name {name}") as lock, ExitStack() as holds:
+    with env.store.named_lock(f"name {name}") as lock, ExitStack() as holds:
         async with lock:
             other_entries = await _list_other_platform_entries(env, image.platform, name, holds)
             if not other_entries:
@@ -61,7 +61,7 @@ async def _list_other_platform_entries(
         entries = index.entries
     else:
         entries = [await store_image_entry(env, image, image.platform, holds)] if image else []
-    replaced = {
+    replaced_digests = {
         entry.descriptor.digest
         for entry in entries
         if entry.image
@@ -71,7 +71,7 @@ async def _list_other_platform_entries(
     return [
         entry
         for entry in entries
-        if not {entry.descriptor.digest, attested_digest(entry.descriptor)} & replaced
+        if not {entry.descriptor.digest, attested_digest(entry.descriptor)} & replaced_digests
     ]
 
 

@@ -118,7 +118,7 @@ def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:
         )
     except (msgspec.MsgspecError, RecursionError) as error:
         raise _InvalidDockerManifest(f"invalid manifest.json: {error}") from error
-    planned = []
+    images = []
     for item in items:
         references = []
         for repo_tag in item.RepoTags or []:
@@ -126,8 +126,8 @@ def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:
             if not reference.tag or reference.digest:
                 raise InvalidReference(f'invalid tag "{repo_tag}"')
             references.append(str(check_not_ambiguous(reference)))
-        planned.append(PlannedImage(item.Config, item.Layers, references))
-    return planned
+        images.append(PlannedImage(item.Config, item.Layers, references))
+    return images
 
 
 def _has_index(staging: StagedArchive) -> bool:
@@ -205,10 +205,12 @@ def _select_manifest(
     best = best_match(document.manifests, platform)
     if best is None or layout_blob_path(best.digest) not in staging.names():
         return None
-    inner = parse_manifest(staging.read(_verify_member(staging, best), MAX_MANIFEST_BYTES))
-    if not isinstance(inner, Manifest):
+    platform_manifest = parse_manifest(
+        staging.read(_verify_member(staging, best), MAX_MANIFEST_BYTES)
+    )
+    if not isinstance(platform_manifest, Manifest):
         raise InvalidArgument("an image index inside of an image index is not supported")
-    return best, inner
+    return best, platform_manifest
 
 
 def _plan_index(staging: StagedArchive, descriptor: Descriptor) -> PlannedIndex | None:

@@ -54,16 +54,16 @@ def parse_commit_reference(repository: str, tag: str) -> str:
 
 
 async def commit_image(
-    env: ImagesEnv, spec: CommitSpec, write: Callable[[int], Awaitable[None]]
+    env: ImagesEnv, spec: CommitSpec, write_tar: Callable[[int], Awaitable[None]]
 ) -> ImageRecord:
     """Store the layer's tar, register the image, and publish events.
 
-    `write` receives a file descriptor, and writes the tar to it.
+    `write_tar` receives a file descriptor, and writes the tar to it.
     Errors:  NoSuchImage (the parent), InvalidArgument (too many layers), Internal (disk).
     """
     parent = env.store.resolve(spec.parent_id)
     parent_chain = parent.chain_ids[-1] if parent.chain_ids else None
-    digest, _ = await env.blobs.ingest_written(write)
+    digest, _ = await env.blobs.ingest_written(write_tar)
     chain = chain_id(parent_chain, digest)
     config_digest = ""
     try:

@@ -39,7 +39,7 @@ class IndexSpec:
     """The images of an index; `image` is the id of the image for this host's platform."""
 
     image: str
-    parts: Sequence[PlatformImage]
+    platform_images: Sequence[PlatformImage]
     annotations: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -49,9 +49,14 @@ async def create_index(env: ImagesEnv, spec: IndexSpec, holds: ExitStack) -> Ind
     Errors:  NoSpaceLeft, Internal.
     """
     entries = [
-        await store_image_entry(env, part.image, part.platform, holds) for part in spec.parts
+        await store_image_entry(env, platform_image.image, platform_image.platform, holds)
+        for platform_image in spec.platform_images
     ]
-    entries += [attestation for part in spec.parts for attestation in part.attestations]
+    entries += [
+        attestation
+        for platform_image in spec.platform_images
+        for attestation in platform_image.attestations
+    ]
     return await store_index(env, spec.image, entries, holds, spec.annotations)
 
 

@@ -32,7 +32,7 @@ class DistributionInspect(Struct, frozen=True):
 async def inspect_distribution(
     env: ImagesEnv, name: str, auth: AuthConfig | None, timeout_s: float = TIMEOUT_S
 ) -> DistributionInspect:
-    """Return the descriptor of a tag or digest and its platforms.
+    """Return the descriptor and the platforms of a remote tag or digest.
 
     Errors:  NotFound, InvalidArgument, Internal (registry error, network error or timeout).
     """

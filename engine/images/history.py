@@ -25,15 +25,15 @@ def list_history(
     image = choose_image(env, ref, *filter(None, [platform]))
     config = parse_image_config(env.blobs.read(image.id))
     sizes = iter([_layer_size(env, chain) for chain in image.chain_ids])
-    rows = [
+    items = [
         _to_history_item(step, 0 if step.empty_layer else next(sizes, 0)) for step in config.history
     ]
     # Layers that the history does not mention get an entry too.
-    rows += [_to_history_item(History(created=config.created), size) for size in sizes]
-    rows.reverse()
-    if not rows:
-        rows = [_to_history_item(History(created=config.created), 0)]
-    return [_with_id_and_tags(env, image, rows[0]), *rows[1:]]
+    items += [_to_history_item(History(created=config.created), size) for size in sizes]
+    items.reverse()
+    if not items:
+        items = [_to_history_item(History(created=config.created), 0)]
+    return [_with_id_and_tags(env, image, items[0]), *items[1:]]
 
 
 def _to_history_item(step: History, size: int) -> ImageHistoryItem:
@@ -48,12 +48,12 @@ def _to_history_item(step: History, size: int) -> ImageHistoryItem:
 
 
 def _with_id_and_tags(
-    env: ImagesEnv, image: ImageRecord, row: ImageHistoryItem
+    env: ImagesEnv, image: ImageRecord, item: ImageHistoryItem
 ) -> ImageHistoryItem:
     names = [parse_normalized(reference) for reference in env.store.references(image.id)]
     tags = [name.familiar for name in names if name.tag]
     return ImageHistoryItem(
-        Comment=row.Comment, Created=row.Created, CreatedBy=row.CreatedBy, Size=row.Size,
+        Comment=item.Comment, Created=item.Created, CreatedBy=item.CreatedBy, Size=item.Size,
         Id=image.id, Tags=tags or None,
     )  # fmt: skip
 

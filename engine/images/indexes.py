@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from engine.images.record import IndexRecord
 
 
-class Indexes:
+class IndexTable:
     """Maps references to indexes. A reference points to an image, and optionally to an index.
 
     An image listed in an index needs no reference of its own: it is kept as long as the index is
@@ -46,7 +46,7 @@ class Indexes:
             image
             for name in removed
             if name in self._by_name
-            for image in self._non_native_images(name)
+            for image in self._list_other_platform_images(name)
         )
         return [
             image_id
@@ -72,7 +72,7 @@ class Indexes:
             for image_id in index.images:
                 self._names_by_image.setdefault(image_id, set()).add(name)
 
-    def _non_native_images(self, name: str) -> list[str]:
+    def _list_other_platform_images(self, name: str) -> list[str]:
         """Return the images of an index, except the image that the reference points to."""
         index = self._by_name[name]
         return [image for image in index.images if image != index.image]

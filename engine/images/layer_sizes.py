@@ -6,7 +6,7 @@ from engine.images.env import ImagesEnv
 
 
 def sum_layer_sizes(env: ImagesEnv) -> tuple[int, int]:
-    """Return two sizes in bytes: of all layers, and of only the layers that containers use."""
+    """Return the total bytes of all layers, and the bytes of the layers that containers use."""
     used_image_ids = {ref.image_id for ref in env.container_image_refs()}
     used_chain_ids = {
         chain

@@ -24,7 +24,7 @@ from engine.images.inspect import find_parent_id
 from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
 
-COUNTS_CONTAINERS_SINCE = (1, 51)
+CONTAINER_COUNT_SINCE = (1, 51)
 _NONE_TAGS_REMOVED_IN = (1, 43)
 _VIRTUAL_SIZE_REMOVED_IN = (1, 44)
 _SECOND_NS = 1_000_000_000
@@ -39,7 +39,7 @@ def list_images(
     *,
     shared_size: bool = False,
     manifests: bool = False,
-    counts_containers: bool = True,
+    count_containers: bool = True,
     version: tuple[int, int],
 ) -> list[ImageSummary]:
     """Return the images that match the filters, newest first.
@@ -81,14 +81,14 @@ def list_images(
             else sum(shared_sizes.get(chain, 0) for chain in image.chain_ids)
         )
         index = next(filter(None, map(env.store.indexes.get, references)), None)
-        containers = sum(
+        container_count = sum(
             container_counts[image_id] for image_id in {image.id, *(index.images if index else ())}
         )
         row = _to_summary(
             image,
             matching_names,
             created_ns,
-            containers if counts_containers else _NOT_COMPUTED,
+            container_count if count_containers else _NOT_COMPUTED,
             shared_bytes,
             version,
         )
@@ -101,21 +101,21 @@ def list_images(
     return [row for _, row in rows]
 
 
-def cached_image_list(env: ImagesEnv, version: tuple[int, int]) -> bytes:
+def get_cached_image_list(env: ImagesEnv, version: tuple[int, int]) -> bytes:
     """Return the unfiltered list as encoded JSON, cached until an image or container changes."""
-    counts_containers = version >= COUNTS_CONTAINERS_SINCE
+    count_containers = version >= CONTAINER_COUNT_SINCE
     key = (
         "listing",
         version < _NONE_TAGS_REMOVED_IN,
         version < _VIRTUAL_SIZE_REMOVED_IN,
-        counts_containers,
+        count_containers,
     )
     image_refs = env.container_image_refs()
     cached_refs, content = env.store.view_cache.get(key, (None, b""))
     if cached_refs is not image_refs:
         content = (
             msgspec.json.encode(
-                list_images(env, {}, counts_containers=counts_containers, version=version)
+                list_images(env, {}, count_containers=count_containers, version=version)
             )
             + b"\n"
         )
@@ -127,7 +127,7 @@ def _to_summary(
     image: ImageRecord,
     names: list[Reference],
     created_ns: int,
-    containers: int,
+    container_count: int,
     shared_size: int,
     version: tuple[int, int],
 ) -> ImageSummary:
@@ -136,7 +136,7 @@ def _to_summary(
     if version < _NONE_TAGS_REMOVED_IN and not names:
         tags, digests = ["<none>:<none>"], ["<none>@<none>"]
     return ImageSummary(
-        Containers=containers,
+        Containers=container_count,
         Created=created_ns // _SECOND_NS,
         Id=image.id,
         Labels=image.config.Labels,

@@ -152,10 +152,10 @@ def _create_progress_callback(
 ) -> Callable[[int, int], None]:
     """Return a progress callback that takes a layer's position and the bytes read so far."""
     sizes = [staging.size(name) for name in planned.layers]
-    names = [short_id(diff_id) for diff_id in diff_ids]
+    layer_ids = [short_id(diff_id) for diff_id in diff_ids]
 
     def report(index: int, count: int) -> None:
         size = sizes[index]
-        progress.report_bytes("Loading layer", names[index], min(count, size), size)
+        progress.report_bytes("Loading layer", layer_ids[index], min(count, size), size)
 
     return report

@@ -28,16 +28,20 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
     check_keys(filters, _FILTERS)
     until_ns = parse_until_filter(filters, env.clock.now_ns())
     prune_all = parse_dangling_filter(filters) is False
-    used = _find_used_image_ids(env)
+    used_image_ids = _find_used_image_ids(env)
     deleted: list[ImageDeleteItem] = []
-    reclaimed = 0
+    reclaimed_bytes = 0
     for image in env.store.all():
         if env.store.find(image.id) is None or env.store.indexes.find_index_references(image.id):
             continue  # already deleted with its index, or still listed in an index
         names = [parse_normalized(reference) for reference in env.store.references(image.id)]
         is_dangling = not any(name.tag for name in names)
         fields = ImageFilterFields(image.created, image.config.Labels or {})
-        if image.id in used or env.store.is_held(image.id) or not (is_dangling or prune_all):
+        if (
+            image.id in used_image_ids
+            or env.store.is_held(image.id)
+            or not (is_dangling or prune_all)
+        ):
             continue
         is_too_new = until_ns is not None and fields.created_ns >= until_ns
         if is_too_new or not matches_labels(fields, filters):
@@ -45,11 +49,11 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
         sizes = {layer.chain_id: layer.size for layer in env.store.layer_records()}
         items = [ImageDeleteItem(Untagged=name.familiar) for name in names]
         items += await delete_image(env, image, len(names))
-        reclaimed += sum(sizes.get(item.Deleted, 0) for item in items)
+        reclaimed_bytes += sum(sizes.get(item.Deleted, 0) for item in items)
         deleted += items
     await release(env, [], [])  # garbage-collect the blobs of removed indexes
-    env.events.publish("image", "prune", "", {"reclaimed": str(reclaimed)})
-    return ImagesPruneReport(deleted or None, reclaimed)
+    env.events.publish("image", "prune", "", {"reclaimed": str(reclaimed_bytes)})
+    return ImagesPruneReport(deleted or None, reclaimed_bytes)
 
 
 def _find_used_image_ids(env: ImagesEnv) -> set[str]:

@@ -267,14 +267,14 @@ def _select_layer_blobs(env: ImagesEnv, plans: list[LayerPlan]) -> list[str]:
     If a layer is already unpacked from a different blob (loaded from an archive, or compressed
     differently), that blob is reused and nothing is downloaded.
     """
-    reusable = {plan.chain_id for plan in plans if plan.is_unpacked and not plan.is_fetched}
-    stored = {
+    reusable_chains = {plan.chain_id for plan in plans if plan.is_unpacked and not plan.is_fetched}
+    blobs_by_chain = {
         chain: image.layer_digests[index]
         for image in env.store.all()
         for index, chain in enumerate(image.chain_ids)
-        if chain in reusable and env.blobs.has(image.layer_digests[index])
+        if chain in reusable_chains and env.blobs.has(image.layer_digests[index])
     }
-    return [stored.get(plan.chain_id, plan.blob.digest) for plan in plans]
+    return [blobs_by_chain.get(plan.chain_id, plan.blob.digest) for plan in plans]
 
 
 async def _fetch_layers(

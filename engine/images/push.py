@@ -27,7 +27,7 @@ from engine.images.push_index import push_index
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.select_platform import choose_image
 from engine.images.upload import (
-    PushedLayer,
+    LayerToPush,
     PushTarget,
     detect_layer_compression,
     find_mount_candidates,
@@ -107,7 +107,7 @@ async def _push_all(
     names = find_repository_references(base_reference, env.store.by_reference())
     if not names:
         raise NoLocalImage(base_reference)
-    pushed = []
+    results = []
     for reference in (
         [base_reference] if base_reference.tag else [name for name in names if name.tag]
     ):
@@ -116,8 +116,8 @@ async def _push_all(
         image = _select_image(env, reference, platform)
         index = None if platform else env.store.indexes.get(str(reference))
         target = PushTarget(reference, auth)
-        pushed.append(await _push_one(env, target, image, index, progress, manifest_hook))
-    return pushed
+        results.append(await _push_one(env, target, image, index, progress, manifest_hook))
+    return results
 
 
 def _select_image(
@@ -181,15 +181,15 @@ async def _push_blobs(
         progress.report_step("Preparing", short_id(diff_id))
     compressions = [detect_layer_compression(env, digest) for digest in image.layer_digests]
     original = _read_original_manifest(env, image)
-    keeps_manifest = original.manifest is not None and all(compressions)
+    reuse_manifest = original.manifest is not None and all(compressions)
     config_digest = (
-        original.manifest.config.digest if original.manifest and keeps_manifest else image.id
+        original.manifest.config.digest if original.manifest and reuse_manifest else image.id
     )
-    has_config = (
+    registry_has_config = (
         await env.registry.blob_size(target.reference, config_digest, target.auth) is not None
     )
     layers = [
-        PushedLayer(
+        LayerToPush(
             digest, diff_id, compression, find_mount_candidates(env, target.reference, digest)
         )
         for digest, diff_id, compression in zip(
@@ -197,18 +197,18 @@ async def _push_blobs(
         )
     ]
     # A layer that occurs twice in an image is sent once, and reported under its first diff id.
-    unique = {layer.digest: layer for layer in reversed(layers)}
+    unique_layers = {layer.digest: layer for layer in reversed(layers)}
     try:
         async with asyncio.TaskGroup() as group:
             tasks = {
                 digest: group.create_task(push_layer(env, target, layer, progress))
-                for digest, layer in unique.items()
+                for digest, layer in unique_layers.items()
             }
-            if not has_config:
+            if not registry_has_config:
                 group.create_task(push_blob(env, target, config_digest))
     except ExceptionGroup as failures:
         raise unwrap_group(failures) from failures
-    if original.manifest is not None and keeps_manifest:
+    if original.manifest is not None and reuse_manifest:
         return original.document, original.manifest.mediaType or OCI_MANIFEST
     is_oci = original.manifest is not None and original.manifest.mediaType != DOCKER_MANIFEST
     manifest = build_manifest(

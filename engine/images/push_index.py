@@ -10,7 +10,7 @@ from engine.images.env import ImagesEnv
 from engine.images.progress import ProgressOutput
 from engine.images.record import IndexEntry, IndexRecord
 from engine.images.upload import (
-    PushedLayer,
+    LayerToPush,
     PushTarget,
     detect_layer_compression,
     find_mount_candidates,
@@ -57,11 +57,11 @@ async def push_index(
     return env.blobs.read(index.descriptor.digest), index.descriptor.mediaType
 
 
-def _list_layers(env: ImagesEnv, target: PushTarget, entry: IndexEntry) -> Iterator[PushedLayer]:
+def _list_layers(env: ImagesEnv, target: PushTarget, entry: IndexEntry) -> Iterator[LayerToPush]:
     """Yield the layers of an image entry; none for an attestation, which reports no progress."""
     image = env.store.find(entry.image)
     for digest, diff_id in zip(entry.layers, image.diff_ids if image else (), strict=False):
         compression = detect_layer_compression(env, digest) or _UNCOMPRESSED
-        yield PushedLayer(
+        yield LayerToPush(
             digest, diff_id, compression, find_mount_candidates(env, target.reference, digest)
         )

@@ -68,10 +68,8 @@ class IndexEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class IndexRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A multi-platform image index.
 
-    `image` is the id of the image for the host's platform, to which the index's reference also
-    points.
-
-    `descriptor` describes the index's blob. If the reference points to a different image, the
+    `descriptor` describes the index's blob. `image` is the id of the image for the host's platform,
+    to which the index's reference also points. If the reference points to a different image, the
     record is stale: a release without index support has moved the tag.
     """
 
@@ -91,7 +89,7 @@ class IndexRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return [self.descriptor.digest, *listed]
 
 
-class CompressedForm(Struct, frozen=True):
+class CompressedBlobInfo(Struct, frozen=True):
     """The digest and size of an uncompressed blob after gzip, as it was pushed."""
 
     digest: str

@@ -41,7 +41,7 @@ async def unpack_layer(
     Errors:  InvalidArgument if the blob is malformed or its diff id does not match.
     """
     chain = chain_id(parent, blob.diff_id)
-    with env.store.chain_lock(chain) as lock:
+    with env.store.named_lock(chain) as lock:
         async with lock:
             existing = env.store.layer(chain)
             if existing is not None and env.snapshotter.has_layer(chain):

@@ -19,7 +19,7 @@ async def release(env: ImagesEnv, digests: Iterable[str], chain_ids: Iterable[st
     used_chains = env.store.chains_in_use()
     deleted = []
     for chain in dict.fromkeys(chain_ids):
-        with env.store.chain_lock(chain) as lock:
+        with env.store.named_lock(chain) as lock:
             async with lock:
                 if chain in used_chains or env.store.is_held(chain):
                     continue
@@ -43,7 +43,7 @@ async def release_unused_layers(env: ImagesEnv) -> None:
 
 
 async def _forget_incomplete_indexes(env: ImagesEnv) -> None:
-    """Forget indexes whose blobs were garbage-collected by a release without index support."""
+    """Forget indexes whose blobs were deleted by an older daemon without index support."""
     incomplete = [
         name
         for name, index in env.store.indexes.all().items()

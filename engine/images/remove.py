@@ -14,7 +14,7 @@ from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord
 from engine.images.release import release
-from engine.images.select_platform import check_platform, is_id, match_entries
+from engine.images.select_platform import check_platform, is_id_or_digest, match_entries
 
 
 async def remove(
@@ -29,7 +29,7 @@ async def remove(
     image = env.store.resolve(ref)
     if platforms:
         _check_platforms(env, image, ref, platforms)
-    by_id = is_id(image, ref)
+    by_id = is_id_or_digest(image, ref)
     if by_id:
         _check_not_in_index(env, image)
     names = [parse_normalized(reference) for reference in env.store.references(image.id)]
@@ -68,12 +68,12 @@ async def delete_image(
     """
     orphans = _find_orphaned_images(env, env.store.references(image.id))
     layers = image.chain_ids[::-1]
-    unused = [chain for chain in layers if not _is_layer_shared(env, image, chain)]
-    await env.store.drop(image.id, unused)
+    unused_chains = [chain for chain in layers if not _is_layer_shared(env, image, chain)]
+    await env.store.drop(image.id, unused_chains)
     for _ in range(untag_count):
         publish_event(env, "untag", image)
     publish_event(env, "delete", image)
-    deleted_layers = await release(env, image.blobs, unused)
+    deleted_layers = await release(env, image.blobs, unused_chains)
     deleted = [ImageDeleteItem(Deleted=digest) for digest in (image.id, *deleted_layers)]
     return deleted + await _delete_orphans(env, orphans)
 

@@ -24,7 +24,7 @@ from engine.images.layer_compression import select_layers_to_decompress
 from engine.images.manifests import generate_manifest, read_stored_manifest
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.register import LayerBlob
-from engine.images.select_platform import choose_image, is_id, match_entries
+from engine.images.select_platform import choose_image, is_id_or_digest, match_entries
 
 _TAR_BLOCK_BYTES = 512
 
@@ -58,14 +58,14 @@ class _ArchiveEntry:
     """An image's entry in the archive.
 
     `document` is the manifest or index that index.json refers to. `layers` are the digests that
-    manifest.json lists. `stored` are the blobs that are copied from the store unchanged.
+    manifest.json lists. `stored_blobs` are copied from the store unchanged.
     """
 
     saved: SavedImage
     descriptor: Descriptor
     document: bytes
     layers: Sequence[str]
-    stored: set[str]
+    stored_blobs: set[str]
 
 
 def save(
@@ -106,7 +106,7 @@ def _select_images(
                 add(image, name)
             continue
         image = env.store.resolve(ref)
-        by_id = is_id(image, ref)
+        by_id = is_id_or_digest(image, ref)
         add(image, None if by_id else parse_normalized(ref).with_default_tag())
     if not images:
         raise NoSuchImage("")
@@ -123,11 +123,12 @@ def select_index(
     matches = match_entries(index, platforms)
     if len(matches) < 2:
         return None
-    images = {entry.descriptor.digest for entry in matches}
+    image_digests = {entry.descriptor.digest for entry in matches}
     entries = [
         entry
         for entry in index.entries
-        if entry.descriptor.digest in images or attested_digest(entry.descriptor) in images
+        if entry.descriptor.digest in image_digests
+        or attested_digest(entry.descriptor) in image_digests
     ]
     document = filter_index(document, {entry.descriptor.digest for entry in entries})
     blobs = [digest for entry in entries for digest in entry.blobs]
@@ -172,12 +173,14 @@ async def write_archive(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> A
         decompressed: dict[str, Descriptor] = {}
         entries = [await _plan_entry(env, saved, decompressed) for saved in saved_images]
         files = _build_metadata_files(entries)
-        stored = {layout_blob_path(digest): digest for entry in entries for digest in entry.stored}
+        stored_blobs = {
+            layout_blob_path(digest): digest for entry in entries for digest in entry.stored_blobs
+        }
         to_decompress = {
             layout_blob_path(descriptor.digest): digest
             for digest, descriptor in decompressed.items()
         }
-        names = sorted({*files, *stored, *to_decompress})
+        names = sorted({*files, *stored_blobs, *to_decompress})
         yield _directory_header("blobs/")
         for directory in sorted({name.rpartition("/")[0] for name in names} - {""}):
             yield _directory_header(f"{directory}/")
@@ -185,8 +188,11 @@ async def write_archive(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> A
             if name in files:
                 yield _encode_file_member(name, files[name])
                 continue
-            if name in stored:
-                size, chunks = env.blobs.size(stored[name]), env.blobs.chunks(stored[name])
+            if name in stored_blobs:
+                size, chunks = (
+                    env.blobs.size(stored_blobs[name]),
+                    env.blobs.chunks(stored_blobs[name]),
+                )
             else:
                 size, chunks = (
                     decompressed[to_decompress[name]].size,
@@ -208,23 +214,25 @@ async def _plan_entry(
     under the digest of the stored blob.
     """
     image = saved.image
-    compressed = select_layers_to_decompress(
+    diff_ids_by_digest = select_layers_to_decompress(
         env, map(LayerBlob, image.layer_digests, image.diff_ids)
     )
-    for digest in compressed.keys() - decompressed.keys():
+    for digest in diff_ids_by_digest.keys() - decompressed.keys():
         # The tar header needs the size in advance. Decompressing twice avoids a temporary file.
         size = sum([len(chunk) async for chunk in env.blobs.plain_chunks(digest)])
-        decompressed[digest] = Descriptor(mediaType=OCI_LAYER, digest=compressed[digest], size=size)
-    layers = [compressed.get(digest, digest) for digest in image.layer_digests]
+        decompressed[digest] = Descriptor(
+            mediaType=OCI_LAYER, digest=diff_ids_by_digest[digest], size=size
+        )
+    layers = [diff_ids_by_digest.get(digest, digest) for digest in image.layer_digests]
     index = saved.index
     original = (index.descriptor, index.document) if index else read_stored_manifest(env, image)
     if original:
         # Keep the original manifest and its blobs: signatures and attestations refer to its digest.
         return _ArchiveEntry(saved, *original, layers, saved.blobs)
     generated = generate_manifest(
-        env, image, {digest: decompressed[digest] for digest in compressed}
+        env, image, {digest: decompressed[digest] for digest in diff_ids_by_digest}
     )
-    return _ArchiveEntry(saved, *generated, layers, saved.blobs - compressed.keys())
+    return _ArchiveEntry(saved, *generated, layers, saved.blobs - diff_ids_by_digest.keys())
 
 
 def _build_metadata_files(entries: Sequence[_ArchiveEntry]) -> dict[str, bytes]:
@@ -283,13 +291,13 @@ def _encode_file_member(name: str, content: bytes) -> bytes:
 
 
 def _tar_header(name: str, size: int) -> bytes:
-    entry = tarfile.TarInfo(name)
-    entry.size = size
-    return entry.tobuf(tarfile.PAX_FORMAT)
+    header = tarfile.TarInfo(name)
+    header.size = size
+    return header.tobuf(tarfile.PAX_FORMAT)
 
 
 def _directory_header(name: str) -> bytes:
-    entry = tarfile.TarInfo(name)
-    entry.type = tarfile.DIRTYPE
-    entry.mode = 0o755
-    return entry.tobuf(tarfile.PAX_FORMAT)
+    header = tarfile.TarInfo(name)
+    header.type = tarfile.DIRTYPE
+    header.mode = 0o755
+    return header.tobuf(tarfile.PAX_FORMAT)

@@ -35,16 +35,16 @@ def _find_in_index(
 
 def match_entries(index: IndexRecord, platforms: Sequence[OciPlatform]) -> list[IndexEntry]:
     """Return the index entries that best match the platforms, in the platforms' order."""
-    images = {entry.descriptor.digest: entry for entry in index.entries if entry.image}
-    descriptors = [entry.descriptor for entry in images.values()]
+    entries_by_digest = {entry.descriptor.digest: entry for entry in index.entries if entry.image}
+    descriptors = [entry.descriptor for entry in entries_by_digest.values()]
     matches = [best_match(descriptors, platform) for platform in platforms]
     return [
-        images[digest]
+        entries_by_digest[digest]
         for digest in dict.fromkeys(descriptor.digest for descriptor in matches if descriptor)
     ]
 
 
-def is_id(image: ImageRecord, ref: str) -> bool:
+def is_id_or_digest(image: ImageRecord, ref: str) -> bool:
     """Return whether a resolved reference is the image's id or a digest, and not a name."""
     hex_id = ref.removeprefix("sha256:")
     return image.id.removeprefix("sha256:").startswith(hex_id) or is_canonical(f"sha256:{hex_id}")

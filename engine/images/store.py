@@ -13,8 +13,8 @@ import msgspec
 
 from api.errors import AmbiguousPrefix, NoSuchImage
 from api.references import Reference, parse_normalized
-from engine.images.indexes import Indexes
-from engine.images.record import CompressedForm, ImageRecord, IndexRecord, LayerRecord
+from engine.images.indexes import IndexTable
+from engine.images.record import CompressedBlobInfo, ImageRecord, IndexRecord, LayerRecord
 from engine.ports.records import RecordChange, Records
 
 _HEX = re.compile(r"[0-9a-f]{1,64}")
@@ -36,11 +36,11 @@ class ImageStore:
         self._references: dict[str, str] = {}
         self._references_by_image: dict[str, set[str]] = {}
         self._layers: dict[str, LayerRecord] = {}
-        self._compressed: dict[str, CompressedForm] = {}
+        self._compressed: dict[str, CompressedBlobInfo] = {}
         self._unsynced_layers: set[str] = set()
         self._held: Counter[str] = Counter()
-        self.indexes = Indexes()
-        self._chain_locks: dict[str, asyncio.Lock] = {}
+        self.indexes = IndexTable()
+        self._named_locks: dict[str, asyncio.Lock] = {}
         self.view_cache: dict[Hashable, Any] = {}
 
     async def load(self) -> None:
@@ -58,7 +58,7 @@ class ImageStore:
         }
         compressed = await self._records.load("blob")
         self._compressed = {
-            digest: msgspec.json.decode(data, type=CompressedForm)
+            digest: msgspec.json.decode(data, type=CompressedBlobInfo)
             for digest, data in compressed.items()
         }
         self._references = {}
@@ -72,7 +72,7 @@ class ImageStore:
 
     async def _load_indexes(self) -> None:
         """Load the indexes; drop those whose reference or images an older release has changed."""
-        self.indexes = Indexes()
+        self.indexes = IndexTable()
         stale = []
         for name, document in (await self._records.load("index")).items():
             index = msgspec.json.decode(document, type=IndexRecord)
@@ -181,11 +181,11 @@ class ImageStore:
         self._unsynced_layers.discard(chain_id)
         self._layers.pop(chain_id, None)
 
-    def compressed(self, digest: str) -> CompressedForm | None:
+    def find_compressed(self, digest: str) -> CompressedBlobInfo | None:
         """Return the gzip digest and size of an uncompressed blob, if it was pushed before."""
         return self._compressed.get(digest)
 
-    async def record_compressed(self, digest: str, compressed: CompressedForm) -> None:
+    async def record_compressed(self, digest: str, compressed: CompressedBlobInfo) -> None:
         """Record the gzip digest and size of a blob; they are kept while an image uses it."""
         await self._records.apply([RecordChange("blob", digest, msgspec.json.encode(compressed))])
         self._compressed[digest] = compressed
@@ -215,14 +215,14 @@ class ImageStore:
         changes.append(RecordChange("image", image.id, msgspec.json.encode(image)))
         changes += [RecordChange("reference", name, image.id.encode()) for name in references]
         document = None if index is None else msgspec.json.encode(index)
-        indexed = [name for name in references if index or self.indexes.get(name)]
-        changes += [RecordChange("index", name, document) for name in indexed]
+        index_names = [name for name in references if index or self.indexes.get(name)]
+        changes += [RecordChange("index", name, document) for name in index_names]
         await self._records.apply(changes)
         self._layers.update({layer.chain_id: layer for layer in layers})
         self._images[image.id] = image
         for name in references:
             self._set_reference(name, image.id)
-        for name in indexed:
+        for name in index_names:
             self.indexes.put(name, index)
         self.view_cache.clear()
 
@@ -252,17 +252,17 @@ class ImageStore:
             if image.id != image_id
             for digest in image.layer_digests
         }
-        unused = self._compressed.keys() - digests_of_other_images
+        unused_digests = self._compressed.keys() - digests_of_other_images
         await self._records.apply(
             [
                 *self._reference_deletions(names),
                 *(RecordChange("index", name, None) for name in index_names),
                 RecordChange("image", image_id, None),
                 *(RecordChange("layer", chain_id, None) for chain_id in chain_ids),
-                *(RecordChange("blob", digest, None) for digest in unused),
+                *(RecordChange("blob", digest, None) for digest in unused_digests),
             ]
         )
-        for digest in unused:
+        for digest in unused_digests:
             self._compressed.pop(digest, None)
         for name in names:
             self._remove_reference(name)
@@ -303,13 +303,13 @@ class ImageStore:
         return set(self._held)
 
     @contextmanager
-    def chain_lock(self, chain_id: str) -> Iterator[asyncio.Lock]:
-        """Yield the lock of one layer, so that concurrent requests unpack it once."""
-        lock = self._chain_locks.setdefault(chain_id, asyncio.Lock())
-        with self.holding([f"lock {chain_id}"]):
+    def named_lock(self, key: str) -> Iterator[asyncio.Lock]:
+        """Yield the lock for a key, such as a chain id, so that a layer is unpacked only once."""
+        lock = self._named_locks.setdefault(key, asyncio.Lock())
+        with self.holding([f"lock {key}"]):
             yield lock
-        if not self.is_held(f"lock {chain_id}"):
-            self._chain_locks.pop(chain_id, None)
+        if not self.is_held(f"lock {key}"):
+            self._named_locks.pop(key, None)
 
     def digests_in_use(self) -> set[str]:
         """Return the blobs that images and indexes use."""

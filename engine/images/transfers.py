@@ -53,9 +53,12 @@ class Transfers:
         self._semaphore = asyncio.Semaphore(0)
 
     async def run_or_join(
-        self, key: str, work: Callable[[ReportBytes], Awaitable[None]], listener: TransferListener
+        self,
+        key: str,
+        transfer_blob: Callable[[ReportBytes], Awaitable[None]],
+        listener: TransferListener,
     ) -> None:
-        """Run `work`, or join the running transfer with the same key, and wait until it is done.
+        """Run `transfer_blob`, or join the running transfer with the same key; wait for it.
 
         The transfer is cancelled when its last waiting caller is cancelled.
 
@@ -64,7 +67,7 @@ class Transfers:
         while (transfer := self._running.get(key)) is not None and transfer.is_abandoned:
             await asyncio.wait([transfer.task])
         if transfer is None:
-            transfer = _Transfer(asyncio.create_task(self._run(key, work)))
+            transfer = _Transfer(asyncio.create_task(self._run(key, transfer_blob)))
             self._running[key] = transfer
         transfer.listeners.append(listener)
         if transfer.is_queued:
@@ -86,7 +89,7 @@ class Transfers:
         if tasks:
             await asyncio.wait(tasks)
 
-    async def _run(self, key: str, work: Callable[[ReportBytes], Awaitable[None]]) -> None:
+    async def _run(self, key: str, transfer_blob: Callable[[ReportBytes], Awaitable[None]]) -> None:
         transfer = self._running[key]
 
         def report(current: int) -> None:
@@ -101,7 +104,7 @@ class Transfers:
                     listener.on_queued()
             async with semaphore:
                 transfer.is_queued = False
-                await work(report)
+                await transfer_blob(report)
         finally:
             del self._running[key]
 

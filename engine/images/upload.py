@@ -12,7 +12,7 @@ from engine.core.images.digest import is_canonical
 from engine.core.images.push_plan import Blob, detect_compression, list_mount_sources
 from engine.images.env import ImagesEnv
 from engine.images.progress import ProgressBar, ProgressOutput
-from engine.images.record import CompressedForm
+from engine.images.record import CompressedBlobInfo
 from engine.images.transfers import ReportBytes
 from engine.ports.storage import CompressedStream
 
@@ -20,18 +20,18 @@ _MAGIC_BYTES = 4
 
 
 @dataclass(frozen=True, slots=True)
-class PushedLayer:
+class LayerToPush:
     """A layer to push.
 
     `digest` identifies the stored blob. If `compression` is "", the blob is gzipped on the fly;
-    otherwise it is sent unchanged. `origins` are the source repositories to try for a
+    otherwise it is sent unchanged. `mount_sources` are the repositories to try for a
     cross-repository blob mount.
     """
 
     digest: str
     diff_id: str
     compression: str
-    origins: Sequence[str]
+    mount_sources: Sequence[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,11 +52,11 @@ class StoredBlobSource:
 
     async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the content."""
-        sent = 0
+        sent_bytes = 0
         async for chunk in self._env.blobs.chunks(self._digest):
             yield chunk
-            sent += len(chunk)
-            self._report(sent)
+            sent_bytes += len(chunk)
+            self._report(sent_bytes)
 
     def descriptor(self) -> tuple[str, int]:
         """Return the blob's digest and size."""
@@ -106,7 +106,7 @@ def find_mount_candidates(env: ImagesEnv, target: Reference, digest: str) -> lis
 
 
 async def push_layer(
-    env: ImagesEnv, target: PushTarget, layer: PushedLayer, progress: ProgressOutput
+    env: ImagesEnv, target: PushTarget, layer: LayerToPush, progress: ProgressOutput
 ) -> Blob:
     """Push a layer unless it exists or can be mounted; return its remote digest and size.
 
@@ -119,10 +119,12 @@ async def push_layer(
         if await env.registry.blob_size(target.reference, digest, target.auth) is not None:
             progress.report_step("Layer already exists", layer_id)
             return blob
-        origin = await env.registry.mount(target.reference, digest, layer.origins, target.auth)
-        if origin:
+        source_repository = await env.registry.mount(
+            target.reference, digest, layer.mount_sources, target.auth
+        )
+        if source_repository:
             progress.report_step(
-                f"Mounted from {_familiar_path(target.reference, origin)}", layer_id
+                f"Mounted from {_familiar_path(target.reference, source_repository)}", layer_id
             )
             return blob
 
@@ -133,15 +135,17 @@ async def push_layer(
             return
         gzip_source = GzipBlobSource(env, layer.digest, report)
         await env.registry.upload(target.reference, gzip_source, target.auth)
-        await env.store.record_compressed(layer.digest, CompressedForm(*gzip_source.descriptor()))
+        await env.store.record_compressed(
+            layer.digest, CompressedBlobInfo(*gzip_source.descriptor())
+        )
 
     bar = ProgressBar(progress, layer_id, env.blobs.size(layer.digest), "Pushing")
     bar.on_progress(0)
     await env.uploads.run_or_join(f"{target.reference.name}@{layer.digest}", upload, bar)
     progress.report_step("Pushed", layer_id)
-    sent = _get_remote_blob(env, layer)
-    assert sent is not None
-    return sent
+    pushed_blob = _get_remote_blob(env, layer)
+    assert pushed_blob is not None
+    return pushed_blob
 
 
 async def push_blob(env: ImagesEnv, target: PushTarget, digest: str) -> None:
@@ -150,14 +154,16 @@ async def push_blob(env: ImagesEnv, target: PushTarget, digest: str) -> None:
     await env.registry.upload(target.reference, content, target.auth)
 
 
-def _get_remote_blob(env: ImagesEnv, layer: PushedLayer) -> Blob | None:
+def _get_remote_blob(env: ImagesEnv, layer: LayerToPush) -> Blob | None:
     """Return the layer's remote digest and size; None if it must be compressed to learn them."""
     if layer.compression:
         return layer.digest, env.blobs.size(layer.digest)
-    compressed = env.store.compressed(layer.digest)
+    compressed = env.store.find_compressed(layer.digest)
     return None if compressed is None else (compressed.digest, compressed.size)
 
 
-def _familiar_path(reference: Reference, origin: str) -> str:
+def _familiar_path(reference: Reference, repository: str) -> str:
     """Return a repository's familiar name without its registry."""
-    return Reference(reference.domain, origin).familiar_name.removeprefix(f"{reference.domain}/")
+    return Reference(reference.domain, repository).familiar_name.removeprefix(
+        f"{reference.domain}/"
+    )

@@ -73,9 +73,9 @@ def with_mac(settings: EndpointSettings) -> EndpointSettings:
 def _with_address(
     settings: EndpointSettings, subnet: Subnet, address: str, gateway: str
 ) -> EndpointSettings:
-    length = subnet.network.prefixlen
+    prefix_length = subnet.network.prefixlen
     if subnet.version == 4:
-        return replace(settings, IPAddress=address, IPPrefixLen=length, Gateway=gateway)
+        return replace(settings, IPAddress=address, IPPrefixLen=prefix_length, Gateway=gateway)
     return replace(
-        settings, GlobalIPv6Address=address, GlobalIPv6PrefixLen=length, IPv6Gateway=gateway
+        settings, GlobalIPv6Address=address, GlobalIPv6PrefixLen=prefix_length, IPv6Gateway=gateway
     )

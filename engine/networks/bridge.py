@@ -31,7 +31,7 @@ from engine.ports.network import BridgeSpec, LinkSpec
 log = structlog.get_logger(__name__)
 
 
-class BridgeTaken(Forbidden):
+class BridgeNameInUse(Forbidden):
     """Another network has a bridge with this name."""
 
     def __init__(self, bridge: str, network: str) -> None:
@@ -53,7 +53,7 @@ class BridgeDriver(NetworkDriver):
     def resolve_options(self, request: NetworkCreateRequest, network_id: str) -> NetworkOptions:
         """Return the complete options.
 
-        Errors:  InvalidArgument, UnsupportedNetworkOption, BridgeTaken.
+        Errors:  InvalidArgument, UnsupportedNetworkOption, BridgeNameInUse.
         """
         options = parse_options(
             "bridge",
@@ -64,7 +64,7 @@ class BridgeDriver(NetworkDriver):
         )
         for other in self._env.store.all():
             if other.bridge == options.bridge:
-                raise BridgeTaken(options.bridge, other.name)
+                raise BridgeNameInUse(options.bridge, other.name)
         return options
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
@@ -82,8 +82,8 @@ class BridgeDriver(NetworkDriver):
 
     async def remove(self, network: NetworkRecord) -> None:
         """Remove the bridge and its rules."""
-        async with AsyncExitStack() as steps:
-            steps.push_async_callback(
+        async with AsyncExitStack() as cleanup:
+            cleanup.push_async_callback(
                 self._env.firewall.remove_network, build_network_rules(network)
             )
             await self._env.links.remove_bridge(build_bridge_spec(network))

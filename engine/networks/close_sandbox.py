@@ -55,9 +55,9 @@ async def close_sandbox(env: NetworksEnv, container_id: str) -> None:
 async def _tear_down(env: NetworksEnv, record: SandboxRecord) -> None:
     container_id = record.container_id
     links = [endpoint.link for endpoint in record.endpoints if endpoint.link]
-    async with env.store.lock(container_id), AsyncExitStack() as steps:
+    async with env.store.lock(container_id), AsyncExitStack() as cleanup:
         # These steps run in reverse order, each even if others fail.
-        steps.push_async_callback(env.store.delete_record, container_id)
-        steps.push_async_callback(env.drivers.after_leave, record, record.endpoints)
-        steps.push_async_callback(env.links.close_namespace, container_id, links)
-        steps.push_async_callback(env.firewall.unpublish, record.port_mappings)
+        cleanup.push_async_callback(env.store.delete_record, container_id)
+        cleanup.push_async_callback(env.drivers.after_leave, record, record.endpoints)
+        cleanup.push_async_callback(env.links.close_namespace, container_id, links)
+        cleanup.push_async_callback(env.firewall.unpublish, record.port_mappings)

@@ -49,10 +49,10 @@ async def connect(
     Errors:  NoSuchNetwork, NoSandbox, EndpointExists, AlreadyAttached, errors of `create_endpoint`,
              PublishingFailed, Internal.
     """
-    current = require_sandbox(env, container_id)
-    names = current.container_name, current.hostname
+    sandbox = require_sandbox(env, container_id)
+    names = sandbox.container_name, sandbox.hostname
     # Check before reserving an address, since that would replace the existing endpoint's address.
-    _check_not_connected(current, env.store.find(ref))
+    _check_not_connected(sandbox, env.store.find(ref))
     async with (
         env.drivers.reserve(container_id, names, {ref: requested}) as reserved,
         env.store.lock(container_id),

@@ -24,7 +24,7 @@ class NetworkExists(Conflict):
         super().__init__(f"network with name {name} already exists")
 
 
-class PredefinedName(Forbidden):
+class ReservedNetworkName(Forbidden):
     """The name is reserved for a predefined network: bridge, host or none."""
 
     def __init__(self, name: str) -> None:
@@ -34,9 +34,9 @@ class PredefinedName(Forbidden):
 async def create(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCreateResponse:
     """Create a network with its record, interfaces and firewall rules; roll back on failure.
 
-    Errors:  InvalidArgument, NetworkExists, PredefinedName, NoSuchNetworkDriver, PoolOverlaps,
-             PoolsExhausted, ConfigNetworkNotFound, InvalidConfigNetwork, Internal; errors of
-             the driver.
+    Errors:  InvalidArgument, NetworkExists, ReservedNetworkName, NoSuchNetworkDriver,
+             PoolOverlaps, PoolsExhausted, ConfigNetworkNotFound, InvalidConfigNetwork, Internal;
+             errors of the driver.
     """
     _validate(request)
     async with env.store.change_lock, AsyncExitStack() as undo:
@@ -45,7 +45,7 @@ async def create(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCrea
         if request.ConfigOnly:
             record = build_config_only_record(env, request)
         else:
-            record = await _new_record(env, merge_config_from(env, request))
+            record = await _build_record(env, merge_config_from(env, request))
         driver = env.drivers.for_network(record)
         undo.push_async_callback(env.store.drop, record)
         await env.store.put(record)
@@ -66,41 +66,43 @@ def _validate(request: NetworkCreateRequest) -> None:
     if not request.Name.strip():
         raise InvalidArgument("invalid network name: name is empty")
     if request.Name in {*PREDEFINED_NAMES, "default"}:
-        raise PredefinedName(request.Name)
+        raise ReservedNetworkName(request.Name)
     if request.Scope not in {"", "local"} or (request.Ingress and not request.ConfigOnly):
         raise InvalidArgument("only networks of this machine are supported")
     if request.IPAM and request.IPAM.Driver not in {"", "default"}:
         raise NoSuchNetworkDriver(request.IPAM.Driver)
 
 
-async def _new_record(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkRecord:
+async def _build_record(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkRecord:
     network_id = new_id()
     driver = request.Driver or "bridge"
     defaults = env.settings.current.default_network_opts.get(driver, {})
     options = {**defaults, **(request.Options or {})}
-    parsed = env.drivers.get(driver).resolve_options(replace(request, Options=options), network_id)
+    resolved_options = env.drivers.get(driver).resolve_options(
+        replace(request, Options=options), network_id
+    )
     return NetworkRecord(
         id=network_id,
         name=request.Name,
         driver=driver,
         created_ns=env.events.now_ns(),
-        bridge=parsed.bridge,
-        parent=parsed.parent,
-        mode=parsed.mode,
-        subnets=await choose_subnets(env, request, without_gateway=parsed.isolated),
+        bridge=resolved_options.bridge,
+        parent=resolved_options.parent,
+        mode=resolved_options.mode,
+        subnets=await choose_subnets(env, request, without_gateway=resolved_options.isolated),
         ipv4=request.EnableIPv4 is not False,
         ipv6=bool(request.EnableIPv6),
         internal=request.Internal,
         attachable=request.Attachable,
-        icc=parsed.icc,
-        masquerade=parsed.masquerade,
-        mtu=parsed.mtu,
-        host_ip=parsed.host_ip,
-        prefix=parsed.prefix,
-        routed=list(parsed.routed),
-        unprotected=list(parsed.unprotected),
-        isolated=list(parsed.isolated),
-        inhibit_ipv4=parsed.inhibit_ipv4,
+        icc=resolved_options.icc,
+        masquerade=resolved_options.masquerade,
+        mtu=resolved_options.mtu,
+        host_ip=resolved_options.host_ip,
+        prefix=resolved_options.prefix,
+        routed=list(resolved_options.routed),
+        unprotected=list(resolved_options.unprotected),
+        isolated=list(resolved_options.isolated),
+        inhibit_ipv4=resolved_options.inhibit_ipv4,
         options=options,
         labels=dict(request.Labels or {}),
         ipam_options=dict((request.IPAM.Options if request.IPAM else None) or {}),

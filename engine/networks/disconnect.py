@@ -48,19 +48,19 @@ async def disconnect(env: NetworksEnv, container_id: str, ref: str) -> Sandbox:
         env.store.register(new_sandbox)
         if not needs_resolver(new_sandbox):
             env.name_servers.close(container_id)
-        async with AsyncExitStack() as steps:
+        async with AsyncExitStack() as cleanup:
             # These steps run in reverse order, each even if others fail.
-            steps.push_async_callback(env.drivers.after_leave, old_sandbox, [endpoint])
-            steps.callback(release_endpoint, env, endpoint)
-            steps.callback(
+            cleanup.push_async_callback(env.drivers.after_leave, old_sandbox, [endpoint])
+            cleanup.callback(release_endpoint, env, endpoint)
+            cleanup.callback(
                 release_ports, env, _find_removed_port_mappings(old_sandbox, new_sandbox)
             )
             # Save the record before the address is released to other containers.
-            steps.push_async_callback(env.store.save, new_sandbox)
-            steps.push_async_callback(apply_routes_and_ports, env, old_sandbox, new_sandbox)
-            steps.push_async_callback(env.drivers.sync_sandbox, new_sandbox)
+            cleanup.push_async_callback(env.store.save, new_sandbox)
+            cleanup.push_async_callback(apply_routes_and_ports, env, old_sandbox, new_sandbox)
+            cleanup.push_async_callback(env.drivers.sync_sandbox, new_sandbox)
             spec = env.drivers.for_network(network).link_spec(network, endpoint, {})
-            steps.push_async_callback(env.links.unplug, container_id, spec)
+            cleanup.push_async_callback(env.links.unplug, container_id, spec)
     publish_event(env, "disconnect", endpoint, container_id)
     return to_sandbox(env, new_sandbox)
 

@@ -31,7 +31,7 @@ from engine.images.env import ImagesEnv
 from engine.images.history import list_history
 from engine.images.import_ import ImportSpec, check_source, import_image
 from engine.images.inspect import inspect
-from engine.images.list import COUNTS_CONTAINERS_SINCE, cached_image_list, list_images
+from engine.images.list import CONTAINER_COUNT_SINCE, get_cached_image_list, list_images
 from engine.images.load import load
 from engine.images.progress import NO_PROGRESS
 from engine.images.prune import prune
@@ -64,13 +64,13 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
         )
     manifests = query.boolean("manifests")
     if not (filters or shared_size or manifests):
-        return EncodedJsonResponse(cached_image_list(env, version))
+        return EncodedJsonResponse(get_cached_image_list(env, version))
     images = list_images(
         env,
         filters,
         shared_size=shared_size,
         manifests=manifests,
-        counts_containers=version >= COUNTS_CONTAINERS_SINCE,
+        count_containers=version >= CONTAINER_COUNT_SINCE,
         version=version,
     )
     return JsonResponse(images)

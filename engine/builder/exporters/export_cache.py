@@ -35,7 +35,7 @@ from engine.core.images.push_plan import encode_manifest
 from engine.images.progress import NO_PROGRESS
 from engine.images.register import LayerBlob
 from engine.images.release import release
-from engine.images.upload import PushedLayer, PushTarget, detect_layer_compression, push_layer
+from engine.images.upload import LayerToPush, PushTarget, detect_layer_compression, push_layer
 from engine.images.upload_document import BytesBlobSource
 
 INLINE, _LOCAL = "inline", "local"
@@ -186,7 +186,7 @@ async def _upload_layer(
             digests = await convert_blob(env, blob.digest, compression, leases)
             actual_compression = detect_layer_compression(store.images, digests[-1])
             target = PushTarget(store.reference, store.auth)
-            layer = PushedLayer(digests[-1], blob.diff_id, actual_compression or compression, [])
+            layer = LayerToPush(digests[-1], blob.diff_id, actual_compression or compression, [])
             digest, size = await push_layer(store.images, target, layer, NO_PROGRESS)
     finally:
         await release(store.images, digests[1:], [])

@@ -100,7 +100,7 @@ async def create_build_index(
     )
     spec = IndexSpec(
         image=default_image.image.id,
-        parts=platform_images,
+        platform_images=platform_images,
         annotations=get_index_annotations(attributes),
     )
     return await create_index(images, spec, leases)

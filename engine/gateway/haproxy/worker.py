@@ -49,7 +49,7 @@ class HaProxyWorker:
         for command, response in zip(commands, await self.api.run(commands), strict=True):
             if command != BARRIER and response.rpartition("\n")[2] not in _OK_RESPONSES:
                 raise OSError(f"HAProxy refused `{' '.join(command.split()[:3])}`: {response}")
-        await self._delete_disabled(now_s)
+        await self._delete_disabled_servers(now_s)
 
     async def list_draining_tasks(self, desired: DesiredState) -> frozenset[str]:
         """Return the tasks that were removed from their routes but have requests in any worker."""
@@ -69,7 +69,7 @@ class HaProxyWorker:
             if count and not desired.has_task(backend, name)
         )
 
-    async def _delete_disabled(self, now_s: float) -> None:
+    async def _delete_disabled_servers(self, now_s: float) -> None:
         """Delete servers that were disabled `_DELETION_DELAY_S` ago and have no connections."""
         disabled = self.loaded.disabled
         expired = [

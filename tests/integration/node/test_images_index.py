@@ -79,7 +79,9 @@ async def tag_as_index(images: ImageStoreHarness) -> None:
         attestation = await store_attestation(env, descriptor, manifest, leases)
         parts = [PlatformImage(image=record, platform=record.platform) for record in records]
         parts[0] = PlatformImage(image=records[0], platform=AMD64, attestations=[attestation])
-        index = await create_index(env, IndexSpec(image=records[0].id, parts=parts), leases)
+        index = await create_index(
+            env, IndexSpec(image=records[0].id, platform_images=parts), leases
+        )
         await tag_index(env, index, [NAME])
 
 
