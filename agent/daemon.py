@@ -36,7 +36,7 @@ from process.version import own_version
 
 log = structlog.get_logger(__name__)
 
-ReadConfig = Callable[[], DaemonConfig]
+ConfigReader = Callable[[], DaemonConfig]
 
 _STREAM_GRACE_S = 1.0
 # How long a CPU-bound thread may hold the GIL. Python's default of 5 ms adds noticeable latency.
@@ -45,7 +45,7 @@ _SWITCH_INTERVAL_S = 0.0005
 _ENGINE_GRACE_S = 30.0
 
 
-def run(initial_config: DaemonConfig, read_config: ReadConfig) -> None:
+def run(initial_config: DaemonConfig, read_config: ConfigReader) -> None:
     """Run until SIGTERM or SIGINT; SIGHUP reloads the configuration.
 
     Errors:  SkepError if the daemon cannot start; all resources are released first.
@@ -91,7 +91,9 @@ def _get_remapped_root(settings: Settings) -> RemappedRoot | None:
     return RemappedRoot(settings.data_root, *settings.id_maps.root)
 
 
-async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[Listener]) -> None:
+async def _serve(
+    config: DaemonConfig, read_config: ConfigReader, listeners: list[Listener]
+) -> None:
     signals: asyncio.Queue[signal.Signals] = asyncio.Queue()
     loop = asyncio.get_running_loop()
     for signal_number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
@@ -108,12 +110,12 @@ async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[
     app.prepare()
     headers = build_default_headers(own_version())
     server = ApiServer(app, listeners, headers, swarm_wiring.create_shortcut(swarm))
-    metrics = swarm_wiring.create_metrics_server(swarm, engine, metrics_listeners)
+    metrics_server = swarm_wiring.create_metrics_server(swarm, engine, metrics_listeners)
     # Objects created at startup live until exit, so the garbage collector can skip them.
     gc.collect()
     gc.freeze()
     await server.start()
-    await metrics.start()
+    await metrics_server.start()
     log.info("daemon.ready", hosts=[str(address) for address in config.addresses])
     notify("READY=1")
     while await signals.get() == signal.SIGHUP:
@@ -122,7 +124,7 @@ async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[
     if await should_stop_containers(config.settings.exec_root):
         live_settings.current = replace(live_settings.current, live_restore=False)
     log.info("daemon.stopping", containers_stop=not live_settings.current.live_restore)
-    await metrics.stop(_STREAM_GRACE_S)
+    await metrics_server.stop(_STREAM_GRACE_S)
     await server.stop(_STREAM_GRACE_S)
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
@@ -139,7 +141,7 @@ async def _stop_engine(engine: Engine, live_settings: LiveSettings) -> None:
         log.warning("daemon.stop_timed_out", timeout_s=total_timeout_s)
 
 
-async def _reload(live_settings: LiveSettings, read_config: ReadConfig, env: SystemEnv) -> None:
+async def _reload(live_settings: LiveSettings, read_config: ConfigReader, env: SystemEnv) -> None:
     """Apply the reloadable settings; if the new configuration is invalid, keep the current one."""
     notify_reloading()
     try:

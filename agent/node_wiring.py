@@ -114,11 +114,11 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
     but disconnected from swarm networks. Failures are only logged, so the node can still leave.
     """
     async with asyncio.TaskGroup() as group:
-        for record in engine.containers.store.all():
-            task_node_id = (record.config.Labels or {}).get(f"{LABEL_PREFIX}node.id")
+        for container in engine.containers.store.all():
+            task_node_id = (container.config.Labels or {}).get(f"{LABEL_PREFIX}node.id")
             if task_node_id is not None and node_id in ("", task_node_id):
-                operation = remove(engine.containers, record.id, force=True, volumes=True)
-                group.create_task(_log_failure(operation, container=record.id))
+                operation = remove(engine.containers, container.id, force=True, volumes=True)
+                group.create_task(_log_failure(operation, container=container.id))
     engine.overlay.state.attachments = NoAttachments()
     overlay = EngineOverlay(engine.overlay)
     await _log_failure(close_gateway(engine.overlay))
@@ -144,12 +144,12 @@ async def _log_failure(operation: Awaitable[object], **fields: str) -> None:
         log.warning("swarm.not_removed", error=error.message, **fields)
 
 
-def create_task_files(engine: ContainersEnv) -> TmpfsTaskFiles:
+def create_task_files(containers: ContainersEnv) -> TmpfsTaskFiles:
     """Return the store of the tasks' secrets and configs."""
-    settings = engine.settings.current
+    settings = containers.settings.current
     return TmpfsTaskFiles(settings.exec_root / "tasks", settings.id_maps)
 
 
 def _get_node_info(node_id: str) -> TemplateNodeInfo:
-    system = os.uname()
-    return TemplateNodeInfo(node_id, system.nodename, "linux", system.machine)
+    uname = os.uname()
+    return TemplateNodeInfo(node_id, uname.nodename, "linux", uname.machine)

@@ -15,9 +15,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 
-def build_command(program: str, arguments: Sequence[str] = ()) -> list[str]:
-    """Return the command line that starts `program`, such as `manager`."""
-    return [sys.executable, "-P", __file__, program, *arguments]
+def build_command(module: str, arguments: Sequence[str] = ()) -> list[str]:
+    """Return the command line that runs `module`, such as `manager`."""
+    return [sys.executable, "-P", __file__, module, *arguments]
 
 
 def _main() -> None:

@@ -19,12 +19,12 @@ from agent.adapters.node_file import DiskNodeFile
 from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
-from agent.core.swarm_status import manager_unavailable_error
+from agent.core.swarm_status import get_manager_unavailable_error
 from agent.routes import manager_proxy
 from agent.routes import networks as network_routes
 from agent.routes import swarm as swarm_routes
 from agent.routes.manager_proxy import ManagerProxyEnv
-from agent.routes.metrics import NodeMetrics
+from agent.routes.metrics import NodeMetricsApp
 from agent.startup.config import DaemonConfig
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.info import SwarmView
@@ -74,7 +74,7 @@ def create_shortcut(swarm: SwarmWiring) -> ManagerShortcut:
     """Return the fast path that forwards simple swarm requests to the manager as raw bytes."""
     return ManagerShortcut(
         swarm.manager,
-        lambda: manager_unavailable_error(swarm.membership.status) is None,
+        lambda: get_manager_unavailable_error(swarm.membership.status) is None,
         manager_proxy.SHORTCUT_PREFIXES,
     )
 
@@ -168,7 +168,7 @@ def create_metrics_server(
 ) -> ApiServer:
     """Return the HTTP server for metrics."""
     data_root = swarm.config.settings.data_root
-    app = NodeMetrics(data_root, engine.system.counts, swarm.membership, swarm.manager)
+    app = NodeMetricsApp(data_root, engine.system.counts, swarm.membership, swarm.manager)
     return ApiServer(app, listeners, [])
 
 

@@ -61,7 +61,7 @@ _AVAILABILITIES = {
 
 
 class GrpcDispatchers:
-    """Implements `Dispatchers`."""
+    """Implements `DispatcherClientFactory`."""
 
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return a client of the dispatcher at host:port."""
@@ -158,17 +158,17 @@ class _GrpcDispatcher:
             await OverlayStub(self._channel).Report(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def wait_overlays_settled(
-        self, session_id: str, limit_s: float, task_id: str = ""
+        self, session_id: str, timeout_s: float, task_id: str = ""
     ) -> Settled:
         """Wait until all nodes have applied the current overlay state ("settled").
 
         With `task_id`, also wait until the requests in flight to that task have finished.
         """
         request = overlay_wire.SettledRequest(
-            session_id=session_id, limit_ms=round(limit_s * 1000), task_id=task_id
+            session_id=session_id, limit_ms=round(timeout_s * 1000), task_id=task_id
         )
         with _translate_unary_errors():
-            response = await OverlayStub(self._channel).Settled(request, timeout=limit_s + 1)
+            response = await OverlayStub(self._channel).Settled(request, timeout=timeout_s + 1)
         return Settled(response.settled, response.draining)
 
     async def attach(

@@ -30,7 +30,7 @@ _DRIVER = "overlay"
 
 
 class EngineOverlay:
-    """Implements `OverlayPlane`."""
+    """Implements `OverlayDataPlane`."""
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env

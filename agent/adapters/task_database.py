@@ -26,7 +26,7 @@ class _Row(msgspec.Struct):
 
 
 class TaskDatabase:
-    """Implements `TaskRecords`. The file is created on first use."""
+    """Implements `TaskRecordStore`. The file is created on first use."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

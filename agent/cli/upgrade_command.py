@@ -30,9 +30,9 @@ from agent.cli.upgrade_start import (
     read_daemon_command_line,
 )
 from agent.core.upgrade import (
-    ClusterUpgrade,
+    ClusterUpgradeInfo,
     ManagerVersion,
-    NodeUpgrade,
+    NodeUpgradeInfo,
     StoredFile,
     UpgradeFinding,
     check_cluster,
@@ -131,7 +131,7 @@ def _run_checks(
     root = data_root or Path(info.get("DockerRootDir") or Settings().data_root)
     running_version = _fetch_running_version(socket) if info else ""
     yield from check_node(
-        NodeUpgrade(
+        NodeUpgradeInfo(
             installed=release.version,
             running=running_version,
             files=[*_list_stored_files(root, release)],
@@ -165,8 +165,8 @@ def _check_swarm(
         is_autolock = bool((spec.get("EncryptionConfig") or {}).get("AutoLockManagers"))
         yield from check_cluster(_fetch_cluster(socket, release, is_autolock=is_autolock))
     elif state == "locked" or swarm.get("NodeID") in manager_ids:
-        is_older = release.schema < CLUSTER_SCHEMA
-        yield check_unavailable_manager(is_locked=state == "locked", is_older=is_older)
+        is_downgrade = release.schema < CLUSTER_SCHEMA
+        yield check_unavailable_manager(is_locked=state == "locked", is_downgrade=is_downgrade)
     elif state != "inactive":
         yield UpgradeFinding(
             "A worker can be upgraded at any time; run this on a manager to check the cluster."
@@ -202,7 +202,7 @@ def _fetch_running_version(socket: Path) -> str:
     return str(versions.get(SKEP_COMPONENT, version["Version"]))
 
 
-def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> ClusterUpgrade:
+def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> ClusterUpgradeInfo:
     """Return the managers' versions and schemas; a manager of 0.1.0 reports no schemas."""
     with send_request(socket, "GET", "/cluster/status") as response:
         status = json.loads(response.read())
@@ -217,7 +217,7 @@ def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> Clu
         )
         for member in status["Members"]
     ]
-    return ClusterUpgrade(
+    return ClusterUpgradeInfo(
         managers,
         status.get("Schema") or _FIRST_VERSION,
         release.version,

@@ -11,6 +11,7 @@ r"""The task state machine: the agent's next step, from the observed and the des
 
 The intent is the desired state, simplified; HOLD means "prepare, but do not start yet".
 
+"to prepare" and "to start" only advance the state, to PREPARING and STARTING.
 The observed state only moves forward. A failed step ends the task: as REJECTED before the state
 STARTING, and as FAILED from then on.
 """
@@ -81,19 +82,19 @@ _TRANSITIONS: dict[TaskState, dict[Intent, TaskStep | None]] = {
 }
 
 
-def to_intent(desired: TaskState) -> Intent:
+def to_intent(desired_state: TaskState) -> Intent:
     """Return the intent of a desired state. COMPLETE, the desired state of job tasks, means RUN.
 
     A desired state before READY is treated as READY, the first state in which a task can wait.
     """
-    if desired <= TaskState.READY:
+    if desired_state <= TaskState.READY:
         return Intent.HOLD
-    return Intent.RUN if desired <= TaskState.COMPLETE else Intent.STOP
+    return Intent.RUN if desired_state <= TaskState.COMPLETE else Intent.STOP
 
 
-def next_step(state: TaskState, desired: TaskState) -> TaskStep | None:
+def next_step(state: TaskState, desired_state: TaskState) -> TaskStep | None:
     """Return the next step for a task in this state; None if there is none."""
-    return _TRANSITIONS[state][to_intent(desired)]
+    return _TRANSITIONS[state][to_intent(desired_state)]
 
 
 def get_failure_state(state: TaskState) -> TaskState:

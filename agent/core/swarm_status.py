@@ -71,7 +71,7 @@ def format_ping_header(status: SwarmStatus) -> str:
     return f"{state}/{'manager' if is_control_available(status) else 'worker'}"
 
 
-def manager_unavailable_error(status: SwarmStatus) -> SkepError | None:
+def get_manager_unavailable_error(status: SwarmStatus) -> SkepError | None:
     """Return the error for requests that need the local manager; None if it is available."""
     match status:
         case SwarmStatus(manager=ManagerPhase.SERVING):

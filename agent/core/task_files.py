@@ -103,12 +103,12 @@ def build_task_files(
     return [
         TaskFile(
             target=path,
-            uid=_parse_id("UID", target.UID),
-            gid=_parse_id("GID", target.GID),
-            mode=target.Mode & _MODE_MASK,
+            uid=_parse_id("UID", file_target.UID),
+            gid=_parse_id("GID", file_target.GID),
+            mode=file_target.Mode & _MODE_MASK,
             content=expand(data, templating),
         )
-        for target, path, data, templating in unexpanded_files
+        for file_target, path, data, templating in unexpanded_files
     ]
 
 
@@ -132,10 +132,10 @@ def _parse_env(env: list[str]) -> dict[str, bytes]:
 def _make_lookup(kind: str, values: Mapping[str, bytes], default: bytes | None = None) -> Lookup:
     by_name = {name.encode(): value for name, value in values.items()}
 
-    def find(name: bytes) -> bytes:
+    def lookup(name: bytes) -> bytes:
         value = by_name.get(name, default)
         if value is None:
             raise CallError(f"{kind} target {excerpt(name)} not found")
         return value
 
-    return find
+    return lookup

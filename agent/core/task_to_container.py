@@ -67,7 +67,7 @@ def build_task_container(
     request = ContainerCreateRequest(
         Labels=_build_labels(task, spec),
         StopSignal=spec.StopSignal or UNSET,
-        StopTimeout=_stop_timeout_s(spec),
+        StopTimeout=_get_stop_timeout_s(spec),
         Tty=spec.TTY,
         OpenStdin=spec.OpenStdin,
         User=spec.User,
@@ -234,7 +234,7 @@ def _build_resource_env(resources: list[GenericResource]) -> list[str]:
     ]
 
 
-def _stop_timeout_s(spec: ContainerSpec) -> int | None:
+def _get_stop_timeout_s(spec: ContainerSpec) -> int | None:
     """Return the grace period in seconds, rounded up; None for the engine's default."""
     if spec.StopGracePeriod is None:
         return None
@@ -251,12 +251,12 @@ def _choose_network_mode(task: AssignedTask, networks: Mapping[str, ClusterNetwo
     The ingress network is the mode only for tasks without another network.
     Errors:  NoSuchNetwork: the network was removed, and the task must not use another one instead.
     """
-    if missing := [
+    if missing_ids := [
         attachment.NetworkID for attachment in task.Networks if attachment.NetworkID not in networks
     ]:
-        raise NoSuchNetwork(missing[0])
-    attached = [networks[attachment.NetworkID] for attachment in task.Networks]
-    for network in sorted(attached, key=lambda network: network.Spec.Ingress):
+        raise NoSuchNetwork(missing_ids[0])
+    attached_networks = [networks[attachment.NetworkID] for attachment in task.Networks]
+    for network in sorted(attached_networks, key=lambda network: network.Spec.Ingress):
         return network.Spec.Name if _is_predefined(network) else network.ID
     return ""
 

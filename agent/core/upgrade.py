@@ -36,7 +36,7 @@ class ManagerVersion(Struct, frozen=True):
     is_local: bool
 
 
-class NodeUpgrade(Struct, frozen=True, kw_only=True):
+class NodeUpgradeInfo(Struct, frozen=True, kw_only=True):
     """The node to upgrade.
 
     `installed` is the version that would start. `running` is the version of the running daemon, or
@@ -50,7 +50,7 @@ class NodeUpgrade(Struct, frozen=True, kw_only=True):
     is_live_restore: bool = True
 
 
-class ClusterUpgrade(Struct, frozen=True):
+class ClusterUpgradeInfo(Struct, frozen=True):
     """The managers, the schema of their state, and the installed version."""
 
     managers: Sequence[ManagerVersion]
@@ -71,10 +71,10 @@ class UpgradeFinding(Struct, frozen=True):
     is_downtime: bool = False
 
 
-def check_node(node: NodeUpgrade) -> Iterator[UpgradeFinding]:
+def check_node(node: NodeUpgradeInfo) -> Iterator[UpgradeFinding]:
     """Yield the effects on this node's files and containers."""
-    running = f"{node.running} is running" if node.running else "no daemon answers"
-    yield UpgradeFinding(f"Skep {node.installed} will start; {running}.")
+    daemon_status = f"{node.running} is running" if node.running else "no daemon answers"
+    yield UpgradeFinding(f"Skep {node.installed} will start; {daemon_status}.")
     for file in node.files:
         yield _check_file(file)
     if node.containers:
@@ -98,12 +98,12 @@ def _check_file(file: StoredFile) -> UpgradeFinding:
     return UpgradeFinding(f"{file.name} does not change (version {file.version}).")
 
 
-def _check_containers(node: NodeUpgrade) -> UpgradeFinding:
-    count = f"{node.containers} running container{'' if node.containers == 1 else 's'}"
+def _check_containers(node: NodeUpgradeInfo) -> UpgradeFinding:
+    subject = f"{node.containers} running container{'' if node.containers == 1 else 's'}"
     if node.is_live_restore:
-        return UpgradeFinding(f"{count} will continue while the daemon restarts.")
+        return UpgradeFinding(f"{subject} will continue while the daemon restarts.")
     return UpgradeFinding(
-        f"{count} will stop: live-restore is off.", is_blocker=True, is_downtime=True
+        f"{subject} will stop: live-restore is off.", is_blocker=True, is_downtime=True
     )
 
 
@@ -149,10 +149,10 @@ def _has_file_of_mode_zero(service: Service) -> bool:
     return any(file is not None and file.Mode == 0 for file in files)
 
 
-def check_unavailable_manager(*, is_locked: bool, is_older: bool) -> UpgradeFinding:
+def check_unavailable_manager(*, is_locked: bool, is_downgrade: bool) -> UpgradeFinding:
     """Return the finding for a manager that is locked or down, so the cluster cannot be checked."""
     reason = "is locked (docker swarm unlock)" if is_locked else "does not serve (docker info)"
-    if is_older:
+    if is_downgrade:
         return UpgradeFinding(
             f"This manager {reason}, so it is unknown whether the older version can read the "
             "cluster's state.",
@@ -166,7 +166,7 @@ def max_schema_of_release(version: str) -> int:
     return next((schema for schema, first in FIRST_READERS.items() if first == version), 1)
 
 
-def check_cluster(cluster: ClusterUpgrade) -> Iterator[UpgradeFinding]:
+def check_cluster(cluster: ClusterUpgradeInfo) -> Iterator[UpgradeFinding]:
     """Yield the effects of restarting this manager on the quorum and on the cluster's schema."""
     local = next((manager for manager in cluster.managers if manager.is_local), None)
     others = [manager for manager in cluster.managers if not manager.is_local]
@@ -186,7 +186,7 @@ def check_cluster(cluster: ClusterUpgrade) -> Iterator[UpgradeFinding]:
 
 
 def _check_quorum(others: Sequence[ManagerVersion]) -> UpgradeFinding:
-    """Return whether the other managers keep a quorum while this one restarts."""
+    """Check that the other managers keep a quorum while this one restarts."""
     unreachable = [manager for manager in others if not manager.is_reachable]
     if len(others) - len(unreachable) > (len(others) + 1) // 2:
         return UpgradeFinding("The other managers have a quorum while this one restarts.")
@@ -203,28 +203,28 @@ def _check_quorum(others: Sequence[ManagerVersion]) -> UpgradeFinding:
     )
 
 
-def _check_schema(cluster: ClusterUpgrade, others: Sequence[ManagerVersion]) -> UpgradeFinding:
-    current, installed = cluster.schema, cluster.installed_schema
-    if current > installed:
+def _check_schema(cluster: ClusterUpgradeInfo, others: Sequence[ManagerVersion]) -> UpgradeFinding:
+    schema, max_schema = cluster.schema, cluster.installed_schema
+    if schema > max_schema:
         return UpgradeFinding(
-            f"The cluster's state has schema {current}; the installed Skep reads up to "
-            f"{installed}, and its manager will not start: install a newer one.",
+            f"The cluster's state has schema {schema}; the installed Skep reads up to "
+            f"{max_schema}, and its manager will not start: install a newer one.",
             is_blocker=True,
         )
-    if current == installed:
+    if schema == max_schema:
         return UpgradeFinding(
-            f"The cluster's state stays at schema {current}: "
-            f"managers need {_describe_release(current)}."
+            f"The cluster's state stays at schema {schema}: "
+            f"managers need {_describe_release(schema)}."
         )
-    next_schema = min([installed, *(manager.schema for manager in others)])
-    if next_schema > current:
+    next_schema = min([max_schema, *(manager.schema for manager in others)])
+    if next_schema > schema:
         return UpgradeFinding(
-            f"With this restart the cluster's state goes from schema {current} to {next_schema}. "
+            f"With this restart the cluster's state goes from schema {schema} to {next_schema}. "
             f"There is no way back: managers then need {_describe_release(next_schema)}."
         )
-    outdated = [manager for manager in others if manager.schema <= current]
+    outdated = [manager for manager in others if manager.schema <= schema]
     return UpgradeFinding(
-        f"The cluster's state stays at schema {current} until {_format_managers(outdated)} can "
+        f"The cluster's state stays at schema {schema} until {_format_managers(outdated)} can "
         "read a newer one. Until then, this manager can return to its old version."
     )
 

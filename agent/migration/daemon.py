@@ -108,6 +108,6 @@ class DaemonClient:
             raise Unavailable(f"{self._name} sent an incomplete response: {error}") from error
 
 
-def with_query(target: str, /, **values: object) -> str:
+def with_query(target: str, /, **params: object) -> str:
     """Return the request target with these query parameters appended."""
-    return f"{target}?{urlencode(values, doseq=True, quote_via=quote)}"
+    return f"{target}?{urlencode(params, doseq=True, quote_via=quote)}"

@@ -34,10 +34,10 @@ def copy_images(env: MigrationEnv, images: Sequence[ImageTransfer]) -> None:
     )
     response = env.skep_api.upload("POST", "/images/load?quiet=1", archive)
     loaded_ref = ""
-    for line in map(json.loads, filter(None, response.splitlines())):
-        if error := line.get("error"):
+    for message in map(json.loads, filter(None, response.splitlines())):
+        if error := message.get("error"):
             raise DaemonError(error)
-        loaded_ref = line.get("stream", "").strip().rpartition(" ")[2] or loaded_ref
+        loaded_ref = message.get("stream", "").strip().rpartition(" ")[2] or loaded_ref
     for image in images:
         ref = image.tags[0] if image.tags else loaded_ref
         env.journal.record_image(image.image_id, env.skep_api.get(f"/images/{ref}/json")["Id"])
@@ -55,8 +55,8 @@ def resolve_image(env: MigrationEnv, container: Json) -> str:
 
 
 def _report_progress(env: MigrationEnv, label: str, chunks: Iterator[bytes]) -> Iterator[bytes]:
-    done_bytes = 0
+    transferred_bytes = 0
     for chunk in chunks:
-        done_bytes += len(chunk)
-        env.progress.show_bytes(label, done_bytes)
+        transferred_bytes += len(chunk)
+        env.progress.show_bytes(label, transferred_bytes)
         yield chunk

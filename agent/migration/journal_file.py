@@ -39,9 +39,9 @@ class JournalFile:
         """
         self._write(replace(self.current, volumes={**self.current.volumes, name: last_start}))
 
-    def record_switch(self, switch: Switchover | None) -> None:
+    def record_switchover(self, switchover: Switchover | None) -> None:
         """Record the switchover in progress, or None after it."""
-        self._write(replace(self.current, switch=switch))
+        self._write(replace(self.current, switch=switchover))
 
     def _write(self, journal: MigrationJournal) -> None:
         replace_file(self._path, msgspec.json.encode(journal))
@@ -57,13 +57,13 @@ def open_journal(data_root: Path, old_daemon_id: str) -> Iterator[JournalFile]:
     directory = data_root / "migration"
     try:
         directory.mkdir(mode=0o700, exist_ok=True)
-        lock = (directory / "lock").open("w")
+        lock_file = (directory / "lock").open("w")
     except (PermissionError, FileNotFoundError) as error:
         message = f"cannot use {data_root}: run this as root on the daemons' machine"
         raise InvalidArgument(message) from error
-    with lock:
+    with lock_file:
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(lock_file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
             raise Conflict("another migration is running") from error
         name = hashlib.sha256(old_daemon_id.encode()).hexdigest()[:12]

@@ -43,18 +43,18 @@ def _build_steps(
             f"network {get_name(network)}",
             partial(env.skep_api.post, "/networks/create", request),
         )
-    remaining = {get_name(volume): volume for volume in plan.volumes}
+    remaining_volumes = {get_name(volume): volume for volume in plan.volumes}
     for group in plan.groups:
         volumes = [
-            remaining.pop(name)
+            remaining_volumes.pop(name)
             for container in group
             for name in get_volume_names(container)
-            if name in remaining
+            if name in remaining_volumes
         ]
         names = [get_name(container) for container in group]
         yield (
             f"container {', '.join(names)}",
             partial(switch_over, env, docker_inventory, group, volumes),
         )
-    for name, volume in remaining.items():
+    for name, volume in remaining_volumes.items():
         yield f"volume {name}", partial(copy_volume, env, docker_inventory, volume)

@@ -19,11 +19,11 @@ class ProgressPrinter:
         """Print a line that the progress counter does not overwrite."""
         self._write(f"{line}\n")
 
-    def show_bytes(self, label: str, done_bytes: int) -> None:
+    def show_bytes(self, label: str, transferred_bytes: int) -> None:
         """Show the number of bytes transferred so far."""
         interval_s, end = (0.2, "") if self._is_terminal else (5.0, "\n")
         if time.monotonic() - self._last_write_s >= interval_s:
-            self._write(f"  {label[:50]}: {done_bytes / 1e6:,.0f} MB{end}")
+            self._write(f"  {label[:50]}: {transferred_bytes / 1e6:,.0f} MB{end}")
 
     def _write(self, text: str) -> None:
         self._last_write_s = time.monotonic()

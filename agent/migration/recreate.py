@@ -35,9 +35,9 @@ def _copy_changed_files(env: MigrationEnv, container: Json, new_id: str) -> None
         env.skep_api.upload(
             "PUT", with_query(f"/containers/{new_id}/archive", path=directory), archive
         )
-    if deleted := select_deleted_paths(changes):
-        listing = ", ".join(deleted[:_MAX_LISTED_PATHS]) + (
-            ", …" if deleted[_MAX_LISTED_PATHS:] else ""
+    if deleted_paths := select_deleted_paths(changes):
+        listing = ", ".join(deleted_paths[:_MAX_LISTED_PATHS]) + (
+            ", …" if deleted_paths[_MAX_LISTED_PATHS:] else ""
         )
         env.progress.print_line(
             f"note: files that {get_name(container)} had deleted exist again: {listing}"

@@ -17,12 +17,12 @@ def write_stack(docker_api: DaemonClient, file: Path) -> list[str]:
     Errors:  DaemonError, OSError.
     """
     directory = file.with_name(f"{file.name}.files")
-    saved = read_swarm(docker_api)
-    stack, files, notes = build_stack(saved, directory.name)
+    swarm = read_swarm(docker_api)
+    stack, files, notes = build_stack(swarm, directory.name)
     for name, content in files.items():
         directory.mkdir(mode=0o700, exist_ok=True)
         replace_file(directory / name, content)
     replace_file(file, render_stack(stack).encode())
-    if losses := list(list_unexported_settings(saved)):
-        losses.append("a stack file cannot hold these; --save-swarm keeps them")
-    return [*notes, *losses]
+    if unexported_settings := list(list_unexported_settings(swarm)):
+        unexported_settings.append("a stack file cannot hold these; --save-swarm keeps them")
+    return [*notes, *unexported_settings]

@@ -31,7 +31,7 @@ from process.atomic_files import replace_file
 _Step = Callable[[], str]
 """Creates one object, and describes the outcome. Errors: MissingObject, DaemonError."""
 
-_EXISTS = "exists already, and is left as it is"
+_ALREADY_EXISTS = "exists already, and is left as it is"
 
 
 def read_swarm(docker_api: DaemonClient) -> SavedSwarm:
@@ -94,12 +94,12 @@ def load_swarm(
 
 def _read_secret_data(docker_api: DaemonClient, secrets: list[Json]) -> dict[str, str]:
     """Read secrets from the tmpfs mounts of this node's tasks; the API never returns their data."""
-    containers = Path(docker_api.get("/info")["DockerRootDir"]) / "containers"
+    containers_dir = Path(docker_api.get("/info")["DockerRootDir"]) / "containers"
     data = {}
     # Skip templated secrets: a task's file holds the expanded text, not the template.
     for secret in (candidate for candidate in secrets if not candidate["Spec"].get("Templating")):
         with suppress(OSError):  # The task has ended, or we are not running as root.
-            for file in containers.glob(f"*/mounts/secrets/{secret['ID']}"):
+            for file in containers_dir.glob(f"*/mounts/secrets/{secret['ID']}"):
                 data[secret["Spec"]["Name"]] = base64.b64encode(file.read_bytes()).decode()
     return data
 
@@ -117,14 +117,14 @@ def _build_steps(
     for spec in (config["Spec"] for config in saved.configs):
         yield f"config {spec['Name']}", partial(_create_secret_or_config, skep_api, "config", spec)
     for spec in (secret["Spec"] for secret in saved.secrets):
-        with_data = {**spec, "Data": saved.secret_data.get(spec["Name"], "")}
+        spec_with_data = {**spec, "Data": saved.secret_data.get(spec["Name"], "")}
         yield (
             f"secret {spec['Name']}",
-            partial(_create_secret_or_config, skep_api, "secret", with_data),
+            partial(_create_secret_or_config, skep_api, "secret", spec_with_data),
         )
     for spec in (service["Spec"] for service in saved.services):
-        is_done = spec["Name"] in saved.completed_jobs and not rerun_jobs
-        step = _skip_job if is_done else partial(_create_service, skep_api, spec, saved)
+        should_skip = spec["Name"] in saved.completed_jobs and not rerun_jobs
+        step = _skip_job if should_skip else partial(_create_service, skep_api, spec, saved)
         yield f"service {spec['Name']}", step
 
 
@@ -161,21 +161,27 @@ def _ensure_ingress(skep_api: DaemonClient, saved_network: Json) -> str:
     if existing is None:
         skep_api.post("/networks/create", {**build_overlay_request(saved_network), "Ingress": True})
         return "created"
-    lost = find_lost_settings({**build_overlay_request(saved_network), "Name": ""}, existing)
-    hint = f", without {', '.join(lost)}; remove it and repeat this to get them" if lost else ""
+    lost_settings = find_lost_settings(
+        {**build_overlay_request(saved_network), "Name": ""}, existing
+    )
+    hint = (
+        f", without {', '.join(lost_settings)}; remove it and repeat this to get them"
+        if lost_settings
+        else ""
+    )
     return f"the swarm has its own{hint}"
 
 
 def _create_network(skep_api: DaemonClient, network: Json) -> str:
     if network["Name"] in _fetch_ids(skep_api, "network"):
-        return _EXISTS
+        return _ALREADY_EXISTS
     skep_api.post("/networks/create", build_overlay_request(network))
     return "created"
 
 
 def _create_secret_or_config(skep_api: DaemonClient, kind: str, spec: Json) -> str:
     if spec["Name"] in _fetch_ids(skep_api, kind):
-        return _EXISTS
+        return _ALREADY_EXISTS
     if not spec.get("Data") and not spec.get("Driver"):
         labels = spec.get("Labels") or {}
         flags = [f"--label {shlex.quote(f'{k}={v}')}" for k, v in labels.items()]
@@ -192,21 +198,21 @@ def _skip_job() -> str:
 
 def _create_service(skep_api: DaemonClient, saved_spec: Json, saved: SavedSwarm) -> str:
     if saved_spec["Name"] in _fetch_ids(skep_api, "service"):
-        return _EXISTS
+        return _ALREADY_EXISTS
     ids = {kind: _fetch_ids(skep_api, kind) for kind in ("network", "secret", "config", "node")}
     spec = build_service_spec(saved_spec, saved, ids)
-    created = skep_api.post("/services/create", spec)
-    stored = skep_api.get(f"/services/{created['ID']}")["Spec"]
+    response = skep_api.post("/services/create", spec)
+    stored_spec = skep_api.get(f"/services/{response['ID']}")["Spec"]
     # The swarm stores an id for the networks `host` and `bridge`.
-    lost = [
+    lost_settings = [
         setting
-        for setting in find_lost_settings(spec, stored)
+        for setting in find_lost_settings(spec, stored_spec)
         if ".Networks.Target=" not in setting
     ]
     ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
     notes = [
-        *(created.get("Warnings") or ()),
-        *([f"without {', '.join(lost)}"] if lost else ()),
+        *(response.get("Warnings") or ()),
+        *([f"without {', '.join(lost_settings)}"] if lost_settings else ()),
         *(
             f"port {port['TargetPort']} is published on a new number"
             for port in ports

@@ -1,8 +1,8 @@
 """Switch a group of containers over from Docker to Skep, all or nothing.
 
-    stop the old ones, copy volumes, create replacements ── error, interruption ──► roll back
-    commit: restart policies of the old ones become "no" ┐ interruption ──────────► complete
-    start the replacements, wait until they are healthy  ┘ error ─────────────────► roll back
+    stop the originals, copy volumes, create replacements ─ error, interruption ──► roll back
+    commit: restart policies of the originals become "no" ┐ interruption ─────────► complete
+    start the replacements, wait until they are healthy   ┘ error ────────────────► roll back
 
 Each phase is written to the journal before it starts. Rolling back and completing are idempotent.
 """
@@ -40,19 +40,20 @@ def switch_over(
     if conflicts := env.skep_api.fetch_container_states().keys() & set(map(get_name, group)):
         raise Conflict(f"a container {min(conflicts)} was created on Skep meanwhile")
     members = tuple(
-        _capture_state(env.docker_api.get(f"/containers/{item['Id']}/json")) for item in group
+        _capture_state(env.docker_api.get(f"/containers/{container['Id']}/json"))
+        for container in group
     )
-    switch = Switchover(members=members, volumes=tuple(map(get_name, volumes)))
-    env.journal.record_switch(switch)
-    _stop(env.docker_api, members)
+    switchover = Switchover(members=members, volumes=tuple(map(get_name, volumes)))
+    env.journal.record_switchover(switchover)
+    _stop_on_docker(env.docker_api, members)
     for volume in volumes:
         copy_volume(env, docker_inventory, volume)
     members = tuple(
         replace(member, new_id=create_replacement(env, docker_inventory, container))
         for member, container in zip(members, group, strict=True)
     )
-    switch = replace(switch, members=members)
-    env.journal.record_switch(replace(switch, is_committed=True))
+    switchover = replace(switchover, members=members)
+    env.journal.record_switchover(replace(switchover, is_committed=True))
     try:
         for member in members:
             _start_replacement(env, member)
@@ -63,29 +64,29 @@ def switch_over(
         for member in running:
             _wait_healthy(env.skep_api, member)
     except DaemonError:
-        env.journal.record_switch(switch)
+        env.journal.record_switchover(switchover)
         raise
-    env.journal.record_switch(None)
+    env.journal.record_switchover(None)
 
 
 def finish_switchover(env: MigrationEnv) -> None:
     """Complete or roll back the switchover in progress, if there is one. Errors: Unavailable."""
-    switch = env.journal.current.switch
-    if switch is None:
+    switchover = env.journal.current.switch
+    if switchover is None:
         return
-    names = ", ".join(container.name for container in switch.members)
-    if not switch.is_committed:
-        _discard_replacements(env, switch)
-    for member in switch.members:
+    names = ", ".join(member.name for member in switchover.members)
+    if not switchover.is_committed:
+        _discard_replacements(env, switchover)
+    for member in switchover.members:
         try:
-            (_start_replacement if switch.is_committed else _restore_on_docker)(env, member)
+            (_start_replacement if switchover.is_committed else _restore_on_docker)(env, member)
         except DaemonError as error:
             env.progress.print_line(
                 f"container {member.name} needs your attention: {error.message}"
             )
-    env.journal.record_switch(None)
+    env.journal.record_switchover(None)
     env.progress.print_line(
-        f"{names}: {'now on Skep' if switch.is_committed else 'back on Docker'}"
+        f"{names}: {'now on Skep' if switchover.is_committed else 'back on Docker'}"
     )
 
 
@@ -99,7 +100,7 @@ def _capture_state(container: Json) -> MovedContainer:
     )
 
 
-def _stop(docker_api: DaemonClient, members: Sequence[MovedContainer]) -> None:
+def _stop_on_docker(docker_api: DaemonClient, members: Sequence[MovedContainer]) -> None:
     """Stop containers concurrently: each may take its whole stop timeout."""
     targets = [f"/containers/{member.old_id}/stop" for member in members if member.was_running]
     with ThreadPoolExecutor(_MAX_CONCURRENT_STOPS) as pool:
@@ -114,14 +115,14 @@ def _start_replacement(env: MigrationEnv, member: MovedContainer) -> None:
         _start(env.skep_api, member.new_id, member)
 
 
-def _discard_replacements(env: MigrationEnv, switch: Switchover) -> None:
+def _discard_replacements(env: MigrationEnv, switchover: Switchover) -> None:
     """Remove the replacements. Copied volumes stay until the next attempt replaces them."""
     states = env.skep_api.fetch_container_states()
-    for member in reversed(switch.members):
+    for member in reversed(switchover.members):
         # If the new id was not recorded, match by name, but only a container that never ran.
         if member.new_id in states or states.get(member.name) == "created":
             env.skep_api.delete(f"/containers/{member.name}?force=1")
-    for name in switch.volumes & env.journal.current.volumes.keys():
+    for name in switchover.volumes & env.journal.current.volumes.keys():
         env.journal.record_volume(name, None)
 
 

@@ -16,7 +16,7 @@ _POLL_S = 0.2
 
 
 def copy_volume(env: MigrationEnv, docker_inventory: Inventory, volume: Json) -> None:
-    """Create a volume with the files of the old one; an unfinished copy is replaced.
+    """Create a volume on Skep with the files of Docker's volume, replacing an incomplete copy.
 
     Errors:  Conflict if a volume with this name was created after planning; DaemonError,
              Unavailable, Internal.
@@ -51,8 +51,8 @@ def _run_with_progress(env: MigrationEnv, name: str, *command: str) -> None:
                 with suppress(subprocess.TimeoutExpired):
                     _, stderr = process.communicate(timeout=_POLL_S)
                     break
-                if written := _read_written_bytes(process.pid):
-                    env.progress.show_bytes(f"volume {name}", written)
+                if written_bytes := _read_written_bytes(process.pid):
+                    env.progress.show_bytes(f"volume {name}", written_bytes)
         finally:
             process.kill()
     if process.returncode:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from agent.ports.dispatcher import DispatcherClient
-from agent.ports.overlay import OverlayPlane
+from agent.ports.overlay import OverlayDataPlane
 from api.types.connections import ConnectionCounts
 from process.clock import Clock
 
@@ -15,7 +15,7 @@ _POLL_S = 2.0
 class ConnectionCounter:
     """Counts this node's connections to the services listed in heartbeat replies."""
 
-    def __init__(self, data_plane: OverlayPlane, clock: Clock) -> None:
+    def __init__(self, data_plane: OverlayDataPlane, clock: Clock) -> None:
         self._data_plane = data_plane
         self._clock = clock
         self._services: tuple[str, ...] = ()
@@ -32,7 +32,7 @@ class ConnectionCounter:
             self._services_changed.set()
         return reply.period_s
 
-    async def count(self) -> None:
+    async def poll_counts(self) -> None:
         """Poll the connection counts until cancelled; stay idle while no service is listed."""
         while True:
             self._services_changed.clear()

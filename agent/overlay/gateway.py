@@ -11,7 +11,7 @@ import asyncio
 import structlog
 
 from agent.ports.dispatcher import DispatcherClient
-from agent.ports.overlay import OverlayPlane
+from agent.ports.overlay import OverlayDataPlane
 from api.errors import SkepError, Unsupported
 from api.types.gateway import GatewayReport
 from process.clock import Clock
@@ -26,7 +26,7 @@ _REPAIR_INTERVAL_S = 2.0
 class UpdateAcknowledger:
     """Acknowledges overlay updates, and lists the draining tasks that have in-flight requests."""
 
-    def __init__(self, data_plane: OverlayPlane, clock: Clock) -> None:
+    def __init__(self, data_plane: OverlayDataPlane, clock: Clock) -> None:
         self._data_plane = data_plane
         self._clock = clock
         self._sequence = 0
@@ -46,7 +46,7 @@ class UpdateAcknowledger:
         async with self._lock:
             self._is_draining.clear()
 
-    async def follow_draining(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def watch_draining_tasks(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Repeat the last confirmation whenever the set of draining tasks changes."""
         while True:
             await self._is_draining.wait()
@@ -71,7 +71,7 @@ class UpdateAcknowledger:
 class GatewayMonitor:
     """Sends gateway reports, and retries failed gateway operations. Idle without a gateway."""
 
-    def __init__(self, data_plane: OverlayPlane, clock: Clock) -> None:
+    def __init__(self, data_plane: OverlayDataPlane, clock: Clock) -> None:
         self._data_plane = data_plane
         self._clock = clock
         self._updated = asyncio.Event()
@@ -88,11 +88,11 @@ class GatewayMonitor:
         await self._updated.wait()
         while True:
             self._updated.clear()
-            current = await self._data_plane.gateway_report()
-            report = current or GatewayReport()
+            current_report = await self._data_plane.gateway_report()
+            report = current_report or GatewayReport()
             if report != last_sent and await _send_report(dispatcher, session_id, report):
                 last_sent = report
-            if current is None and report == last_sent:
+            if current_report is None and report == last_sent:
                 self._has_gateway.clear()
                 await self._updated.wait()
             else:

@@ -19,7 +19,7 @@ from agent.core.overlay_updates import merge_updates
 from agent.overlay.connections import ConnectionCounter
 from agent.overlay.gateway import GatewayMonitor, UpdateAcknowledger
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
-from agent.ports.overlay import OverlayPlane
+from agent.ports.overlay import OverlayDataPlane
 from api.errors import SkepError, Unavailable, Unsupported
 from api.types.cluster_networks import ClusterNetwork
 from api.types.overlay import AttachmentAddresses, NetworkUpdate, OverlayKey, OverlayUpdate, Settled
@@ -45,7 +45,7 @@ _DRAIN_RETRY_S = 0.5
 _DRAIN_ATTEMPTS = 30
 
 
-class NoManagers(Unavailable):
+class NoManagerReachable(Unavailable):
     """No manager is reachable to allocate an address on an overlay network."""
 
     def __init__(self) -> None:
@@ -60,7 +60,7 @@ class OverlaySync:
 
     def __init__(
         self,
-        data_plane: OverlayPlane,
+        data_plane: OverlayDataPlane,
         clock: Clock,
         node_id: Callable[[], str],
         address: Callable[[], str],
@@ -70,7 +70,7 @@ class OverlaySync:
         self._node_id = node_id
         self._address = address
         self._pending_removal: set[str] = set()
-        self._announced: set[str] = set()
+        self._announced_ids: set[str] = set()
         self._pin_counts: Counter[str] = Counter()
         self._release_needed = asyncio.Event()
         self._session: tuple[DispatcherClient, str] | None = None
@@ -130,11 +130,12 @@ class OverlaySync:
     ) -> AttachmentAddresses:
         """Reserve a container's addresses on a network, and create the network on this node.
 
-        Errors:  NotFound, Forbidden and others from the managers; NoManagers without a session.
+        Errors:  NotFound, Forbidden and others from the managers; NoManagerReachable without a
+                 session.
         """
         async with self._attach_lock:
             if self._session is None:
-                raise NoManagers
+                raise NoManagerReachable
             dispatcher, session_id = self._session
             if addresses and self._release_needed.is_set():
                 # A container that was just removed may still hold the requested address.
@@ -175,7 +176,7 @@ class OverlaySync:
         try:
             for network in networks:
                 if (
-                    network.ID not in self._announced
+                    network.ID not in self._announced_ids
                     and network.ID not in self._data_plane.network_ids()
                 ):
                     self._pending_removal.add(network.ID)  # cancelled if the update arrives
@@ -190,14 +191,14 @@ class OverlaySync:
         """Return the loops of a session: apply updates, clean up, and report to the managers."""
         return [
             self._watch_updates(dispatcher, session_id),
-            self._drop_unused(),
+            self._drop_unused_networks(),
             self._release_loop(dispatcher, session_id),
             self._age_flows(),
             self._watch_keys(dispatcher, session_id),
-            self.connections.count(),
+            self.connections.poll_counts(),
             self._gateway.report(dispatcher, session_id),
             self._gateway.repair(),
-            self._acknowledger.follow_draining(dispatcher, session_id),
+            self._acknowledger.watch_draining_tasks(dispatcher, session_id),
         ]
 
     async def apply_update(self, update: OverlayUpdate) -> bool:
@@ -208,13 +209,15 @@ class OverlaySync:
         succeeded = True
         await self._data_plane.prepare_routes(update, self._node_id())
         if update.is_complete:
-            self._announced = {change.network_id for change in update.networks}
-            self._pending_removal |= self._data_plane.network_ids() - self._announced
-        for network in update.networks:
+            self._announced_ids = {change.network_id for change in update.networks}
+            self._pending_removal |= self._data_plane.network_ids() - self._announced_ids
+        for network_update in update.networks:
             try:
-                await self._apply_network(network)
+                await self._apply_network(network_update)
             except SkepError as error:
-                log.warning("overlay.not_applied", network=network.network_id, error=error.message)
+                log.warning(
+                    "overlay.not_applied", network=network_update.network_id, error=error.message
+                )
                 succeeded = False
         # Set the keys after the peers, so that existing XFRM state stays in use after a daemon
         # restart.
@@ -234,10 +237,10 @@ class OverlaySync:
 
     async def _apply_network(self, update: NetworkUpdate) -> None:
         if update.is_gone:
-            self._announced.discard(update.network_id)
+            self._announced_ids.discard(update.network_id)
             self._pending_removal.add(update.network_id)
             return
-        self._announced.add(update.network_id)
+        self._announced_ids.add(update.network_id)
         if update.network is not None:
             await self.put(update.network)
         await self._data_plane.apply(update, self._node_id())
@@ -289,7 +292,7 @@ class OverlaySync:
         inbox.close()
 
     async def _release_loop(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        """Release the addresses of removed containers, also after a crash."""
+        """Release the addresses of removed containers, even after a crash."""
         self._release_needed.set()
         while True:
             await self._release_needed.wait()
@@ -327,7 +330,7 @@ class OverlaySync:
             except SkepError as error:
                 log.warning("overlay.keys_not_renewed", error=error.message)
 
-    async def _drop_unused(self) -> None:
+    async def _drop_unused_networks(self) -> None:
         while True:
             await self._clock.sleep(_DROP_INTERVAL_S)
             for network_id in sorted(self._pending_removal):

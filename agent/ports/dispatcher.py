@@ -80,7 +80,7 @@ class PublishLogsMessage:
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatReply:
-    """The interval until the next heartbeat, and the services whose connections to count."""
+    """The interval until the next heartbeat, and the services to count connections for."""
 
     period_s: float
     counted_services: tuple[str, ...] = ()
@@ -139,7 +139,7 @@ class DispatcherClient(Protocol):
         ...
 
     async def wait_overlays_settled(
-        self, session_id: str, limit_s: float, task_id: str = ""
+        self, session_id: str, timeout_s: float, task_id: str = ""
     ) -> Settled:
         """Wait until all nodes have applied the current overlay state ("settled").
 
@@ -194,7 +194,7 @@ class DispatcherClient(Protocol):
         ...
 
 
-class Dispatchers(Protocol):
+class DispatcherClientFactory(Protocol):
     """Factory of dispatcher clients."""
 
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:

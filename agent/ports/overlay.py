@@ -15,7 +15,7 @@ from api.types.gateway import GatewayReport
 from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 
 
-class OverlayPlane(Protocol):
+class OverlayDataPlane(Protocol):
     """Overlay networks on this node. All calls raise SkepError."""
 
     def network_ids(self) -> set[str]:

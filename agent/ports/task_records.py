@@ -27,7 +27,7 @@ class StoredRecords:
     networks: Mapping[str, ClusterNetwork] = field(default_factory=dict)
 
 
-class TaskRecords(Protocol):
+class TaskRecordStore(Protocol):
     """The task store. Completed writes survive a process crash. Records never include secrets.
 
     All calls raise Internal on failure.

@@ -16,7 +16,7 @@ from api.types.services import ServiceSpec
 
 log = structlog.get_logger(__name__)
 
-FindDigest = Callable[[str, str], Awaitable[str]]
+DigestResolver = Callable[[str, str], Awaitable[str]]
 """Queries the registry for an image's digest, with an X-Registry-Auth header. Errors: SkepError."""
 
 _CLIENTS_PIN_SINCE = (1, 30)
@@ -30,7 +30,7 @@ def needs_pinning(method: str, path: str, version: tuple[int, int]) -> bool:
     return is_legacy_client and method == "POST" and _SERVICE_WRITE.fullmatch(path) is not None
 
 
-async def pin_image(body: bytes, auth: str, find_digest: FindDigest) -> tuple[bytes, list[str]]:
+async def pin_image(body: bytes, auth: str, find_digest: DigestResolver) -> tuple[bytes, list[str]]:
     """Return the spec with its image pinned by digest, and warnings.
 
     If the registry cannot be queried, the spec is returned unchanged, with a warning.
@@ -44,14 +44,16 @@ async def pin_image(body: bytes, auth: str, find_digest: FindDigest) -> tuple[by
         return body, []
     try:
         reference = parse_normalized(container.Image).with_default_tag()
-        pinned = reference.with_digest(await find_digest(container.Image, auth))
+        pinned_reference = reference.with_digest(await find_digest(container.Image, auth))
     except SkepError as error:
         log.warning("service.image_not_pinned", image=container.Image, error=error.message)
         return body, [
             f"image {container.Image} could not be accessed on a registry to record its digest: "
             "nodes may run different versions of it"
         ]
-    template = replace(spec.TaskTemplate, ContainerSpec=replace(container, Image=pinned.familiar))
+    template = replace(
+        spec.TaskTemplate, ContainerSpec=replace(container, Image=pinned_reference.familiar)
+    )
     return msgspec.json.encode(replace(spec, TaskTemplate=template)), []
 
 

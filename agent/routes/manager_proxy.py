@@ -15,9 +15,9 @@ from urllib.parse import quote
 from fastapi import APIRouter, Depends, Request
 from starlette.responses import Response
 
-from agent.core.swarm_status import SwarmStatus, manager_unavailable_error
+from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error
 from agent.ports.manager_api import Header, LocalManagerClient, ManagerRequest, ResponseStream
-from agent.routes.image_pinning import FindDigest, needs_pinning, pin_image, with_warnings
+from agent.routes.image_pinning import DigestResolver, needs_pinning, pin_image, with_warnings
 from api.http.author import build_author_header
 from api.http.bodies import BufferedResponse, StreamResponse, read_body, while_connected
 from api.http.header_case import canonical_name
@@ -44,7 +44,7 @@ class ManagerProxyEnv:
     status: Callable[[], SwarmStatus]
     wait_for_status: Callable[[], Awaitable[None]]
     manager: LocalManagerClient
-    find_digest: FindDigest
+    find_digest: DigestResolver
 
 
 async def _from_app(request: Request) -> ManagerProxyEnv:
@@ -64,7 +64,7 @@ async def relay(request: Request, env: Annotated[ManagerProxyEnv, Depends(_from_
     return await relay_to_manager(env, request)
 
 
-async def relay_below(
+async def relay_subpath(
     rest: str, request: Request, env: Annotated[ManagerProxyEnv, Depends(_from_app)]
 ) -> Response:
     """Forward a request for a path below one of the manager's prefixes."""
@@ -74,13 +74,13 @@ async def relay_below(
 
 for prefix in PREFIXES:
     router.add_api_route(f"/{prefix}", relay, methods=_METHODS)
-    router.add_api_route(f"/{prefix}/{{rest:path}}", relay_below, methods=_METHODS)
+    router.add_api_route(f"/{prefix}/{{rest:path}}", relay_subpath, methods=_METHODS)
 
 
 async def relay_to_manager(env: ManagerProxyEnv, request: Request) -> Response:
     """Forward a request and return the response, complete or as a stream."""
     await env.wait_for_status()
-    error = manager_unavailable_error(env.status())
+    error = get_manager_unavailable_error(env.status())
     if error is not None:
         raise error
     manager_request, warnings = await _build_request(env, request)
@@ -111,7 +111,7 @@ async def _build_request(
     method, target, headers = (
         request.method.encode(),
         _build_target(request),
-        _headers_with_author(request),
+        _build_headers(request),
     )
     is_rollback = request.query_params.get("rollback") == "previous"
     if (
@@ -131,11 +131,11 @@ def _build_target(request: Request) -> bytes:
     return target + b"?" + query if query else target
 
 
-def _headers_with_author(request: Request) -> Sequence[Header]:
+def _build_headers(request: Request) -> Sequence[Header]:
     """Return the request's headers, plus a header that identifies the client to the manager."""
     connection = get_connection(request.scope)
-    author = [] if connection is None else [build_author_header(connection.author)]
-    return [*author, *request.scope["headers"]]
+    author_headers = [] if connection is None else [build_author_header(connection.author)]
+    return [*author_headers, *request.scope["headers"]]
 
 
 async def _read_or_stream_body(request: Request) -> bytes | AsyncIterator[bytes]:

@@ -26,7 +26,7 @@ _PROMETHEUS_MEDIA_TYPE = b"text/plain; version=0.0.4; charset=utf-8"
 
 
 @dataclass(frozen=True, slots=True)
-class NodeMetrics:
+class NodeMetricsApp:
     """An ASGI application that serves `/metrics` and `/traefik`."""
 
     data_root: Path

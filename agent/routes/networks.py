@@ -80,9 +80,9 @@ async def get_differences(env: Networks) -> JsonResponse:
 async def get_network(ref: str, env: Networks, query: Query, request: Request) -> JsonResponse:
     """Inspect a network, with its containers on this node. `Status` requires API 1.52."""
     scope, is_verbose = query.text("scope"), query.boolean("verbose")
-    inspected = await inspect_node_network(env, ref, scope=scope, is_verbose=is_verbose)
+    network = await inspect_node_network(env, ref, scope=scope, is_verbose=is_verbose)
     has_status = get_api_version(request) >= _STATUS_SINCE
-    return JsonResponse(inspected if has_status else replace(inspected, Status=UNSET))
+    return JsonResponse(network if has_status else replace(network, Status=UNSET))
 
 
 @router.delete("/networks/{ref:path}")
@@ -94,6 +94,6 @@ async def remove_network(ref: str, env: Networks) -> EmptyResponse:
 
 async def _with_containers(env: NodeNetworks, network: Network) -> Network:
     with suppress(NotFound):  # it may have been removed since it was listed
-        inspected = await inspect_node_network(env, network.Id, scope="", is_verbose=False)
-        return replace(network, Containers=inspected.Containers)
+        details = await inspect_node_network(env, network.Id, scope="", is_verbose=False)
+        return replace(network, Containers=details.Containers)
     return network

@@ -20,7 +20,7 @@ _AGE_FILTERS = ("unused-for", "until")
 _MIN_MEMORY_BYTES = 6 << 20
 _MIN_CPUS = 0.01
 
-Filter = list[str] | dict[str, dict[str, bool] | list[str]]
+FilterOption = list[str] | dict[str, dict[str, bool] | list[str]]
 
 
 class PolicyOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
@@ -31,7 +31,7 @@ class PolicyOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rena
     max_used_space: str = ""
     min_free_space: str = ""
     keep_duration: str = ""
-    filter: Filter = []
+    filter: FilterOption = []
     all: bool = False
 
 
@@ -74,8 +74,8 @@ def to_builder_settings(option: BuilderOption) -> BuilderSettings:
         step_memory_bytes=_parse_memory("step-memory", option.step_memory),
         step_cpus=_check_cpus("step-cpus", option.step_cpus),
         step_pids=option.step_pids,
-        step_timeout_s=_parse_duration_option("step-timeout", option.step_timeout) // 10**9,
-        build_timeout_s=_parse_duration_option("build-timeout", option.build_timeout) // 10**9,
+        step_timeout_s=_parse_option_ns("step-timeout", option.step_timeout) // 10**9,
+        build_timeout_s=_parse_option_ns("build-timeout", option.build_timeout) // 10**9,
         build_limits=CgroupLimits(
             memory_bytes=_parse_memory("build-memory", option.build_memory),
             cpus=_check_cpus("build-cpus", option.build_cpus),
@@ -123,8 +123,8 @@ def _to_prune_rule(policy: PolicyOption) -> PruneRule:
         all=policy.all,
         keep_ns=max(
             [
-                _parse_duration_option("keepDuration", policy.keep_duration),
-                *(_parse_duration_option("filter", duration) for duration in durations),
+                _parse_option_ns("keepDuration", policy.keep_duration),
+                *(_parse_option_ns("filter", duration) for duration in durations),
             ]
         ),
         reserved_bytes=_parse_size(policy.reserved_space or policy.keep_storage),
@@ -133,7 +133,7 @@ def _to_prune_rule(policy: PolicyOption) -> PruneRule:
     )
 
 
-def _parse_filters(option: Filter) -> dict[str, list[str]]:
+def _parse_filters(option: FilterOption) -> dict[str, list[str]]:
     """Return the values by name, from `["unused-for=48h"]` or `{"unused-for": {"48h": true}}`."""
     if isinstance(option, Mapping):
         return {name: list(values) for name, values in option.items()}
@@ -151,7 +151,7 @@ def _parse_size(text: str) -> int:
     return int(match[1]) << _UNIT_SHIFTS[match[2].lower()] if match else 0
 
 
-def _parse_duration_option(key: str, text: str) -> int:
+def _parse_option_ns(key: str, text: str) -> int:
     parsed_ns = parse_duration_ns(text) if text else 0
     if parsed_ns is None:
         raise InvalidArgument(f"builder: {key}: invalid duration: {text!r}")

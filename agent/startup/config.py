@@ -49,7 +49,7 @@ RELOADABLE = (
 )
 
 _SELINUXFS = Path("/sys/fs/selinux")
-_BUILT_IN_PROFILES = frozenset({"", "builtin", "unconfined"})
+_BUILT_IN_SECCOMP_PROFILES = frozenset({"", "builtin", "unconfined"})
 _ANY_KERNEL = (6, 0)  # an arbitrary kernel version, used only to validate a seccomp profile
 _NOOP_FEATURES = {
     "buildkit": "docker build works either way",
@@ -84,7 +84,7 @@ def read_config(
     Errors:  InvalidConfiguration.
     """
     path = file or DEFAULT_FILE
-    config = make_config({**read_file(path, must_exist=must_exist), **flags}, path, read_origin)
+    config = build_config({**read_file(path, must_exist=must_exist), **flags}, path, read_origin)
     if file is None or file.exists():
         return config
     warning = f"config-file: {file} does not exist; only flags and defaults are used"
@@ -94,7 +94,7 @@ def read_config(
 def read_file(file: Path, *, must_exist: bool = False) -> dict[str, Any]:
     """Parse a configuration file. Errors: InvalidConfiguration, which names the file and key."""
     try:
-        keys = decode(file.read_bytes())
+        values = decode(file.read_bytes())
     except FileNotFoundError as error:
         if must_exist:
             raise InvalidConfiguration(f"cannot read {file}: {error.strerror}") from error
@@ -104,32 +104,32 @@ def read_file(file: Path, *, must_exist: bool = False) -> dict[str, Any]:
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
     try:
-        filter_unsupported(keys, KEYS, _detect_absent_features())
+        filter_unsupported(values, KEYS, _detect_absent_features())
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
-    return keys
+    return values
 
 
-def make_config(
-    keys: Mapping[str, Any],
+def build_config(
+    values: Mapping[str, Any],
     file: Path = DEFAULT_FILE,
     get_origin: Callable[[Path], Origin] = lambda _: Origin(),
 ) -> DaemonConfig:
-    """Build the configuration from these keys; empty values mean the defaults.
+    """Build the configuration from the values of daemon.json; empty values mean the defaults.
 
     A value that an earlier release accepted causes at most a warning, never an error.
     `get_origin` returns the legacy defaults that apply to a data root; see `agent.startup.origin`.
     Errors:  InvalidConfiguration.
     """
-    nonempty_keys = {key: value for key, value in keys.items() if not _is_empty(key, value)}
+    nonempty_values = {key: value for key, value in values.items() if not _is_empty(key, value)}
     try:
-        nonempty_keys, ignored_key_warnings = filter_unsupported(
-            nonempty_keys, KEYS, _detect_absent_features()
+        nonempty_values, ignored_key_warnings = filter_unsupported(
+            nonempty_values, KEYS, _detect_absent_features()
         )
-        options = msgspec.convert(nonempty_keys, DaemonOptions)
+        options = msgspec.convert(nonempty_values, DaemonOptions)
     except msgspec.ValidationError as error:
         raise InvalidConfiguration(
-            f"{file}: {describe_type_error(error, nonempty_keys)}"
+            f"{file}: {describe_type_error(error, nonempty_values)}"
         ) from error
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
@@ -221,7 +221,7 @@ def _check_labels(settings: Settings) -> Iterator[str]:
 
 def _check_seccomp_profile(settings: Settings) -> Iterator[str]:
     profile = settings.seccomp_profile
-    if profile in _BUILT_IN_PROFILES:
+    if profile in _BUILT_IN_SECCOMP_PROFILES:
         return
     effect = "containers that use this profile will not start"
     try:

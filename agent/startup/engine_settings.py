@@ -24,7 +24,7 @@ _INTERFACE_NAME = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 _NFTABLES_TABLE_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,31}")
 _SIZE = re.compile(r"([0-9]{1,15})\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
 _UNIT_SHIFTS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
-_MINIMUM_MTU = 68
+_MIN_MTU = 68
 
 
 class InvalidConfiguration(InvalidArgument):
@@ -69,7 +69,7 @@ def _parse_absolute_path(text: str) -> Path:
     return path
 
 
-def _parse_directories(paths: Iterable[str]) -> tuple[Path, ...]:
+def _parse_cdi_spec_dirs(paths: Iterable[str]) -> tuple[Path, ...]:
     for path in paths:
         if not Path(path).is_absolute():
             raise InvalidConfiguration(f"cdi-spec-dirs: not an absolute path: {path}")
@@ -122,7 +122,7 @@ _CONVERTERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "ip": ("default_host_ip", _identity),
     "insecure_registries": ("", parse_insecure_registries),
     "registry_mirrors": ("", parse_mirrors),
-    "cdi_spec_dirs": ("", _parse_directories),
+    "cdi_spec_dirs": ("", _parse_cdi_spec_dirs),
     "node_generic_resources": ("generic_resources", parse_generic_resources),
 }
 
@@ -172,7 +172,7 @@ def _check_address(key: str, parse: Callable[[str], object], text: str) -> None:
 
 
 def _check_numbers(settings: Settings) -> None:
-    if settings.mtu < _MINIMUM_MTU:
+    if settings.mtu < _MIN_MTU:
         raise InvalidConfiguration(f"mtu: {settings.mtu} is too small")
     for key, number, minimum in (
         ("shutdown-timeout", settings.shutdown_timeout_s, -1),
@@ -191,7 +191,7 @@ def _check_modes(settings: Settings) -> None:
     check_choice("default-cgroupns-mode", settings.default_cgroupns_mode, ("", "host", "private"))
 
 
-def _check_remap(settings: Settings) -> None:
+def _check_userns_remap(settings: Settings) -> None:
     if settings.userns_remap.count(":") > 1 or settings.userns_remap.startswith(":"):
         raise InvalidConfiguration(
             "userns-remap: invalid user/group specification: "
@@ -212,7 +212,7 @@ _CHECKS = (
     _check_addresses,
     _check_numbers,
     _check_modes,
-    _check_remap,
+    _check_userns_remap,
     _check_logs,
 )
 

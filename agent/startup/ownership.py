@@ -95,27 +95,27 @@ class DataRoot:
     def _reject_foreign_directories(self) -> None:
         remapped = self._remapped
         if remapped is None or not (remapped.path / DATA_ROOT_MARKER).exists():
-            _check_foreign("data-root", self._data_root, DATA_ROOT_MARKER)
-        _check_foreign("exec-root", self._exec_root, EXEC_ROOT_MARKER)
+            _reject_if_foreign("data-root", self._data_root, DATA_ROOT_MARKER)
+        _reject_if_foreign("exec-root", self._exec_root, EXEC_ROOT_MARKER)
 
     def _acquire_lock(self) -> int:
         self._data_root.mkdir(mode=_DATA_ROOT_MODE, parents=True, exist_ok=True)
         self._exec_root.mkdir(parents=True, exist_ok=True)
         self._exec_root.chmod(_EXEC_ROOT_MODE)
         path = self._data_root / LOCK_FILE
-        lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        lock_fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            owner_pid = os.read(lock, 32).decode("ascii", "replace").strip()
-            os.close(lock)
+            owner_pid = os.read(lock_fd, 32).decode("ascii", "replace").strip()
+            os.close(lock_fd)
             raise DataRootInUse(
                 f"another daemon (process {owner_pid or 'unknown'}) uses the data root "
                 f"{self._data_root}: stop it, or choose another --data-root"
             ) from error
-        os.truncate(lock, 0)
-        os.write(lock, f"{os.getpid()}\n".encode())
-        return lock
+        os.truncate(lock_fd, 0)
+        os.write(lock_fd, f"{os.getpid()}\n".encode())
+        return lock_fd
 
     def _set_permissions(self) -> None:
         """Set the directories' owners and modes."""
@@ -150,11 +150,11 @@ class DataRoot:
         marker_file.write_text(f"{data_root}\n")
 
 
-def _check_foreign(key: str, directory: Path, marker: str) -> None:
+def _reject_if_foreign(key: str, directory: Path, marker: str) -> None:
     """Reject a directory that is not empty and has no marker file. Errors: ForeignDirectory."""
-    foreign = find_foreign_entries(_list_entries(directory, marker), marker)
-    if foreign:
-        raise ForeignDirectory(key, str(directory), marker, foreign)
+    foreign_entries = find_foreign_entries(_list_entries(directory, marker), marker)
+    if foreign_entries:
+        raise ForeignDirectory(key, str(directory), marker, foreign_entries)
 
 
 def _list_entries(directory: Path, marker: str) -> list[str]:
@@ -241,5 +241,5 @@ def _find_running_daemon(path: Path) -> int | None:
         arguments = Path(f"/proc/{int(text)}/cmdline").read_bytes().split(b"\0")
     except (OSError, ValueError):
         return None
-    is_engine = b"daemon" in arguments or arguments[0].endswith(b"dockerd")
-    return int(text) if int(text) != os.getpid() and is_engine else None
+    is_daemon = b"daemon" in arguments or arguments[0].endswith(b"dockerd")
+    return int(text) if int(text) != os.getpid() and is_daemon else None

@@ -16,7 +16,7 @@ from engine.settings import Settings
 
 log = structlog.get_logger(__name__)
 
-DEFAULT, DEFAULT_USER = "default", "dockremap"
+DEFAULT_SPEC, DEFAULT_USER = "default", "dockremap"
 _SUBUID, _SUBGID = Path("/etc/subuid"), Path("/etc/subgid")
 _MAX_USER_NAMESPACES_SYSCTL = Path("/proc/sys/user/max_user_namespaces")
 _FIRST_SUBORDINATE_ID, _RANGE_SIZE = 100_000, 65_536
@@ -24,7 +24,7 @@ _MAX_ID = (1 << 32) - 2
 _TIMEOUT_S = 30.0
 
 
-class CannotRemap(SkepError):
+class UsernsRemapError(SkepError):
     """The machine cannot provide the requested user namespace."""
 
 
@@ -40,7 +40,7 @@ def apply_userns_remap(settings: Settings) -> Settings:
     """Return the settings with the id maps and the remapped data root, if userns-remap is set.
 
     The value "default" creates the user `dockremap` and its id ranges, if they are missing.
-    Errors:  CannotRemap.
+    Errors:  UsernsRemapError.
     """
     if not settings.userns_remap:
         return settings
@@ -49,7 +49,7 @@ def apply_userns_remap(settings: Settings) -> Settings:
         log.warning("daemon.root_not_remapped", reason="root cannot be remapped to itself")
         return settings
     if not _has_user_namespaces():
-        raise CannotRemap(
+        raise UsernsRemapError(
             "user namespaces are not enabled in the kernel: see the sysctl user.max_user_namespaces"
         )
     if account.name == DEFAULT_USER:
@@ -62,7 +62,7 @@ def apply_userns_remap(settings: Settings) -> Settings:
     return replace(settings, id_maps=id_maps, data_root=settings.data_root / root_dir_name)
 
 
-def parse_subordinate_ids(text: str, account: str, uid: int) -> list[tuple[int, int]]:
+def parse_subordinate_ids(text: str, user_name: str, uid: int) -> list[tuple[int, int]]:
     """Return a user's ranges (first id, count) from a file like /etc/subuid.
 
     Entries for the numeric uid take precedence over entries for the user name.
@@ -81,13 +81,13 @@ def parse_subordinate_ids(text: str, account: str, uid: int) -> list[tuple[int, 
         if not 0 < count <= _MAX_ID or first + count - 1 > _MAX_ID:
             raise ValueError(f"invalid id range: {line!r}")
         by_name.setdefault(columns[0], []).append((first, count))
-    return by_name.get(str(uid)) or by_name.get(account, [])
+    return by_name.get(str(uid)) or by_name.get(user_name, [])
 
 
 def _look_up_account(spec: str) -> _Account:
-    """Look up "user", "user:group", "uid" or "uid:gid". Errors: CannotRemap."""
+    """Look up "user", "user:group", "uid" or "uid:gid". Errors: UsernsRemapError."""
     user, _, group = spec.partition(":")
-    if user == DEFAULT:
+    if user == DEFAULT_SPEC:
         return _ensure_default_account()
     account = _look_up_user(user)
     _check_group(group or (user if user.isdigit() else account.name))
@@ -98,7 +98,7 @@ def _look_up_user(text: str) -> _Account:
     try:
         entry = pwd.getpwuid(int(text)) if _is_number(text) else pwd.getpwnam(text)
     except (KeyError, OverflowError) as error:
-        raise CannotRemap(f"userns-remap: there is no user {text} on this machine") from error
+        raise UsernsRemapError(f"userns-remap: there is no user {text} on this machine") from error
     return _Account(entry.pw_name, entry.pw_uid)
 
 
@@ -106,7 +106,7 @@ def _check_group(text: str) -> None:
     try:
         _ = grp.getgrgid(int(text)) if _is_number(text) else grp.getgrnam(text)
     except (KeyError, OverflowError) as error:
-        raise CannotRemap(f"userns-remap: there is no group {text} on this machine") from error
+        raise UsernsRemapError(f"userns-remap: there is no group {text} on this machine") from error
 
 
 def _is_number(text: str) -> bool:
@@ -116,7 +116,7 @@ def _is_number(text: str) -> bool:
 def _ensure_default_account() -> _Account:
     try:
         return _look_up_user(DEFAULT_USER)
-    except CannotRemap:
+    except UsernsRemapError:
         _run(
             "useradd", "--system", "--user-group", "--no-create-home",
             "--home-dir", "/nonexistent", "--shell", "/usr/sbin/nologin", DEFAULT_USER,
@@ -127,7 +127,7 @@ def _ensure_default_account() -> _Account:
 
 def _ensure_ranges(account: _Account) -> None:
     for file, flag in ((_SUBUID, "--add-subuids"), (_SUBGID, "--add-subgids")):
-        text = _read(file)
+        text = _read_subid_file(file)
         try:
             first_id = (
                 None
@@ -135,7 +135,7 @@ def _ensure_ranges(account: _Account) -> None:
                 else find_free_range(text)
             )
         except ValueError as error:
-            raise CannotRemap(f"{file}: {error}") from error
+            raise UsernsRemapError(f"{file}: {error}") from error
         if first_id is not None:
             _run("usermod", flag, f"{first_id}-{first_id + _RANGE_SIZE - 1}", account.name)
             log.info("daemon.ids_given", user=account.name, file=str(file), first=first_id)
@@ -156,24 +156,24 @@ def find_free_range(text: str) -> int:
 
 def _read_id_map(account: _Account, file: Path, kind: str) -> IdMap:
     try:
-        ranges = parse_subordinate_ids(_read(file), account.name, account.uid)
+        ranges = parse_subordinate_ids(_read_subid_file(file), account.name, account.uid)
     except ValueError as error:
-        raise CannotRemap(f"{file}: {error}") from error
+        raise UsernsRemapError(f"{file}: {error}") from error
     if not ranges:
-        raise CannotRemap(
+        raise UsernsRemapError(
             f'no {kind} ranges found for user "{account.name}" in {file}: add a line '
             f"{account.name}:{_FIRST_SUBORDINATE_ID}:{_RANGE_SIZE}, with unused ids"
         )
     return IdMap.from_subordinate_ranges(ranges)
 
 
-def _read(file: Path) -> str:
+def _read_subid_file(file: Path) -> str:
     try:
         return file.read_text(encoding="utf-8", errors="replace")
     except FileNotFoundError:
         return ""
     except OSError as error:
-        raise CannotRemap(f"cannot read {file}: {error.strerror}") from error
+        raise UsernsRemapError(f"cannot read {file}: {error.strerror}") from error
 
 
 def _has_user_namespaces() -> bool:
@@ -184,13 +184,13 @@ def _has_user_namespaces() -> bool:
 
 
 def _run(*command: str) -> None:
-    """Run `useradd` or `usermod`. Errors: CannotRemap with the tool's error output."""
+    """Run `useradd` or `usermod`. Errors: UsernsRemapError with the tool's error output."""
     subject = f"the user {DEFAULT_USER} for userns-remap"
     try:
         result = subprocess.run(
             command, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise CannotRemap(f"cannot create {subject}: {command[0]}: {error}") from error
+        raise UsernsRemapError(f"cannot create {subject}: {command[0]}: {error}") from error
     if result.returncode != 0:
-        raise CannotRemap(f"cannot create {subject}: {command[0]}: {result.stderr.strip()}")
+        raise UsernsRemapError(f"cannot create {subject}: {command[0]}: {result.stderr.strip()}")

@@ -12,7 +12,7 @@ from agent.startup.options import DaemonOptions
 from agent.startup.origin import Origin
 from api.http.listeners import TlsFiles
 
-DEFAULT_CERTIFICATES = Path("/etc/skep")
+DEFAULT_CERT_DIR = Path("/etc/skep")
 
 
 def choose_tls(options: DaemonOptions, origin: Origin) -> tuple[TlsFiles | None, str]:
@@ -27,22 +27,22 @@ def choose_tls(options: DaemonOptions, origin: Origin) -> tuple[TlsFiles | None,
     if options.tlsverify is UNSET and options.tls is not True:
         return None, ""
     files = TlsFiles(
-        cert=Path(options.tlscert or DEFAULT_CERTIFICATES / "cert.pem"),
-        key=Path(options.tlskey or DEFAULT_CERTIFICATES / "key.pem"),
-        ca=Path(options.tlscacert or DEFAULT_CERTIFICATES / "ca.pem"),
+        cert=Path(options.tlscert or DEFAULT_CERT_DIR / "cert.pem"),
+        key=Path(options.tlskey or DEFAULT_CERT_DIR / "key.pem"),
+        ca=Path(options.tlscacert or DEFAULT_CERT_DIR / "ca.pem"),
         verify=options.tlsverify is not False,
     )
     if options.tlsverify is False and options.tls is not True and _is_missing(files.cert):
         return None, f"tlsverify: there is no certificate {files.cert}, so TCP has no TLS"
     if options.tlsverify is UNSET and _is_missing(files.ca):
-        problem = f"tls: there is no CA file {files.ca} to verify clients"
+        reason = f"tls: there is no CA file {files.ca} to verify clients"
         if origin.allows_anonymous_tls:
             return replace(files, verify=False), (
-                f"{problem}, so any client of the TCP port has root access, as with "
+                f"{reason}, so any client of the TCP port has root access, as with "
                 'Skep 0.1.0: set tlscacert, or "tlsverify": false'
             )
         return replace(files, ca=None), (
-            f"{problem}, so the TCP port refuses all of them: set tlscacert, or "
+            f"{reason}, so the TCP port refuses all of them: set tlscacert, or "
             '"tlsverify": false to accept clients without a certificate'
         )
     return files, ""

@@ -187,7 +187,7 @@ class NodeCertificates:
         if roots != self._public_certificate.roots:
             async with self._write_lock:
                 await self._store.replace_roots(roots)
-                self._set_public(roots, self._public_certificate.chain)
+                self._set_public_certificate(roots, self._public_certificate.chain)
                 if self._credentials is not None:
                     self._credentials = dataclasses.replace(self._credentials, roots=roots)
             self._changed.notify()
@@ -215,7 +215,7 @@ class NodeCertificates:
         if public is None:
             self._public_certificate = self._credentials = None
             return
-        self._set_public(*public)
+        self._set_public_certificate(*public)
         if self._passphrase is None:
             keys = await self._store.read_manager_keys()
             if keys is not None and not keys.is_locked:
@@ -244,14 +244,14 @@ class NodeCertificates:
                 await self._wait_for_poll()
 
     async def _wait_until_due(self) -> None:
-        while not self._is_due():
+        while not self._is_renewal_due():
             await self._wait_for_poll()
 
     async def _wait_for_poll(self) -> None:
         """Wait for one poll interval, or until a renewal is requested."""
         await wait_first(self._renewal_requested.wait(), self._clock.sleep(_POLL_S))
 
-    def _is_due(self) -> bool:
+    def _is_renewal_due(self) -> bool:
         if self._public_certificate is None or self._credentials is None:
             return False
         return self._renewal_requested.is_set() or self._now() >= self._public_certificate.renew_at
@@ -267,23 +267,23 @@ class NodeCertificates:
 
         await self._install(await _try_addresses(managers(), call_ca), key_to_pem(private_key))
 
-    async def _install(self, issued: CertificateResponse, key: bytes) -> None:
+    async def _install(self, response: CertificateResponse, key: bytes) -> None:
         """Verify an issued certificate, store it, and start using it. Errors: BadCertificate."""
-        leaf = load_certificate(issued.chain)
+        leaf = load_certificate(response.chain)
         if leaf.public_key() != key_from_pem(key).public_key():
             raise BadCertificate("the received certificate is for another key")
-        if find_issuer(leaf, load_chain(issued.roots)) is None:
+        if find_issuer(leaf, load_chain(response.roots)) is None:
             raise BadCertificate(
                 "the received certificate is signed by none of the cluster's roots"
             )
         if self.node_id and parse_identity(leaf).node_id != self.node_id:
             raise BadCertificate("the received certificate is for another node")
-        credentials = Credentials(issued.roots, issued.chain, key)
+        credentials = Credentials(response.roots, response.chain, key)
         is_manager = parse_identity(leaf).role is CertificateRole.MANAGER
         async with self._write_lock:
             # A worker has no manager that could provide the passphrase after a crash.
             await self._store.replace(credentials, self._passphrase if is_manager else None)
-            self._set_public(issued.roots, issued.chain)
+            self._set_public_certificate(response.roots, response.chain)
             self._credentials = credentials
         self._changed.notify()
 
@@ -325,8 +325,8 @@ class NodeCertificates:
         await self.load()
         return self._credentials is not None
 
-    def _set_public(self, roots: bytes, chain: bytes) -> None:
-        self._public_certificate = _parse_public(roots, chain, self._random())
+    def _set_public_certificate(self, roots: bytes, chain: bytes) -> None:
+        self._public_certificate = _parse_public_certificate(roots, chain, self._random())
 
     def _now(self) -> datetime:
         return _EPOCH + timedelta(microseconds=self._clock.now_ns() // 1000)
@@ -344,7 +344,7 @@ class _PublicCertificate:
     renew_at: datetime
 
 
-def _parse_public(roots: bytes, chain: bytes, jitter: float) -> _PublicCertificate:
+def _parse_public_certificate(roots: bytes, chain: bytes, jitter: float) -> _PublicCertificate:
     leaf = load_certificate(chain)
     not_before, not_after = leaf.not_valid_before_utc, leaf.not_valid_after_utc
     return _PublicCertificate(

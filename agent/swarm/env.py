@@ -1,4 +1,4 @@
-"""The environment of the swarm's operations, and the node's current membership."""
+"""The dependencies of the swarm operations, and the node's current membership."""
 
 from __future__ import annotations
 

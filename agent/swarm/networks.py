@@ -15,7 +15,7 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from agent.core.swarm_status import SwarmStatus, is_control_available, manager_unavailable_error
+from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error, is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from api.errors import Forbidden, NoSuchNetwork, SkepError
 from api.filters import Filters, passes_label_filters
@@ -211,7 +211,7 @@ def _find_local(env: NodeNetworks, ref: str) -> NetworkRecord | None:
 
 
 def _require_manager(env: NodeNetworks) -> None:
-    error = manager_unavailable_error(env.status())
+    error = get_manager_unavailable_error(env.status())
     if error is not None:
         raise error
 

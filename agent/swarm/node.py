@@ -21,7 +21,12 @@ from agent.core.peers import ManagerPeers
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.overlay.sync import OverlaySync
 from agent.ports.certificates import Certificates
-from agent.ports.dispatcher import DispatcherClient, Dispatchers, SessionMessage, SessionRequest
+from agent.ports.dispatcher import (
+    DispatcherClient,
+    DispatcherClientFactory,
+    SessionMessage,
+    SessionRequest,
+)
 from agent.ports.manager_process import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.ports.random_source import RandomSource
@@ -56,7 +61,7 @@ class NodeEnv:
     file: NodeFile
     certificates: Certificates
     launcher: ManagerLauncher
-    dispatchers: Dispatchers
+    dispatchers: DispatcherClientFactory
     clock: Clock
     random: RandomSource
     describe: Callable[[], Awaitable[NodeDescription]]

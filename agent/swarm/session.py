@@ -16,7 +16,7 @@ import structlog
 from agent.core.peers import ManagerPeers
 from agent.ports.dispatcher import (
     DispatcherClient,
-    Dispatchers,
+    DispatcherClientFactory,
     LeaderRedirect,
     SessionClosed,
     SessionMessage,
@@ -68,7 +68,7 @@ class SessionEnv:
     dial_address:         returns the address to dial for a manager's advertised address.
     """
 
-    dispatchers: Dispatchers
+    dispatchers: DispatcherClientFactory
     clock: Clock
     random: RandomSource
     credentials: Callable[[], Credentials]

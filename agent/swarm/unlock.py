@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import msgspec
 
-from agent.core.swarm_status import ManagerPhase, manager_unavailable_error
+from agent.core.swarm_status import ManagerPhase, get_manager_unavailable_error
 from agent.ports.manager_api import ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import ManagerErrorResponse
@@ -30,7 +30,7 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
             raise NotManager
         await node.wait_for_status()
         if node.status.manager is not ManagerPhase.LOCKED:
-            raise manager_unavailable_error(node.status) or SwarmNotLocked()
+            raise get_manager_unavailable_error(node.status) or SwarmNotLocked()
         body = msgspec.json.encode(request)
         headers = [(b"content-type", b"application/json")]
         try:

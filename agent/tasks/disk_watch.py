@@ -7,7 +7,7 @@ import asyncio
 import structlog
 
 from agent.ports.dispatcher import DispatcherClient
-from agent.ports.task_records import TaskRecords
+from agent.ports.task_records import TaskRecordStore
 from api.errors import SkepError
 from process.clock import Clock
 from process.notifier import Notifier
@@ -24,7 +24,7 @@ class DiskMonitor:
     `problem` describes the disk error, and is "" while the disk works.
     """
 
-    def __init__(self, records: TaskRecords, clock: Clock) -> None:
+    def __init__(self, records: TaskRecordStore, clock: Clock) -> None:
         self._records = records
         self._clock = clock
         self._requested = asyncio.Event()

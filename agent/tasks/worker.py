@@ -30,7 +30,7 @@ from agent.ports.executor import Executor
 from agent.ports.random_source import RandomSource
 from agent.ports.task_files import TaskFiles
 from agent.ports.task_logs import TaskLogReader
-from agent.ports.task_records import TaskRecord, TaskRecords
+from agent.ports.task_records import TaskRecord, TaskRecordStore
 from agent.tasks.controller import ControllerEnv, TaskController
 from agent.tasks.disk_watch import DiskMonitor
 from agent.tasks.log_publisher import LogPublisher
@@ -67,7 +67,7 @@ class WorkerEnv:
 
     executor: Executor
     files: TaskFiles
-    records: TaskRecords
+    records: TaskRecordStore
     logs: TaskLogReader
     clock: Clock
     random: RandomSource

@@ -138,10 +138,10 @@ class FakeManager:
         self.gateway_reports.append(report)
 
     async def wait_overlays_settled(
-        self, session_id: str, limit_s: float, task_id: str = ""
+        self, session_id: str, timeout_s: float, task_id: str = ""
     ) -> Settled:
         """Return the next prepared response; by default, the task may stop."""
-        del session_id, limit_s
+        del session_id, timeout_s
         self.settled_tasks.append(task_id)
         response = (
             self.settle_responses.pop(0) if self.settle_responses else Settled(is_settled=True)
@@ -203,7 +203,7 @@ class FakeManager:
 
 
 class FakeDispatchers:
-    """Implements `Dispatchers`; addresses without a manager refuse the connection."""
+    """Implements `DispatcherClientFactory`; addresses without a manager refuse the connection."""
 
     def __init__(self, managers: dict[str, FakeManager]) -> None:
         self.managers = managers

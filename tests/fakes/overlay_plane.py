@@ -15,7 +15,7 @@ from process.clock import Clock
 
 
 class FakeOverlayPlane:
-    """Implements `OverlayPlane`.
+    """Implements `OverlayDataPlane`.
 
     Networks in `used` are not dropped. Updates wait for `may_apply`, and fail for `failing` ones.
     """

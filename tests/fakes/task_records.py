@@ -11,7 +11,7 @@ from api.types.cluster_networks import ClusterNetwork
 
 
 class FakeTaskRecords:
-    """Implements `TaskRecords`; writes wait for `may_write`, and raise `error` if it is set."""
+    """Implements `TaskRecordStore`. Writes wait for `may_write`, and raise `error` if set."""
 
     def __init__(self) -> None:
         self.tasks: dict[str, TaskRecord] = {}

@@ -17,7 +17,7 @@ from agent.core.docker_keys import (
     filter_unsupported,
     format_value,
 )
-from agent.startup.config import make_config, read_config
+from agent.startup.config import build_config, read_config
 from agent.startup.engine_settings import InvalidConfiguration
 from agent.startup.options import KEYS
 from api.errors import InvalidArgument
@@ -106,7 +106,7 @@ def test_a_file_of_dockerd_starts_the_daemon(name: str, encoding: str, tmp_path:
     file = tmp_path / "daemon.json"
     file.write_text(json.dumps(ACCEPTED[name], indent=2), encoding, newline="\r\n")
 
-    assert make_config(ACCEPTED[name], file) == read_config(file, {})
+    assert build_config(ACCEPTED[name], file) == read_config(file, {})
 
 
 @pytest.mark.parametrize("name", REFUSED)
@@ -114,13 +114,13 @@ def test_unsupported_value_is_refused_with_reason(name: str) -> None:
     options, reason = REFUSED[name]
 
     with pytest.raises(InvalidConfiguration) as caught:
-        make_config(options)
+        build_config(options)
 
     assert reason in caught.value.message
 
 
 def test_ignored_key_produces_warning() -> None:
-    config = make_config({"userland-proxy-path": "/bin/x", "storage-driver": "overlay2"})
+    config = build_config({"userland-proxy-path": "/bin/x", "storage-driver": "overlay2"})
 
     assert [
         "userland-proxy-path changes nothing: Skep has a built-in proxy for all ports",
@@ -140,14 +140,14 @@ def test_selinux_matters_where_the_kernel_has_it() -> None:
 
 
 def test_proxies_become_variables_and_are_not_logged() -> None:
-    config = make_config(ACCEPTED["proxy"])
+    config = build_config(ACCEPTED["proxy"])
 
     assert {"HTTP_PROXY": "http://ann:pw@proxy.lan:3128", "NO_PROXY": ".lan"} == config.proxies
     assert () == config.warnings
 
 
 def test_devices_by_cdi_can_be_switched_off() -> None:
-    assert () == make_config({"features": {"cdi": False}}).settings.cdi_spec_dirs
+    assert () == build_config({"features": {"cdi": False}}).settings.cdi_spec_dirs
 
 
 def test_no_key_is_both_supported_and_unsupported() -> None:

@@ -6,9 +6,9 @@ import msgspec
 from msgspec.structs import replace
 
 from agent.core.upgrade import (
-    ClusterUpgrade,
+    ClusterUpgradeInfo,
     ManagerVersion,
-    NodeUpgrade,
+    NodeUpgradeInfo,
     StoredFile,
     check_cluster,
     check_file_modes,
@@ -19,7 +19,9 @@ from agent.core.upgrade import (
 )
 from api.types.services import Service
 
-NODE = NodeUpgrade(installed="2", running="1", files=[StoredFile("engine.db", 1, 1)], containers=2)
+NODE = NodeUpgradeInfo(
+    installed="2", running="1", files=[StoredFile("engine.db", 1, 1)], containers=2
+)
 LOCAL = ManagerVersion("a", "1", 1, is_leader=False, is_reachable=True, is_local=True)
 OTHER = replace(LOCAL, hostname="b", is_local=False)
 THIRD = replace(OTHER, hostname="c")
@@ -33,8 +35,8 @@ def texts(findings) -> str:
     return "\n".join(finding.text for finding in findings)
 
 
-def cluster(*managers: ManagerVersion, schema: int = 1, installed: int = 1) -> ClusterUpgrade:
-    return ClusterUpgrade(managers, schema, "2", installed)
+def cluster(*managers: ManagerVersion, schema: int = 1, installed: int = 1) -> ClusterUpgradeInfo:
+    return ClusterUpgradeInfo(managers, schema, "2", installed)
 
 
 def test_ordinary_upgrade_has_no_blocker() -> None:
@@ -114,7 +116,7 @@ def test_autolock_is_announced() -> None:
 
 def test_locked_manager_can_be_upgraded_but_not_downgraded() -> None:
     findings = [
-        check_unavailable_manager(is_locked=True, is_older=older) for older in (False, True)
+        check_unavailable_manager(is_locked=True, is_downgrade=older) for older in (False, True)
     ]
 
     assert [finding.is_blocker for finding in findings] == [False, True]

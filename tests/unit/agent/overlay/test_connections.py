@@ -16,7 +16,7 @@ async def test_connections_are_counted_for_the_services_that_heartbeats_name() -
     plane, clock, manager = FakeOverlayPlane(), FakeClock(), FakeManager()
     connections = ConnectionCounter(plane, clock)
     counts = {("t1", 80): ConnectionCount(5, 1)}
-    counting = asyncio.ensure_future(connections.count())
+    counting = asyncio.ensure_future(connections.poll_counts())
     await until(lambda: plane.counted == [()])
 
     manager.counted_services, plane.connections = ("s",), counts

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from agent.overlay.sync import NoManagers, OverlaySync
+from agent.overlay.sync import NoManagerReachable, OverlaySync
 from agent.ports.dispatcher import SessionClosed
 from api.errors import Unavailable
 from api.types.cluster_networks import ClusterNetwork, NetworkSpec
@@ -157,7 +157,7 @@ async def test_keys_are_applied_and_rotation_is_requested_when_due() -> None:
 
 async def test_attach_needs_session_and_creates_network() -> None:
     harness = OverlayHarness()
-    with pytest.raises(NoManagers):
+    with pytest.raises(NoManagerReachable):
         await harness.overlays.attach("c", "a_name", ["c"])
     harness.manager.attachments.append(AttachmentAddresses(network("a"), ("10.0.1.2/24",)))
 

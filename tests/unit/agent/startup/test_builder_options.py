@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from agent.startup.config import make_config
+from agent.startup.config import build_config
 from agent.startup.engine_settings import InvalidConfiguration
 from engine.builder.cache.core.usage import PruneRule
 from engine.builder.executor.cgroup_limits import CgroupLimits
@@ -18,11 +18,11 @@ GB = 1 << 30
 
 def settings(**builder: Any) -> BuilderSettings:
     """Return the builder's settings for these options."""
-    return make_config({"builder": builder}).settings.builder
+    return build_config({"builder": builder}).settings.builder
 
 
 def test_defaults_have_no_explicit_gc_rule() -> None:
-    assert BuilderSettings() == make_config({}).settings.builder == settings(gc={"enabled": True})
+    assert BuilderSettings() == build_config({}).settings.builder == settings(gc={"enabled": True})
 
 
 def test_gc_can_be_disabled() -> None:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.cli.main import main
-from agent.startup.config import apply_reload, make_config, read_config
+from agent.startup.config import apply_reload, build_config, read_config
 from agent.startup.engine_settings import InvalidConfiguration
 from api.http.listeners import TcpAddress, UnixAddress
 from engine.settings import AddressPool, RuntimeBinary, Settings
@@ -37,7 +37,7 @@ def test_flags_win_over_the_file(tmp_path: Path) -> None:
 
 
 def test_keys_of_the_swarm_are_understood() -> None:
-    config = make_config(
+    config = build_config(
         {"swarm-default-advertise-addr": "eth1", "node-generic-resources": ["gpu=UUID1", "ssd=2"]}
     )
 
@@ -47,19 +47,19 @@ def test_keys_of_the_swarm_are_understood() -> None:
         for resource in config.settings.generic_resources
     ]
     with pytest.raises(InvalidConfiguration, match="could not parse GenericResource"):
-        make_config({"node-generic-resources": ["gpu"]})
+        build_config({"node-generic-resources": ["gpu"]})
 
 
 def test_metrics_addr_needs_address_and_port() -> None:
-    assert make_config({}).metrics_address is None
-    assert TcpAddress("", 9323) == make_config({"metrics-addr": ":9323"}).metrics_address
+    assert build_config({}).metrics_address is None
+    assert TcpAddress("", 9323) == build_config({"metrics-addr": ":9323"}).metrics_address
     for wrong in ("127.0.0.1", "127.0.0.1:x", "127.0.0.1:99999"):
         with pytest.raises(InvalidConfiguration):
-            make_config({"metrics-addr": wrong})
+            build_config({"metrics-addr": wrong})
 
 
 def test_dockers_keys_are_understood() -> None:
-    config = make_config(
+    config = build_config(
         {
             "hosts": ["unix:///run/a.sock", "tcp://127.0.0.1:2375", "tcp://[::1]"],
             "runtimes": {"kata": {"path": "/opt/kata", "runtimeArgs": ["--x"]}},
@@ -91,7 +91,7 @@ def test_dockers_keys_are_understood() -> None:
 
 
 def test_an_insecure_registry_with_a_scheme_is_taken_with_a_warning() -> None:
-    config = make_config({"insecure-registries": ["http://r.lan:5000"]})
+    config = build_config({"insecure-registries": ["http://r.lan:5000"]})
 
     assert ("r.lan:5000",) == config.settings.insecure_registries
     (warning,) = config.warnings
@@ -138,7 +138,7 @@ def test_unknown_keys_are_all_named(tmp_path: Path) -> None:
 )
 def test_wrong_value_is_refused_naming_the_key(keys: dict[str, Any], part: str) -> None:
     with pytest.raises(InvalidConfiguration, match=part):
-        make_config(keys)
+        build_config(keys)
 
 
 @pytest.mark.parametrize("content", ["{", "[]", '"x"', "{} {}", "[" * 100_000])
@@ -148,7 +148,7 @@ def test_file_without_json_object_is_refused(tmp_path: Path, content: str) -> No
 
 
 def test_reload_changes_only_reloadable_settings() -> None:
-    new = make_config({"debug": True, "mtu": 1400, "labels": ["a=b"]}).settings
+    new = build_config({"debug": True, "mtu": 1400, "labels": ["a=b"]}).settings
 
     after = apply_reload(Settings(), new)
 
@@ -199,7 +199,7 @@ def test_clients_are_verified_unless_tlsverify_is_false(
     options: dict[str, bool], verifies: bool | None, tmp_path: Path
 ) -> None:
     """`"tlsverify": false` still enables TLS, even on loopback."""
-    tls = make_config({**options, "tlscert": str(_file(tmp_path, {}))}).access.tls
+    tls = build_config({**options, "tlscert": str(_file(tmp_path, {}))}).access.tls
 
     assert verifies == (None if tls is None else tls.verify)
 
@@ -216,8 +216,8 @@ def test_empty_values_are_defaults() -> None:
     """Docker's sample of all keys has them."""
     keys = {"data-root": "", "hosts": [], "mtu": 0, "log-level": "", "default-address-pools": []}
 
-    assert make_config({}) == make_config(keys)
+    assert build_config({}) == build_config(keys)
 
 
 def test_label_may_be_repeated() -> None:
-    assert ("a=b", "a=b") == make_config({"labels": ["a=b", "a=b"]}).settings.labels
+    assert ("a=b", "a=b") == build_config({"labels": ["a=b", "a=b"]}).settings.labels

@@ -29,7 +29,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(autouse=True)
 def _without_default_certificates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tls, "DEFAULT_CERTIFICATES", tmp_path)
+    monkeypatch.setattr(tls, "DEFAULT_CERT_DIR", tmp_path)
 
 
 @pytest.fixture
