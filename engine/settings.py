@@ -67,7 +67,8 @@ class Settings:
     """The engine's configuration; names follow daemon.json, paths are absolute.
 
     `id_maps` are the ID maps that `userns_remap` resolves to, and `api_sockets` the real
-    paths of the API's unix sockets; both are determined at startup.
+    paths of the API's unix sockets; both are determined at startup. With
+    `is_insecure_on_any_port`, an `insecure_registries` entry without a port matches every port.
     """
 
     data_root: Path = Path("/var/lib/skep")

@@ -30,8 +30,8 @@ def create_usage_providers(
         return sum_images(rows, *sum_layer_sizes(env.images))
 
     async def containers(version: Version) -> Usage:
-        health = version >= _HEALTH_IN_LIST_SINCE
-        rows = await list_containers(env, include_stopped=True, size=True, health=health)
+        include_health = version >= _HEALTH_IN_LIST_SINCE
+        rows = await list_containers(env, include_stopped=True, size=True, health=include_health)
         return sum_containers(rows)
 
     async def volumes(_: Version) -> Usage:

@@ -191,7 +191,7 @@ async def _create_engine(
     )
     volumes = _create_volumes_env(settings, resources, records, events, clock)
     containers_env = _create_containers_env(resources, store, images, volumes, networks)
-    builder = create_build_env(containers_env, resources, records)
+    build_env = create_build_env(containers_env, resources, records)
     system = SystemEnv(
         settings=settings,
         events=events,
@@ -199,10 +199,10 @@ async def _create_engine(
         host=host,
         version=own_version(),
         counts=lambda: _count_objects(containers_env),
-        usages=create_usage_providers(containers_env, builder),
+        usages=create_usage_providers(containers_env, build_env),
         cluster=cluster,
     )
-    return Engine(containers_env, overlay, builder, LazyBuildServer(builder), system, resources)
+    return Engine(containers_env, overlay, build_env, LazyBuildServer(build_env), system, resources)
 
 
 def _create_images_env(

@@ -67,7 +67,7 @@ class LinuxKernel:
         """Return the CDI device specifications in these directories, lowest precedence first."""
         return await asyncio.to_thread(read_specs, directories)
 
-    async def propagation(self, path: str) -> tuple[str, str]:
+    async def read_propagation(self, path: str) -> tuple[str, str]:
         """Return the mount point containing a path, and its mode: shared, slave or private."""
         return await asyncio.to_thread(_read_propagation, path)
 

@@ -191,7 +191,7 @@ async def _wait_for_exit(
     exit_status = await env.monitor.wait(monitored)
     if exit_status.exit_code is None:
         # The monitor has died. Kill the process, since its output and exit code would be lost.
-        env.runtime.kill_group(monitored.pid)
+        env.runtime.kill_process_group(monitored.pid)
     exit_code = _EXIT_KILLED if exit_status.exit_code is None else exit_status.exit_code
     _record_exit(env, instance, ExecEvent.EXITED, exit_code)
     if (record := env.store.find(instance.container_id)) is not None:

@@ -132,12 +132,12 @@ async def _wait_for_probe(
         await asyncio.wait({collector, timer}, return_when=asyncio.FIRST_COMPLETED)
         if collector.done():
             return collector.result(), truncate_output(bytes(output))
-        env.runtime.kill_group(monitored.pid)
+        env.runtime.kill_process_group(monitored.pid)
         await asyncio.wait({collector}, timeout=_KILL_TIMEOUT_S)
         return NO_EXIT_CODE, timeout_message(probe, bytes(output))
     finally:
         if not collector.done():
-            env.runtime.kill_group(monitored.pid)
+            env.runtime.kill_process_group(monitored.pid)
         collector.cancel()
         timer.cancel()
         if stream is not None:

@@ -223,7 +223,7 @@ def _build_spec_mount(
 
 
 async def _check_propagation(env: ContainersEnv, mount: MountRecord) -> None:
-    mount_point, actual = await env.kernel.propagation(mount.source)
+    mount_point, actual = await env.kernel.read_propagation(mount.source)
     if mount.propagation in _SHARED_PROPAGATIONS and actual != "shared":
         raise InvalidArgument(
             f"path {mount.source} is mounted on {mount_point} but it is not a shared mount"

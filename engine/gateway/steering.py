@@ -107,7 +107,7 @@ class GatewayDnat:
             f"{set_name} {key} : {value}" if value else f"{set_name} {key}"
             for (set_name, key), value in elements.items()
         }
-        present = await self._env.nft.elements(path, table.name, with_maps=True)
+        present = await self._env.nft.read_elements(path, table.name, with_maps=True)
         return format_differences(desired, present)
 
     async def _update_gateway(

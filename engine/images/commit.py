@@ -63,7 +63,7 @@ async def commit_image(
     """
     parent = env.store.resolve(spec.parent_id)
     parent_chain = parent.chain_ids[-1] if parent.chain_ids else None
-    digest, _ = await env.blobs.ingest_written(write_tar)
+    digest, _ = await env.blobs.ingest_from_writer(write_tar)
     chain = chain_id(parent_chain, digest)
     config_digest = ""
     try:

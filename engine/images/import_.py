@@ -66,7 +66,7 @@ async def import_image(
     references = _parse_references(spec)
     config = spec.apply_changes(ContainerConfig())
 
-    digest, _ = await env.blobs.ingest_plain(chunks)
+    digest, _ = await env.blobs.ingest_uncompressed(chunks)
     document = _build_config(env, spec, config, digest)
     config_digest = ""
     try:

@@ -113,7 +113,7 @@ async def _ensure_pushable(env: ImagesEnv, blob: LayerBlob) -> str:
     """Decompress a bzip2 or xz layer, which registries reject; return the digest to use."""
     if not has_legacy_compression(env, blob):
         return blob.digest
-    digest, _ = await env.blobs.ingest_plain(env.blobs.chunks(blob.digest))
+    digest, _ = await env.blobs.ingest_uncompressed(env.blobs.chunks(blob.digest))
     return digest
 
 

@@ -196,7 +196,7 @@ async def write_archive(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> A
             else:
                 size, chunks = (
                     decompressed[to_decompress[name]].size,
-                    env.blobs.plain_chunks(to_decompress[name]),
+                    env.blobs.uncompressed_chunks(to_decompress[name]),
                 )
             yield _tar_header(name, size)
             async for chunk in chunks:
@@ -219,7 +219,7 @@ async def _plan_entry(
     )
     for digest in diff_ids_by_digest.keys() - decompressed.keys():
         # The tar header needs the size in advance. Decompressing twice avoids a temporary file.
-        size = sum([len(chunk) async for chunk in env.blobs.plain_chunks(digest)])
+        size = sum([len(chunk) async for chunk in env.blobs.uncompressed_chunks(digest)])
         decompressed[digest] = Descriptor(
             mediaType=OCI_LAYER, digest=diff_ids_by_digest[digest], size=size
         )

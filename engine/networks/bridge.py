@@ -148,7 +148,7 @@ class BridgeDriver(NetworkDriver):
             for name in await self._env.links.list_bridge_ports(network.bridge) - known_links:
                 # Users and other engines may have connected interfaces of their own.
                 if is_host_link(name):
-                    await self._env.links.detach(name)
+                    await self._env.links.delete_host_link(name)
                     log.info("network.link_removed", link=name)
         return DriverRules([build_network_rules(bridge) for bridge in bridges])
 
@@ -197,7 +197,7 @@ async def narrow_gwbridge_routes(env: NetworksEnv) -> None:
         for endpoint in sandbox.endpoints
         if endpoint.network_id == network.id and endpoint.settings.IPAddress
     ]
-    await env.links.narrow_routes(build_bridge_spec(network), addresses)
+    await env.links.set_host_routes(build_bridge_spec(network), addresses)
 
 
 async def widen_gwbridge_routes(env: NetworksEnv) -> None:
@@ -207,7 +207,7 @@ async def widen_gwbridge_routes(env: NetworksEnv) -> None:
     """
     network = env.store.find(GWBRIDGE)
     if network is not None and network.bridge:
-        await env.links.narrow_routes(build_bridge_spec(network), ())
+        await env.links.set_host_routes(build_bridge_spec(network), ())
 
 
 def build_bridge_spec(network: NetworkRecord) -> BridgeSpec:

@@ -87,7 +87,7 @@ async def connect(
         driver = env.drivers.for_network(network)
         await driver.join(network)
         spec = driver.link_spec(network, endpoint, {})
-        undo.push_async_callback(env.links.unplug, container_id, spec)
+        undo.push_async_callback(env.links.remove_link, container_id, spec)
         await env.links.attach(container_id, spec)
         undo.push_async_callback(apply_routes_and_ports, env, new_sandbox, old_sandbox)
         await apply_routes_and_ports(env, old_sandbox, new_sandbox)

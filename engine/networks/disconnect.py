@@ -60,7 +60,7 @@ async def disconnect(env: NetworksEnv, container_id: str, ref: str) -> Sandbox:
             cleanup.push_async_callback(apply_routes_and_ports, env, old_sandbox, new_sandbox)
             cleanup.push_async_callback(env.drivers.sync_sandbox, new_sandbox)
             spec = env.drivers.for_network(network).link_spec(network, endpoint, {})
-            cleanup.push_async_callback(env.links.unplug, container_id, spec)
+            cleanup.push_async_callback(env.links.remove_link, container_id, spec)
     publish_event(env, "disconnect", endpoint, container_id)
     return to_sandbox(env, new_sandbox)
 

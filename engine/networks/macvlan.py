@@ -58,7 +58,7 @@ class SubinterfaceDriver(NetworkDriver):
         """Delete the parent interface if the engine created it and no other network uses it."""
         others = [other for other in self._env.store.all() if other.id != network.id]
         if network.has_own_parent and not any(other.parent == network.parent for other in others):
-            await self._env.links.detach(network.parent)
+            await self._env.links.delete_host_link(network.parent)
 
     def assign_addresses(
         self, network: NetworkRecord, requested: EndpointSettings

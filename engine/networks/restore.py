@@ -128,6 +128,6 @@ async def _remove_orphaned_namespaces(
 ) -> None:
     """Remove the namespaces that belong to none of these sandboxes."""
     live_ids = {record.container_id for record in sandboxes}
-    for container_id in await env.links.namespaces() - live_ids:
+    for container_id in await env.links.list_namespaces() - live_ids:
         await env.links.close_namespace(container_id, [])
         log.info("network.namespace_removed", container_id=container_id)

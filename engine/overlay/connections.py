@@ -90,7 +90,7 @@ async def _read_counts(
         path = _get_namespace_path(env, key)
         if script:
             await env.nft.run(key, path, script)
-        counters = await env.nft.counters(path, table.name, table.sets)
+        counters = await env.nft.read_counters(path, table.name, table.sets)
         if len(counters) < len(table.sets):
             return {}
         counting.tables[key] = table

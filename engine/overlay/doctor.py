@@ -73,17 +73,17 @@ async def _diff_namespace(
     if not has_namespace:
         return []
     assert network.overlay is not None
-    vnis = await env.namespaces.tunnels(network.id)
+    vnis = await env.namespaces.list_vnis(network.id)
     desired = {tunnel.vni for tunnel in network.overlay.tunnels}
     differences = format_differences(desired, vnis, "tunnel ")
-    bridge_ports = await env.namespaces.ports(network.id)
+    bridge_ports = await env.namespaces.list_bridge_ports(network.id)
     differences += [
         f"the link of container {sandbox.container_name} is missing"
         for sandbox in env.store.sandboxes_on(network.id)
         for endpoint in sandbox.endpoints
         if endpoint.network_id == network.id and endpoint.link not in bridge_ports
     ]
-    actual = await env.namespaces.tables(network.id)
+    actual = await env.namespaces.read_tables(network.id)
     if _is_awaiting_first_update(net_state):
         differences.append("no update from the managers since the daemon started")
     else:
@@ -149,7 +149,7 @@ async def _diff_balancer(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
     for net_state in net_states:
         desired |= net_state.targets_by_address()
     path = env.links.namespace_path(sandbox.container_id)
-    actual = await env.nft.slots(path, TABLE)
+    actual = await env.nft.read_target_weights(path, TABLE)
     return [*diff_targets(f"container {sandbox.container_name}", desired, actual)]
 
 

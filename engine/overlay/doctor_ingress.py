@@ -25,7 +25,7 @@ async def diff_ingress(env: OverlayEnv, network: NetworkRecord) -> list[str]:
     host_targets, sandbox_targets = compute_published_targets(
         env, network, env.state.published.values()
     )
-    read_weights = env.nft.slots
+    read_weights = env.nft.read_target_weights
     host_weights = await read_weights(HOST_NETNS, new_host_mesh(env).table)
     path = env.links.namespace_path(INGRESS_SANDBOX)
     sandbox_weights = await read_weights(path, SANDBOX_TABLE)
@@ -50,7 +50,7 @@ async def _diff_known_ports(
 
     The kernel rejects packets to the ports in this set if they were not forwarded to a target.
     """
-    elements = await env.nft.elements(path, table)
+    elements = await env.nft.read_elements(path, table)
     actual = {element for element in elements if element.startswith("known ")}
     desired = {f"known {protocol} . {port}" for protocol, port in ports}
     differences = format_differences(desired, actual)

@@ -145,10 +145,10 @@ class OverlayDriver(NetworkDriver):
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
     ) -> bool:
         """Recreate the link if the network's namespace lacks it; return whether it did."""
-        if endpoint.link in await self._env.namespaces.ports(network.id):
+        if endpoint.link in await self._env.namespaces.list_bridge_ports(network.id):
             return False
         spec = self.link_spec(network, endpoint, {})
-        await self._env.links.unplug(sandbox.container_id, spec)
+        await self._env.links.remove_link(sandbox.container_id, spec)
         await self._env.links.attach(sandbox.container_id, spec)
         return True
 

@@ -99,7 +99,7 @@ async def sync_encryption(env: OverlayEnv) -> None:
             await env.encryption.require_encryption(desired.vnis, desired.ports)
         if desired.keys is not None or not desired.tunnels:
             change = await compute_encryption_change(env, desired)
-            await env.encryption.change(change)
+            await env.encryption.update_associations(change)
             if change:
                 log.info("network.encryption_changed", peers=len(desired.paths))
         encryption.applied = desired

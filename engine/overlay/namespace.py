@@ -97,7 +97,7 @@ async def adopt_namespace(env: OverlayEnv, network: NetworkRecord) -> bool:
         if not net_state.is_open:
             await enable_encryption(env, network)
             await env.namespaces.open(_build_namespace_spec(network))
-            actual = await env.namespaces.tables(network.id)
+            actual = await env.namespaces.read_tables(network.id)
             await set_tunnel_senders(env, network, set(actual.forwarding.values()))
             net_state.is_open = True
             await sync_source_filter(env, network, net_state)
@@ -126,8 +126,8 @@ async def reconcile_tables(
     env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
 ) -> None:
     """Reconcile the neighbour and FDB entries with the known peers. Errors: Internal."""
-    actual = await env.namespaces.tables(network.id)
-    await env.namespaces.change(network.id, diff_tables(actual, net_state.peers.tables()))
+    actual = await env.namespaces.read_tables(network.id)
+    await env.namespaces.update_tables(network.id, diff_tables(actual, net_state.peers.tables()))
 
 
 async def update_namespace(

@@ -115,7 +115,7 @@ async def set_members(
         if replace_all:
             await reconcile_tables(env, network, net_state)
         else:
-            await env.namespaces.change(network.id, change)
+            await env.namespaces.update_tables(network.id, change)
         if removed_addresses:
             in_use = {
                 address for member in net_state.members.values() for address in member.addresses

@@ -53,7 +53,7 @@ async def diff_source_filter(
     if source_filter is None:
         return ["containers can forge their source addresses"]
     path = env.namespaces.path(network.id)
-    actual = await env.nft.elements(path, TABLE, BRIDGE)
+    actual = await env.nft.read_elements(path, TABLE, BRIDGE)
     return [f"permitted sources: {difference}" for difference in source_filter.diff(actual)]
 
 

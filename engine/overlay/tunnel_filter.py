@@ -56,10 +56,10 @@ async def diff_tunnel_filter(env: OverlayEnv) -> list[str]:
     Errors:  Internal.
     """
     tunnel_filter = env.state.tunnel_filter or _new_filter(env)
-    actual = await env.nft.elements(HOST_NETNS, tunnel_filter.table)
+    actual = await env.nft.read_elements(HOST_NETNS, tunnel_filter.table)
     differences = format_differences(tunnel_filter.elements, actual)
     sender_differences = [f"permitted tunnel senders: {difference}" for difference in differences]
-    firewall_elements = await env.nft.elements(HOST_NETNS, env.settings.current.firewall_table)
+    firewall_elements = await env.nft.read_elements(HOST_NETNS, env.settings.current.firewall_table)
     expected = {f"tunnel_ports {port}" for port in list_tunnel_ports(env)}
     missing = sorted(expected - firewall_elements)
     return [

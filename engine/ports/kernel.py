@@ -37,5 +37,5 @@ class Kernel(Protocol):
     async def binfmt_handlers(self) -> Sequence[str]:
         """Return the text of each binfmt_misc entry."""
 
-    async def propagation(self, path: str) -> tuple[str, str]:
+    async def read_propagation(self, path: str) -> tuple[str, str]:
         """Return the mount point containing a path, and its mode: shared, slave or private."""

@@ -103,11 +103,11 @@ class Links(Protocol):
     async def attach(self, key: str, link: LinkSpec) -> None:
         """Add a link to an existing namespace. Errors: Internal."""
 
-    async def unplug(self, key: str, link: LinkSpec) -> None:
+    async def remove_link(self, key: str, link: LinkSpec) -> None:
         """Remove a link from a namespace, if the link exists. Errors: Internal."""
 
     async def set_default_routes(self, key: str, routes: Sequence[DefaultRoute]) -> None:
-        """Replace a namespace's default routes by these, one per family. Errors: Internal."""
+        """Replace a namespace's default routes with these, one per family. Errors: Internal."""
 
     async def route_by_source(self, key: str, routes: Mapping[str, DefaultRoute]) -> None:
         """Add a policy route in the namespace for each source address. Errors: Internal.
@@ -121,7 +121,7 @@ class Links(Protocol):
         Returns False if the interface exists. Errors: Internal; InvalidArgument for other names.
         """
 
-    async def detach(self, host_name: str) -> None:
+    async def delete_host_link(self, host_name: str) -> None:
         """Delete a veth pair by the name of its host end, if it exists. Errors: Internal."""
 
     async def ensure_bridge(self, spec: BridgeSpec) -> None:
@@ -135,7 +135,7 @@ class Links(Protocol):
     async def remove_bridge(self, spec: BridgeSpec) -> None:
         """Remove the bridge that was created for a spec, if it exists. Errors: Internal."""
 
-    async def narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
+    async def set_host_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Replace the bridge's subnet routes with host routes for these IPv4 addresses.
 
         If `addresses` is empty, the subnet routes are restored.
@@ -172,7 +172,7 @@ class Links(Protocol):
     async def list_bridge_addresses(self, name: str) -> list[str]:
         """Return the addresses of an interface in CIDR form, or [] if it does not exist."""
 
-    async def namespaces(self) -> set[str]:
+    async def list_namespaces(self) -> set[str]:
         """Return the keys of the namespaces on disk."""
 
     async def has_namespace(self, key: str) -> bool:
@@ -191,7 +191,7 @@ class Firewall(Protocol):
         mappings: Sequence[PortMapping],
         tunnel_ports: Collection[int],
     ) -> None:
-        """Replace the whole table by one with exactly this content. Errors: Internal."""
+        """Replace the whole table with one with exactly this content. Errors: Internal."""
 
     async def add_network(self, rules: NetworkRules) -> None:
         """Add the rules of a network. Errors: Internal."""

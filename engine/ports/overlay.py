@@ -54,19 +54,19 @@ class OverlayNamespaces(Protocol):
         """Return whether the namespace is mounted; after a reboot only its file is left."""
         ...
 
-    async def tunnels(self, key: str) -> set[int]:
+    async def list_vnis(self, key: str) -> set[int]:
         """Return the VXLAN ids of the namespace's tunnels. Errors: Internal."""
         ...
 
-    async def ports(self, key: str) -> set[str]:
+    async def list_bridge_ports(self, key: str) -> set[str]:
         """Return the names of containers' links on the bridge. Errors: Internal."""
         ...
 
-    async def tables(self, key: str) -> KernelTables:
+    async def read_tables(self, key: str) -> KernelTables:
         """Return the neighbor (ARP) table and the FDB. Errors: Internal."""
         ...
 
-    async def change(self, key: str, change: TablesChange) -> None:
+    async def update_tables(self, key: str, change: TablesChange) -> None:
         """Update the tables. Deleting an absent entry is not an error. Errors: Internal."""
 
 
@@ -92,7 +92,7 @@ class Encryption(Protocol):
         """Return the highest packet count of the outbound XFRM states. Errors: Internal."""
         ...
 
-    async def change(self, change: esp.AssociationsChange) -> None:
+    async def update_associations(self, change: esp.AssociationsChange) -> None:
         """Apply a change. Deleting an absent entry is not an error. Errors: Internal."""
 
 
@@ -115,7 +115,9 @@ class NftRunner(Protocol):
         """Run a transaction in each of several sandboxes; return the errors by key."""
         ...
 
-    async def slots(self, namespace_path: str, table: str) -> dict[str, dict[str, int]]:
+    async def read_target_weights(
+        self, namespace_path: str, table: str
+    ) -> dict[str, dict[str, int]]:
         """Return each target's number of map entries (its weight), by VIP or published port.
 
         A published port has the form "tcp . 80", and its targets "10.0.0.2 . 80". Returns {} if
@@ -123,7 +125,7 @@ class NftRunner(Protocol):
         """
         ...
 
-    async def elements(
+    async def read_elements(
         self, namespace_path: str, table: str, family: str = INET, *, with_maps: bool = False
     ) -> set[str]:
         """Return the elements of the table's sets, such as "senders4 4789 . 4097 . 10.0.0.1".
@@ -133,7 +135,7 @@ class NftRunner(Protocol):
         """
         ...
 
-    async def counters(
+    async def read_counters(
         self, namespace_path: str, table: str, sets: Sequence[str]
     ) -> Mapping[str, Mapping[tuple[str, int], int]]:
         """Return the packet counts of a bridge-family table, by set name and (address, port).

@@ -32,4 +32,4 @@ class PinnedPaths(Protocol):
         """Unmount and delete all of a container's pinned paths, if any. Errors: Internal."""
 
     async def list_ids(self) -> set[str]:
-        """Return the containers that have pinned paths."""
+        """Return the ids of the containers that have pinned paths."""

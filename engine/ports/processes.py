@@ -10,7 +10,7 @@ class ProcessLister(Protocol):
     """Lists processes; process ids are the host's."""
 
     async def list_pids(self, pid: int) -> frozenset[int]:
-        """Return the processes in the container whose init process is `pid`.
+        """Return the pids in the container whose init process is `pid`.
 
         Includes nested cgroups; empty if the process has exited.
         """

@@ -25,7 +25,7 @@ class Rootfs(Protocol):
         """
 
     async def make_mount_point(self, root: Path, path: str, *, is_file: bool) -> None:
-        """Create an empty file or directory as mount point, if the path does not exist.
+        """Create an empty file or directory as a mount point, if the path does not exist.
 
         Errors:  InvalidArgument if a component of the path is a file.
         """

@@ -153,7 +153,7 @@ class OciRuntime(Protocol):
     def signal(self, pid: int, number: int) -> None:
         """Send a signal to a container's init process, if it still exists."""
 
-    def kill_group(self, pid: int) -> None:
+    def kill_process_group(self, pid: int) -> None:
         """Kill an exec's process and its children, if they exist."""
 
     async def list_ids(self) -> set[str]:

@@ -72,7 +72,7 @@ class BlobStore(Protocol):
     def chunks(self, digest: str) -> AsyncIterator[bytes]:
         """Yield a blob's content in large chunks. Errors: NotFound."""
 
-    def plain_chunks(self, digest: str) -> AsyncIterator[bytes]:
+    def uncompressed_chunks(self, digest: str) -> AsyncIterator[bytes]:
         """Yield a blob's uncompressed content in large chunks. Errors: NotFound, Internal."""
 
     def compressed(self, digest: str, progress: Callable[[int], None]) -> CompressedStream:
@@ -87,7 +87,7 @@ class BlobStore(Protocol):
         Errors:  InvalidArgument on a wrong digest or size; nothing is stored.
         """
 
-    async def ingest_written(self, write: Callable[[int], Awaitable[None]]) -> tuple[str, int]:
+    async def ingest_from_writer(self, write: Callable[[int], Awaitable[None]]) -> tuple[str, int]:
         """Call `write` with the descriptor of a new file, and store that file as a blob.
 
         Returns (digest, size).
@@ -114,7 +114,7 @@ class BlobStore(Protocol):
         Errors:  InvalidArgument for a malformed tar; the staged files are deleted.
         """
 
-    async def ingest_plain(self, chunks: AsyncIterator[bytes]) -> tuple[str, int]:
+    async def ingest_uncompressed(self, chunks: AsyncIterator[bytes]) -> tuple[str, int]:
         """Decompress a stream if necessary and store it; return (digest, size).
 
         Errors:  InvalidArgument if the compressed data is corrupt.
@@ -204,4 +204,4 @@ class Snapshotter(Protocol):
         """Return the size of the writable layer in bytes."""
 
     def container_ids(self) -> set[str]:
-        """Return the containers that have a writable layer on disk."""
+        """Return the ids of the containers that have a writable layer on disk."""

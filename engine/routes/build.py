@@ -57,9 +57,9 @@ async def build_image(request: Request, env: Builds, server: BuildKit, query: Qu
 @router.post("/build/prune")
 async def prune_cache(env: Builds, query: Query) -> JsonResponse:
     """Prune the build cache."""
-    pruned = await prune(env, parse_prune_rule(query, env.clock.now_ns()))
+    entries = await prune(env, parse_prune_rule(query, env.clock.now_ns()))
     return JsonResponse(
-        BuildPruneReport([entry.id for entry in pruned] or None, sum_reclaimed_bytes(pruned))
+        BuildPruneReport([entry.id for entry in entries] or None, sum_reclaimed_bytes(entries))
     )
 
 

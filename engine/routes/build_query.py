@@ -136,11 +136,11 @@ def parse_exporters(query: Query) -> tuple[Export, ...]:
     """
     names = ",".join(dict.fromkeys(_parse_tag(tag) for tag in query.texts("t") if tag))
     outputs = _parse_json(query, "outputs", list[_Output]) or [_Output("moby")]
-    tags = {"name": names} if names else {}
+    name_attribute = {"name": names} if names else {}
     exports = tuple(
         Export(
             kind=output.kind,
-            attributes={"name": "", **(output.attributes or {}), **tags},
+            attributes={"name": "", **(output.attributes or {}), **name_attribute},
             index=index,
         )
         for index, output in enumerate(outputs)

@@ -16,7 +16,7 @@ router = APIRouter()
 
 
 @router.post("/grpc")
-async def serve_calls(request: Request, server: BuildKit) -> Response:
+async def serve_grpc(request: Request, server: BuildKit) -> Response:
     """Serve BuildKit's gRPC services. Responds with 400 without an upgrade request."""
     _check_upgrade(request)
 
@@ -28,7 +28,7 @@ async def serve_calls(request: Request, server: BuildKit) -> Response:
 
 
 @router.post("/session")
-async def attend_session(request: Request, server: BuildKit) -> Response:
+async def accept_session(request: Request, server: BuildKit) -> Response:
     """Accept a BuildKit session, in which the client acts as the gRPC server.
 
     Responds with 400 without an upgrade request.

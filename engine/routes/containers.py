@@ -82,21 +82,21 @@ async def create_container(
     # Label problems are only warnings: the same Compose file may also be deployed as a stack.
     labels = spec.Labels or {}
     warnings = [*warnings, *check_labels(labels, LabelScope.CONTAINER, [labels])]
-    created = await create(
+    response = await create(
         env,
         spec,
         query.text("name"),
         platform=query.text("platform") if version >= PLATFORM_SINCE else "",
         shallow_read_only=version < RECURSIVE_READ_ONLY_SINCE,
     )
-    return JsonResponse(replace(created, Warnings=[*created.Warnings, *warnings]), status=201)
+    return JsonResponse(replace(response, Warnings=[*response.Warnings, *warnings]), status=201)
 
 
 @router.post("/containers/prune", response_model=None)
 async def prune_containers(query: Form, env: Containers) -> Response:
     """Remove all stopped containers."""
-    pruned: ContainerPruneResponse = await prune(env, query.filters())
-    return JsonResponse(pruned)
+    response: ContainerPruneResponse = await prune(env, query.filters())
+    return JsonResponse(response)
 
 
 @router.get("/containers/{ref:path}/json", response_model=None)

@@ -84,13 +84,13 @@ async def attach_container(request: Request, ref: str, query: Query, env: Contai
 @router.get("/containers/{ref:path}/attach/ws")
 async def attach_websocket(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Attach a websocket to a container's stdio. Returns 400 without a valid handshake."""
-    selects_streams = get_api_version(request) >= _STREAM_SELECTION_SINCE
+    can_select_streams = get_api_version(request) >= _STREAM_SELECTION_SINCE
     attach_query = AttachQuery(
         logs=query.boolean("logs"),
         stream=query.boolean("stream"),
-        stdin=query.boolean("stdin") or not selects_streams,
-        stdout=query.boolean("stdout") or not selects_streams,
-        stderr=query.boolean("stderr") or not selects_streams,
+        stdin=query.boolean("stdin") or not can_select_streams,
+        stdout=query.boolean("stdout") or not can_select_streams,
+        stderr=query.boolean("stderr") or not can_select_streams,
         detach_keys=query.text("detachKeys"),
         framed=False,
     )

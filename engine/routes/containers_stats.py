@@ -34,10 +34,10 @@ async def container_stats(ref: str, request: Request, query: Query, env: Contain
     one_shot = query.boolean("one-shot") and get_api_version(request) >= _ONE_SHOT_SINCE
     if is_stream and one_shot:
         raise InvalidArgument("cannot have stream=true and one-shot=true")
-    os_type = get_api_version(request) >= _OS_TYPE_SINCE
+    include_os_type = get_api_version(request) >= _OS_TYPE_SINCE
     if is_stream:
-        return StreamResponse(_encode_lines(stats_stream(env, ref, os_type=os_type)))
-    return JsonResponse(await stats_once(env, ref, one_shot=one_shot, os_type=os_type))
+        return StreamResponse(_encode_lines(stats_stream(env, ref, os_type=include_os_type)))
+    return JsonResponse(await stats_once(env, ref, one_shot=one_shot, os_type=include_os_type))
 
 
 @router.post("/containers/{ref:path}/update", response_model=None)

@@ -87,7 +87,7 @@ async def create_image(request: Request, env: Images, query: Query) -> Response:
         return StreamResponse(await while_connected(request, lines))
     check_source(query.text("fromSrc"))
     return StreamResponse(
-        await stream_import(env, request.stream(), _parse_import_request(env, query))
+        await stream_import(env, request.stream(), _parse_import_spec(env, query))
     )
 
 
@@ -113,7 +113,7 @@ async def stream_import(
     return await stream_progress(env.clock, run)
 
 
-def _parse_import_request(env: Images, query: Query) -> ImportSpec:
+def _parse_import_spec(env: Images, query: Query) -> ImportSpec:
     platform = query.text("platform")
     return ImportSpec(
         repository=query.text("repo"),
@@ -143,9 +143,9 @@ async def stream_load(
 
     async def run(feed: ProgressFeed) -> None:
         async for loaded in load(env, chunks, platform, NO_PROGRESS if quiet else feed):
-            names = [f": {parse_normalized(name).familiar}" for name in loaded.references]
-            for name in names or [f" ID: {loaded.image.id}"]:
-                feed.report_output(f"Loaded image{name}\n")
+            suffixes = [f": {parse_normalized(name).familiar}" for name in loaded.references]
+            for suffix in suffixes or [f" ID: {loaded.image.id}"]:
+                feed.report_output(f"Loaded image{suffix}\n")
 
     return await stream_progress(env.clock, run)
 

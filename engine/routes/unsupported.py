@@ -42,7 +42,7 @@ def _create_unsupported_handler(reason: str) -> Callable[[], Awaitable[Response]
 @router.post("/plugins/{name:path}/upgrade", response_model=None)
 @router.post("/plugins/{name:path}/push", response_model=None)
 @router.post("/plugins/{name:path}/set", response_model=None)
-async def find_plugin(name: str) -> Response:
+async def reject_plugin_request(name: str) -> Response:
     """Respond with 404, since there are no plugins. `docker inspect` tries plugins last."""
     raise NotFound(f'plugin "{name}" not found')
 

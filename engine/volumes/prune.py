@@ -22,12 +22,12 @@ async def prune(
     Errors:  InvalidFilter.
     """
     filters.check(PRUNE_KEYS)
-    includes_named = filters.flag("all") or (all_by_default and "all" not in filters)
+    include_named = filters.flag("all") or (all_by_default and "all" not in filters)
     removed: list[str] = []
     reclaimed_bytes = 0
     for record in env.store.all():
         is_anonymous = ANONYMOUS_LABEL in (record.labels or {})
-        if not (includes_named or is_anonymous) or not passes_label_filters(
+        if not (include_named or is_anonymous) or not passes_label_filters(
             record.labels or {}, filters
         ):
             continue

@@ -114,11 +114,11 @@ class VolumeStore:
         return list(self._active_mounts.get(name, ()))
 
 
-def _discard(uses: dict[str, dict[str, None]], name: str, container_id: str) -> bool:
-    container_ids = uses.get(name)
+def _discard(ids_by_volume: dict[str, dict[str, None]], name: str, container_id: str) -> bool:
+    container_ids = ids_by_volume.get(name)
     if container_ids is None or container_id not in container_ids:
         return False
     del container_ids[container_id]
     if not container_ids:
-        del uses[name]
+        del ids_by_volume[name]
     return True

@@ -71,7 +71,7 @@ class FakeRuntime:
     def __init__(self) -> None:
         self.killed: list[int] = []
 
-    def kill_group(self, pid: int) -> None:
+    def kill_process_group(self, pid: int) -> None:
         """Record the pid."""
         self.killed.append(pid)
 

@@ -107,7 +107,7 @@ class FakeTables(FakeNftRunner):
                 failed[transaction.key] = error
         return failed
 
-    async def elements(
+    async def read_elements(
         self, namespace_path: str, table: str, family: str = "", *, with_maps: bool = False
     ) -> set[str]:
         return set(self.tables.get((namespace_path, table), {}).values())

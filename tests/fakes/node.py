@@ -175,7 +175,7 @@ class _Runtime:
         if number in self.fatal_signals:
             self._monitor.end_pid(pid, 128 + number)
 
-    def kill_group(self, pid: int) -> None:
+    def kill_process_group(self, pid: int) -> None:
         self.signals.append(9)
 
     async def list_ids(self) -> set[str]:
@@ -327,7 +327,7 @@ class _Kernel:
     async def cdi_specs(self, directories: Sequence[Path]) -> Sequence[CdiSpec]:
         return []
 
-    async def propagation(self, path: str) -> tuple[str, str]:
+    async def read_propagation(self, path: str) -> tuple[str, str]:
         return "/", "private"
 
 
@@ -357,7 +357,7 @@ class _Links:
     async def attach(self, key: str, link: LinkSpec) -> None:
         self._machine.acquire("link", f"{key}/{link.name}")
 
-    async def unplug(self, key: str, link: LinkSpec) -> None:
+    async def remove_link(self, key: str, link: LinkSpec) -> None:
         self._machine.release("link", f"{key}/{link.name}")
 
     async def set_default_routes(self, key: str, routes: object) -> None:
@@ -372,7 +372,7 @@ class _Links:
     async def remove_bridge(self, spec: BridgeSpec) -> None:
         return
 
-    async def narrow_routes(self, spec: BridgeSpec, addresses: object) -> None:
+    async def set_host_routes(self, spec: BridgeSpec, addresses: object) -> None:
         return
 
     def has_ipv6(self) -> bool:
@@ -399,7 +399,7 @@ class _Links:
     async def has_namespace(self, key: str) -> bool:
         return key in self._machine.keys("netns")
 
-    async def namespaces(self) -> set[str]:
+    async def list_namespaces(self) -> set[str]:
         return self._machine.keys("netns")
 
     async def list_bridge_ports(self, bridge: str) -> set[str]:

@@ -73,20 +73,20 @@ class FakeOverlayNamespaces:
         """Return whether a namespace is open."""
         return key in self.tables_by_key
 
-    async def tunnels(self, key: str) -> set[int]:
+    async def list_vnis(self, key: str) -> set[int]:
         """Return the VNIs of the namespace's spec."""
         return {tunnel.vni for tunnel in self.specs[key].tunnels}
 
-    async def ports(self, key: str) -> set[str]:
+    async def list_bridge_ports(self, key: str) -> set[str]:
         """Return no links."""
         del key
         return set()
 
-    async def tables(self, key: str) -> KernelTables:
+    async def read_tables(self, key: str) -> KernelTables:
         """Return the namespace's tables."""
         return self.tables_by_key[key]
 
-    async def change(self, key: str, change: TablesChange) -> None:
+    async def update_tables(self, key: str, change: TablesChange) -> None:
         """Apply a change."""
         before = self.tables_by_key[key]
         self.tables_by_key[key] = KernelTables(
@@ -145,7 +145,7 @@ class FakeEncryption:
         """Return `sent`."""
         return self.sent
 
-    async def change(self, change: esp.AssociationsChange) -> None:
+    async def update_associations(self, change: esp.AssociationsChange) -> None:
         """Apply a change."""
         before = self.associations
         self.associations = esp.Associations(
@@ -185,19 +185,21 @@ class FakeNftRunner:
             await self.run(transaction.key, transaction.namespace_path, transaction.script)
         return {}
 
-    async def slots(self, namespace_path: str, table: str) -> dict[str, dict[str, int]]:
+    async def read_target_weights(
+        self, namespace_path: str, table: str
+    ) -> dict[str, dict[str, int]]:
         """Return nothing."""
         del namespace_path, table
         return {}
 
-    async def elements(
+    async def read_elements(
         self, namespace_path: str, table: str, family: str = INET, *, with_maps: bool = False
     ) -> set[str]:
         """Return nothing."""
         del namespace_path, table, family, with_maps
         return set()
 
-    async def counters(
+    async def read_counters(
         self, namespace_path: str, table: str, sets: Sequence[str]
     ) -> Mapping[str, Mapping[tuple[str, int], int]]:
         """Return nothing."""

@@ -87,7 +87,7 @@ class FileBlobStore:
             while data := await asyncio.to_thread(file.read, _CHUNK_BYTES):
                 yield data
 
-    async def plain_chunks(self, digest: str) -> AsyncIterator[bytes]:
+    async def uncompressed_chunks(self, digest: str) -> AsyncIterator[bytes]:
         """Yield a blob's uncompressed content in chunks of at most 1 MiB."""
         try:
             file = await asyncio.to_thread(self.path(digest).open, "rb", 0)
@@ -128,7 +128,7 @@ class FileBlobStore:
             temporary.unlink(missing_ok=True)
         return actual, total
 
-    async def ingest_written(self, write: Callable[[int], Awaitable[None]]) -> tuple[str, int]:
+    async def ingest_from_writer(self, write: Callable[[int], Awaitable[None]]) -> tuple[str, int]:
         """Call `write` with the descriptor of a new file, and store that file as a blob.
 
         Returns the blob's digest and size.
@@ -144,7 +144,7 @@ class FileBlobStore:
             temporary.unlink(missing_ok=True)
         return actual, total
 
-    async def ingest_plain(self, chunks: AsyncIterator[bytes]) -> tuple[str, int]:
+    async def ingest_uncompressed(self, chunks: AsyncIterator[bytes]) -> tuple[str, int]:
         """Decompress a stream if necessary and store it; return (digest, size)."""
         temporary = self._incoming / secrets.token_hex(8)
         try:

@@ -30,7 +30,7 @@ class HostBridges:
         self._filters_loopback = filters_loopback
         self._routes = BridgeRoutes(host)
 
-    def narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
+    def set_host_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these addresses to the bridge, or its subnets if `addresses` is empty."""
         with translate_errors(f"set the routes to the bridge {spec.name}"):
             if link_exists(spec.name):

@@ -71,16 +71,16 @@ class KernelLinks:
         # deleting each explicitly would block all netlink users for 20 ms.
         for host_name in host_names:
             if not await _wait_until_removed(host_name):
-                await self.detach(host_name)
+                await self.delete_host_link(host_name)
 
     async def attach(self, key: str, link: LinkSpec) -> None:
         """Add a link to an existing namespace. Errors: Internal."""
         await self._run(lambda: self._attach(self._directory / key, link))
 
-    async def unplug(self, key: str, link: LinkSpec) -> None:
+    async def remove_link(self, key: str, link: LinkSpec) -> None:
         """Remove one link from an open namespace, if it exists. Errors: Internal."""
         if link.kind == "veth" and not link.bridge_namespace:
-            await self.detach(link.host_name)
+            await self.delete_host_link(link.host_name)
         else:
             await self._run(lambda: _delete_in_namespace(self._directory / key, link.name))
 
@@ -99,7 +99,7 @@ class KernelLinks:
         """
         return await self._run(lambda: ensure_parent(self._host, name))
 
-    async def detach(self, host_name: str) -> None:
+    async def delete_host_link(self, host_name: str) -> None:
         """Delete a host interface, if it exists; for a veth, both ends. Errors: Internal."""
         await self._run(lambda: delete_link(self._host, host_name))
 
@@ -111,13 +111,13 @@ class KernelLinks:
         """Remove the bridge that was created for a spec, if it exists. Errors: Internal."""
         await self._run(lambda: self._bridges.remove(spec))
 
-    async def narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
+    async def set_host_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these IPv4 addresses to our bridge, or its subnets if `addresses` is empty.
 
         Calls apply in order. Errors: Internal.
         """
         async with self._routes_lock:
-            await self._run(lambda: self._bridges.narrow_routes(spec, addresses))
+            await self._run(lambda: self._bridges.set_host_routes(spec, addresses))
 
     def has_ipv6(self) -> bool:
         """Return whether the kernel has IPv6."""
@@ -151,7 +151,7 @@ class KernelLinks:
         """Return the addresses of an interface in CIDR form; [] when there is none."""
         return await self._run(lambda: self._read_addresses(name))
 
-    async def namespaces(self) -> set[str]:
+    async def list_namespaces(self) -> set[str]:
         """Return the keys of the namespaces on disk."""
         return await self._run(
             lambda: {

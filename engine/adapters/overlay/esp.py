@@ -67,7 +67,7 @@ class KernelEsp:
         """Return the highest packet count of our sending states. Errors: Internal."""
         return await run_in_new_thread(_read_max_packets_sent)
 
-    async def change(self, change: AssociationsChange) -> None:
+    async def update_associations(self, change: AssociationsChange) -> None:
         """Apply a change. Deleting an absent entry is not an error. Errors: Internal."""
         if change:
             await run_in_new_thread(lambda: _apply_change(change))

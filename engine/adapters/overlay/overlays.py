@@ -67,19 +67,19 @@ class KernelOverlayNamespaces:
         """Return whether the namespace is mounted; after a reboot only its file is left."""
         return await self._run(lambda: is_pinned(self._directory / key))
 
-    async def tunnels(self, key: str) -> set[int]:
+    async def list_vnis(self, key: str) -> set[int]:
         """Return the VXLAN ids of the namespace's tunnels. Errors: Internal."""
         return await self._run(lambda: _read_vnis(self._directory / key))
 
-    async def ports(self, key: str) -> set[str]:
+    async def list_bridge_ports(self, key: str) -> set[str]:
         """Return the names of containers' links on the bridge. Errors: Internal."""
         return await self._run(lambda: _read_ports(self._directory / key))
 
-    async def tables(self, key: str) -> KernelTables:
+    async def read_tables(self, key: str) -> KernelTables:
         """Return the neighbour and forwarding tables. Errors: Internal."""
         return await self._run(lambda: _read_tables(self._directory / key))
 
-    async def change(self, key: str, change: TablesChange) -> None:
+    async def update_tables(self, key: str, change: TablesChange) -> None:
         """Apply a change to the tables. Errors: Internal."""
         if change:
             await self._run(lambda: _apply_change(self._directory / key, change))

@@ -66,7 +66,9 @@ class SandboxNft:
             self._cache_contexts(contexts)
         return errors
 
-    async def slots(self, namespace_path: str, table: str) -> dict[str, dict[str, int]]:
+    async def read_target_weights(
+        self, namespace_path: str, table: str
+    ) -> dict[str, dict[str, int]]:
         """Return the load-balancing targets and their weights, by VIP or published port.
 
         The weight of a target is its number of slots: entries in the maps `slots4` and `slots6`.
@@ -86,7 +88,7 @@ class SandboxNft:
                 targets[target_text] = targets.get(target_text, 0) + 1
         return slots_by_key
 
-    async def elements(
+    async def read_elements(
         self, namespace_path: str, table: str, family: str = INET, *, with_maps: bool = False
     ) -> set[str]:
         """Return the table's set elements (and map elements if `with_maps`) as "NAME ELEMENT".
@@ -106,7 +108,7 @@ class SandboxNft:
             for element in item.get("set", {}).get("elem", [])
         }
 
-    async def counters(
+    async def read_counters(
         self, namespace_path: str, table: str, sets: Sequence[str]
     ) -> dict[str, dict[tuple[str, int], int]]:
         """Return the packet counts of a bridge-family table, by set name and (address, port)."""

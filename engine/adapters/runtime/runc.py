@@ -108,7 +108,7 @@ class Runc:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
 
-    def kill_group(self, pid: int) -> None:
+    def kill_process_group(self, pid: int) -> None:
         """Kill an exec's process and its children, if they exist."""
         # The runtime makes the process a session leader, so its pid is also its process group id.
         for target in (-pid, pid):

@@ -31,7 +31,7 @@ async def convert_blob(env: BuildEnv, digest: str, requested: str, leases: ExitS
     current = detect_compression(images.blobs.head(digest, _MAGIC_BYTES))
     digests = [digest]
     if requested and current and current != requested:
-        digests.append((await images.blobs.ingest_plain(images.blobs.chunks(digest)))[0])
+        digests.append((await images.blobs.ingest_uncompressed(images.blobs.chunks(digest)))[0])
         leases.enter_context(images.store.holding(digests[-1:]))
         current = ""
     if requested == GZIP and not current:

@@ -78,7 +78,7 @@ async def _create_blob(env: BuildEnv, record: StepRecord, leases: ExitStack) -> 
         paths = LayerPaths(upper, lowers, (), env.export_id_maps)
         digest = ""
         while not digest or not images.blobs.has(digest):  # retry if an image removal deleted it
-            digest, _ = await images.blobs.ingest_written(
+            digest, _ = await images.blobs.ingest_from_writer(
                 lambda file: env.archiver.write_changes(paths, file)
             )
             leases.enter_context(images.store.holding([digest]))

@@ -93,7 +93,7 @@ class NetworkHarness:
     async def destroy(self) -> None:
         """Remove all kernel objects, because the next harness reuses the link names."""
         self._drop_sockets()
-        for key in await self.env.links.namespaces():
+        for key in await self.env.links.list_namespaces():
             sandbox = self.env.store.sandbox(key)
             links = (
                 [endpoint.link for endpoint in sandbox.endpoints if endpoint.link]

@@ -139,7 +139,7 @@ class OverlayNode:
 
     async def _close_namespaces(self) -> list[str]:
         links, namespaces = self.env.links, self.overlay.namespaces
-        sandboxes, keys = await links.namespaces(), await namespaces.keys()
+        sandboxes, keys = await links.list_namespaces(), await namespaces.keys()
         for sandbox in sandboxes:
             await links.close_namespace(sandbox, [])
         for key in keys:

@@ -61,7 +61,7 @@ def test_vni_of_a_removed_network_is_taken_over(pair: list[OverlayNode]) -> None
         try:
             for spec in specs:
                 await overlays.open(spec)
-            return [await overlays.tunnels(spec.key) for spec in specs]
+            return [await overlays.list_vnis(spec.key) for spec in specs]
         finally:
             for spec in specs:
                 await overlays.close(spec.key)
@@ -122,7 +122,7 @@ def test_removed_member_leaves_no_table_entry(pair: list[OverlayNode]) -> None:
 
     node1.set_members({"b": None})
 
-    tables = node1.run(node1.overlay.namespaces.tables(NET))
+    tables = node1.run(node1.overlay.namespaces.read_tables(NET))
     assert (dict(tables.neighbours), dict(tables.forwarding)) == ({}, {})
 
 
@@ -226,9 +226,9 @@ def test_conflicting_vni_or_port_is_reported() -> None:
             with pytest.raises(VxlanPortInUse, match="UDP port 4789, which overlay networks need"):
                 node.start("a", "10.0.7.2")
 
-        assert set() == node.run(namespaces.keys()) | node.run(node.env.links.namespaces())
+        assert set() == node.run(namespaces.keys()) | node.run(node.env.links.list_namespaces())
         node.start("a", "10.0.7.2")
-        assert {4097} == node.run(namespaces.tunnels(NET))
+        assert {4097} == node.run(namespaces.list_vnis(NET))
 
 
 def test_malformed_and_forged_packets_change_no_tables(pair: list[OverlayNode]) -> None:

@@ -340,7 +340,7 @@ def test_kernel_without_esp_is_reported_and_leaks_nothing() -> None:
             node1.start("a", "10.0.7.2")
 
         assert node1.run(node1.overlay.namespaces.keys()) == set()
-        assert node1.run(node1.env.links.namespaces()) == set()
+        assert node1.run(node1.env.links.list_namespaces()) == set()
         assert "skep-esp" not in node1.run_on_host("nft", "list", "tables")
         assert NET in {record.id for record in node1.env.store.all()}
 

@@ -163,7 +163,7 @@ def test_blue_green_switch_is_atomic(pair, monkeypatch) -> None:
     }
 
     async def targets(path, table):
-        return (await env.nft.slots(path, table)).get(f"tcp . {PORT}", {})
+        return (await env.nft.read_target_weights(path, table)).get(f"tcp . {PORT}", {})
 
     async def apply_and_read(*transaction):
         await apply(*transaction)

@@ -107,10 +107,12 @@ class Node:
         await open_sandbox(self.env.networks, request)
 
     async def in_client(self, table="skep-gateway"):
-        return await self.tables.elements(self.env.networks.links.namespace_path("client"), table)
+        return await self.tables.read_elements(
+            self.env.networks.links.namespace_path("client"), table
+        )
 
     async def on_host(self):
-        elements = await self.tables.elements(HOST_NETNS, "skep-gateway")
+        elements = await self.tables.read_elements(HOST_NETNS, "skep-gateway")
         gwbridge_ips = "".join(get_gwbridge_addresses(self.env)[:1]) or "none"
         return {
             element.replace(gwbridge_ips, "gateway")
