@@ -34,9 +34,9 @@ class InstrumentedStorage:
         """Store a chunk of a staged snapshot."""
         await self._log.write_chunk(handle, number, chunk)
 
-    async def drop(self, handle: int) -> None:
+    async def delete_chunks(self, handle: int) -> None:
         """Delete the chunks of the snapshot with this handle."""
-        await self._log.drop(handle)
+        await self._log.delete_chunks(handle)
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
         """Commit the staged snapshot; return False if a newer one has already replaced the log."""

@@ -12,7 +12,7 @@ import grpc.aio
 from manager.core.member import RaftMember
 from manager.core.store.state import FIRST_SCHEMA
 from manager.ports.leadership import ApiRequest, ApiResponse
-from manager.ports.manager_status import LocalStatus
+from manager.ports.manager_status import RaftMemberStatus
 from manager.ports.outcomes import NotDone, OutcomeUnknown, Unreachable
 from manager.rpc.membership import from_wire
 from protos.errors import from_status
@@ -63,7 +63,7 @@ class ManagerClient:
         )
         return ApiResponse(response.status, headers, response.body)
 
-    async def status(self, address: str) -> LocalStatus:
+    async def status(self, address: str) -> RaftMemberStatus:
         """Return the Raft status of the manager at `address`. Errors: Unreachable."""
         async with self._acquire(address) as channel:
             try:
@@ -72,7 +72,7 @@ class ManagerClient:
                 )
             except grpc.aio.AioRpcError as error:
                 raise Unreachable(address) from error
-        return LocalStatus(
+        return RaftMemberStatus(
             node_id=response.node_id,
             raft_id=response.raft_id,
             term=response.term,

@@ -63,7 +63,7 @@ class SqliteRaftStorage:
         await self._run(partial(self._file.write_chunk, handle, number, chunk))
         self._checkpoint_if_due()
 
-    async def drop(self, handle: int) -> None:
+    async def delete_chunks(self, handle: int) -> None:
         """Delete the chunks of a snapshot, in small batches so that appends are not blocked."""
         while await self._run(partial(self._file.drop, handle, _DROP_BATCH_SIZE)):
             pass

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.errors import SkepError
 from manager.cluster.manager_env import ManagerEnv
 from manager.core.member import RaftMember
-from manager.ports.manager_status import LocalStatus
+from manager.ports.manager_status import RaftMemberStatus
 
 
 class ManagerReport(Struct, frozen=True, kw_only=True):
@@ -57,11 +57,12 @@ async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
     local = env.statuses.local_status()
     statuses = await asyncio.gather(*(_query_status(env, member, local) for member in members))
     max_commit_index = max(
-        (status.commit_index for status in statuses if isinstance(status, LocalStatus)), default=0
+        (status.commit_index for status in statuses if isinstance(status, RaftMemberStatus)),
+        default=0,
     )
     leader_id = next((member.node_id for member in members if member.raft_id == local.leader), "")
     voter_reachability = [
-        isinstance(status, LocalStatus)
+        isinstance(status, RaftMemberStatus)
         for member, status in zip(members, statuses, strict=True)
         if not member.is_learner
     ]
@@ -80,8 +81,8 @@ async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
 
 
 async def _query_status(
-    env: ManagerEnv, member: RaftMember, local: LocalStatus
-) -> LocalStatus | SkepError:
+    env: ManagerEnv, member: RaftMember, local: RaftMemberStatus
+) -> RaftMemberStatus | SkepError:
     if member.raft_id == local.raft_id:
         return local
     try:
@@ -93,7 +94,7 @@ async def _query_status(
 def _build_report(
     env: ManagerEnv,
     member: RaftMember,
-    status: LocalStatus | SkepError,
+    status: RaftMemberStatus | SkepError,
     max_commit_index: int,
     leader_id: str,
 ) -> ManagerReport:
@@ -105,7 +106,7 @@ def _build_report(
         RaftID=member.raft_id,
         IsLeader=member.node_id == leader_id,
         IsVoter=not member.is_learner,
-        IsReachable=isinstance(status, LocalStatus),
+        IsReachable=isinstance(status, RaftMemberStatus),
     )
     if isinstance(status, SkepError):
         return replace(report, Error=status.message)

@@ -154,7 +154,7 @@ class PeerReceiver:
         """Delete a previously staged snapshot that the Raft core did not accept."""
         if self._staged is not None and not self._raft.has_ready():
             staged, self._staged = self._staged, None
-            await self._storage.drop(staged.handle)
+            await self._storage.delete_chunks(staged.handle)
 
     async def _stage_snapshot(
         self, meta: SnapshotMeta, encoded_member_table: bytes, chunks: AsyncIterator[bytes]
@@ -165,7 +165,7 @@ class PeerReceiver:
                 await self._storage.write_chunk(handle, count, chunk)
                 count += 1
         except BaseException:
-            await self._storage.drop(handle)
+            await self._storage.delete_chunks(handle)
             raise
         return StoredSnapshot(
             meta=meta, encoded_member_table=encoded_member_table, chunk_count=count, handle=handle

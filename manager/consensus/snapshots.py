@@ -92,7 +92,7 @@ class SnapshotManager:
             count += 1
         stored = StoredSnapshot(meta, encode_member_table(member_table), count, handle)
         if not await self._storage.save_snapshot(stored) or meta.index <= self.current.meta.index:
-            await self._storage.drop(handle)
+            await self._storage.delete_chunks(handle)
             return
         self._cache.create_snapshot(meta.index, meta.conf, stored.encoded_member_table)
         log.info("raft.dump_taken", index=meta.index, pieces=count)
@@ -115,7 +115,7 @@ class SnapshotManager:
             if not self._pin_counts[stored.handle]:
                 del self._pin_counts[stored.handle], self._pinned_indexes[stored.handle]
                 if stored.handle != self.current.handle:
-                    await self._storage.drop(stored.handle)
+                    await self._storage.delete_chunks(stored.handle)
 
     async def read_chunks(self, stored: StoredSnapshot) -> AsyncIterator[bytes]:
         """Yield a snapshot's chunks in order."""
@@ -125,7 +125,7 @@ class SnapshotManager:
     async def _set_current(self, stored: StoredSnapshot) -> None:
         old, self.current = self.current, stored
         if old.handle not in {0, stored.handle} and old.handle not in self._pin_counts:
-            await self._storage.drop(old.handle)
+            await self._storage.delete_chunks(old.handle)
 
     async def _compact(self) -> None:
         index = self._compaction_index()

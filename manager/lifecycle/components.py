@@ -131,9 +131,9 @@ class ManagerComponents:
                 raft_log.local_member,
                 self.clock,
             )
-        if self.bootstrap.first_change is not None:
+        if self.bootstrap.create_initial_objects is not None:
             await self.status.wait_elected()
-            await self.store.update(self.bootstrap.first_change)
+            await self.store.update(self.bootstrap.create_initial_objects)
         # A restarted standalone manager also has `options.join` set, but must not wait here: it has
         # to serve its API even without a quorum.
         is_new = raft_log.is_joining or not options.peers

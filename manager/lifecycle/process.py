@@ -114,7 +114,7 @@ async def _wait_unlocked(unlocker: Unlocker, options: ManagerOptions, clock: Clo
     """Wait until a client's request, or the key in a file, unlocks the keys."""
     if options.unlock_key_file is not None:
         await wait_first(
-            unlocker.opened.wait(),
+            unlocker.unlocked.wait(),
             unlock_from_file(options.unlock_key_file, unlocker.unlock, clock),
         )
-    return await unlocker.opened.wait()
+    return await unlocker.unlocked.wait()

@@ -7,7 +7,7 @@ from typing import Protocol
 from msgspec import Struct
 
 
-class LocalStatus(Struct, frozen=True, kw_only=True):
+class RaftMemberStatus(Struct, frozen=True, kw_only=True):
     """The Raft status that a manager reports for itself.
 
     `leader` is a Raft id, 0 for none; `schema` is the newest store schema that the manager reads.
@@ -26,10 +26,10 @@ class LocalStatus(Struct, frozen=True, kw_only=True):
 class StatusSource(Protocol):
     """Reads the status of managers."""
 
-    def local_status(self) -> LocalStatus:
+    def local_status(self) -> RaftMemberStatus:
         """Return this manager's status."""
         ...
 
-    async def remote_status(self, address: str) -> LocalStatus:
+    async def remote_status(self, address: str) -> RaftMemberStatus:
         """Return the status of the manager at this address. Errors: Unavailable."""
         ...

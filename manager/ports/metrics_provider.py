@@ -9,7 +9,10 @@ from manager.core.credentials import HttpCredentials
 
 
 class MetricsProvider(Protocol):
-    """Sends HTTP requests. Every method raises Unavailable if the server does not respond."""
+    """Sends HTTP requests; `server`, `webhook` and `address` are URLs.
+
+    Every method raises Unavailable if the server does not respond.
+    """
 
     async def query(self, server: str, query: str, credentials: HttpCredentials) -> float | None:
         """Return the current value of a query; None if there is no data.

@@ -15,7 +15,7 @@ class LogFailed(Internal):
 
 
 class LogDamaged(Internal):
-    """The file is damaged. Nothing in it was changed or repaired."""
+    """The log file is damaged. Nothing in it was changed or repaired."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,14 +87,14 @@ class RaftStorage(Protocol):
         """
         ...
 
-    async def drop(self, handle: int) -> None:
+    async def delete_chunks(self, handle: int) -> None:
         """Delete a handle's chunks, if any. The handle must not belong to the current snapshot."""
         ...
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
         """Commit the staged snapshot, without deleting any log entries.
 
-        The former snapshot's chunks remain readable until they are dropped. Returns False, without
+        The previous snapshot's chunks stay readable until they are deleted. Returns False, without
         a change, if a newer snapshot has been received from the leader since this one was staged.
         """
         ...

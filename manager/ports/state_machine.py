@@ -10,8 +10,8 @@ class StateMachine(Protocol):
     """A deterministic state machine: the same entries give the same state on all managers.
 
     Calls come from the event loop. Only `load`, and the iterator that `snapshot` returns, run in a
-    thread, while entries are applied and the state is read. An error from `apply` or `load` stops
-    the manager.
+    thread, concurrently with `apply` and with reads. An error from `apply` or `load` stops the
+    manager.
     """
 
     def apply(self, index: int, data: bytes) -> None:

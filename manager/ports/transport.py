@@ -35,7 +35,7 @@ class SnapshotNotSent(Unavailable):
 
 
 class TransportEvents(Protocol):
-    """Events of the transport; called on the event loop."""
+    """Callbacks that the transport invokes on the event loop."""
 
     def on_unreachable(self, raft_id: int) -> None:
         """Messages to a member were lost."""

@@ -24,16 +24,18 @@ class ManagerHttpApi(Api):
     ) -> None:
         super().__init__()
         self._leadership = leadership
-        self._leader = leader
+        self._leader_client = leader
         self._store = store
 
     def build_middleware_stack(self) -> ASGIApp:
         """Return the routes behind `FeatureGate` and `LeaderProxy`."""
         router = AsyncExitStackMiddleware(self.router)
         routes = Dispatcher(iter_route_contexts(self.routes), router)
-        forwarding = LeaderProxy(routes, self._leadership, self._leader, self._is_upgraded)
-        return ApiMiddleware(FeatureGate(forwarding, self._store, self._leadership))
+        proxy = LeaderProxy(
+            routes, self._leadership, self._leader_client, self._has_rollout_history
+        )
+        return ApiMiddleware(FeatureGate(proxy, self._store, self._leadership))
 
-    def _is_upgraded(self) -> bool:
+    def _has_rollout_history(self) -> bool:
         """Return whether all managers are new enough to store the history of rollouts."""
         return self._store.view().schema >= FIELDS[Rollout]["history"]

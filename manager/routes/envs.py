@@ -16,10 +16,10 @@ from manager.routes.local_call import serve_local
 
 def _create_dependency(name: str) -> Callable[[Request], Awaitable[Any]]:
     # A coroutine function, since FastAPI runs synchronous dependencies in a thread pool.
-    async def read(request: Request) -> Any:
+    async def get_env(request: Request) -> Any:
         return getattr(request.app.state, name)
 
-    return read
+    return get_env
 
 
 Cluster = Annotated[ClusterEnv, Depends(_create_dependency("cluster_env"))]

@@ -76,7 +76,7 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
     if match is None or not body or (is_rollback and match[1] == "services" and match[2]):
         return WriteRequest(path)
     collection, ref = match.groups()
-    stored = getattr(view, collection).lookup(ref) if ref else []
+    candidates = getattr(view, collection).lookup(ref) if ref else []
     return WriteRequest(
-        path, _DECODERS[collection](body), stored[0].spec if len(stored) == 1 else None
+        path, _DECODERS[collection](body), candidates[0].spec if len(candidates) == 1 else None
     )

@@ -20,6 +20,6 @@ async def get_gateway(env: Cluster, manager: Manager) -> JsonResponse:
     The status that each node reports is available only on the leader.
     """
     monitor = env.rollout_monitor()
-    latest = None if monitor is None else dict(monitor.reports.latest)
+    node_reports = None if monitor is None else dict(monitor.reports.latest)
     view, now_ns = env.store.view(), manager.clock.now_ns()
-    return JsonResponse(await asyncio.to_thread(build_gateway_status, view, latest, now_ns))
+    return JsonResponse(await asyncio.to_thread(build_gateway_status, view, node_reports, now_ns))

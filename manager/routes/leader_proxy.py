@@ -24,13 +24,13 @@ LEADER_WAIT_S = 4.0
 # Writes take milliseconds; this limit is for a leader that accepts requests but never responds.
 _FORWARD_TIMEOUT_S = 30.0
 # How long to keep waiting for the old leader's response after the leader has changed.
-_LATE_RESPONSE_S = 0.5
-_RETRY_S = 0.05
+_RESPONSE_GRACE_S = 0.5
+_RETRY_INTERVAL_S = 0.05
 _LEADER_READ_TIMEOUT_S = 3.0
 
-FORWARDED = "forwarded"
+FORWARDED_KEY = "forwarded"
 """The key of a `ForwardedState` in the scope's state."""
-IS_STALE = "is_stale"
+IS_STALE_KEY = "is_stale"
 """Set in the scope's state if a read is served without a leader."""
 
 
@@ -45,9 +45,9 @@ class ForwardedState:
 
 READ_METHODS = frozenset({"GET", "HEAD"})
 # Requests about this manager itself, served with or without a leader.
-_LOCAL_PATHS = ("/health/", "/metrics", "/cluster/", "/info", "/swarm/unlock", "/swarm/leave")
+_LOCAL_PREFIXES = ("/health/", "/metrics", "/cluster/", "/info", "/swarm/unlock", "/swarm/leave")
 # Paths that match a local prefix, but need current cluster state.
-_LOCAL_EXCEPTIONS = frozenset({"/cluster/traefik", "/swarm/unlockkey", "/cluster/gateway"})
+_NON_LOCAL_PATHS = frozenset({"/cluster/traefik", "/swarm/unlockkey", "/cluster/gateway"})
 # Reads to which the leader adds statistics from its memory.
 _LEADER_READS = re.compile(r"/services/[^/]+/rollouts?|/cluster/gateway")
 
@@ -61,7 +61,7 @@ class LeaderProxy:
     A request with `ForwardedState` in its scope comes from another manager, and is never forwarded
     again. Otherwise two managers that each consider the other the leader would loop forever.
 
-    is_upgraded: whether every manager is new enough to keep the statistics of rollouts.
+    has_rollout_history: returns whether every manager is new enough to keep rollout statistics.
     """
 
     def __init__(
@@ -69,16 +69,16 @@ class LeaderProxy:
         app: ASGIApp,
         leadership: Leadership,
         leader: LeaderClient,
-        is_upgraded: Callable[[], bool],
+        has_rollout_history: Callable[[], bool],
     ) -> None:
         self._app = app
         self._leadership = leadership
-        self._leader = leader
-        self._is_upgraded = is_upgraded
+        self._leader_client = leader
+        self._has_rollout_history = has_rollout_history
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Errors: NoLeader, OutcomeUnknown, and any error of a route."""
-        forwarded: ForwardedState | None = scope["state"].get(FORWARDED)
+        forwarded: ForwardedState | None = scope["state"].get(FORWARDED_KEY)
         if forwarded is not None:
             await self._serve_forwarded(forwarded, scope, receive, send)
         elif _is_local(scope["path"]):
@@ -112,7 +112,7 @@ class LeaderProxy:
             await self._serve_stale(scope, receive, send)
             return
         response, address = None, self._leadership.leader_address
-        if address is not None and not self._leadership.is_leader and self._is_upgraded():
+        if address is not None and not self._leadership.is_leader and self._has_rollout_history():
             with suppress(SkepError, TimeoutError):
                 async with asyncio.timeout(_LEADER_READ_TIMEOUT_S):
                     response = await self._forward(address, _to_api_request(scope, b""))
@@ -122,7 +122,7 @@ class LeaderProxy:
             await self._app(scope, receive, send)
 
     async def _serve_stale(self, scope: Scope, receive: Receive, send: Send) -> None:
-        scope["state"][IS_STALE] = True
+        scope["state"][IS_STALE_KEY] = True
         try:
             await self._app(scope, receive, send)
         except NotFound as error:  # the object may be missing only because the state is stale
@@ -136,9 +136,9 @@ class LeaderProxy:
             try:
                 await self._try_write(scope, body, receive, send)
             except NotDone as error:
-                if loop.time() + _RETRY_S > deadline:
+                if loop.time() + _RETRY_INTERVAL_S > deadline:
                     raise NoLeader from error
-                await asyncio.sleep(_RETRY_S)
+                await asyncio.sleep(_RETRY_INTERVAL_S)
             else:
                 return
 
@@ -157,12 +157,14 @@ class LeaderProxy:
 
         Errors:  NotDone; OutcomeUnknown without a response.
         """
-        if not await self._run_while_leader(address, self._leader.connect(address), grace_s=0):
+        if not await self._run_while_leader(
+            address, self._leader_client.connect(address), grace_s=0
+        ):
             raise NotLeader
-        forwarding = asyncio.ensure_future(self._leader.forward(address, request))
-        if not await self._run_while_leader(address, forwarding, grace_s=_LATE_RESPONSE_S):
+        forward_task = asyncio.ensure_future(self._leader_client.forward(address, request))
+        if not await self._run_while_leader(address, forward_task, grace_s=_RESPONSE_GRACE_S):
             raise OutcomeUnknown
-        return forwarding.result()
+        return forward_task.result()
 
     async def _run_while_leader(
         self, address: str, work: Awaitable[object], grace_s: float
@@ -184,7 +186,7 @@ class LeaderProxy:
 
 
 def _is_local(path: str) -> bool:
-    return path.startswith(_LOCAL_PATHS) and path not in _LOCAL_EXCEPTIONS
+    return path.startswith(_LOCAL_PREFIXES) and path not in _NON_LOCAL_PATHS
 
 
 def _to_api_request(scope: Scope, body: bytes) -> ApiRequest:

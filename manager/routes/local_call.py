@@ -7,7 +7,7 @@ import asyncio
 from starlette.types import ASGIApp, Message, Scope
 
 from manager.ports.leadership import ApiRequest, ApiResponse
-from manager.routes.leader_proxy import FORWARDED, ForwardedState
+from manager.routes.leader_proxy import FORWARDED_KEY, ForwardedState
 
 
 async def serve_forwarded(app: ASGIApp, request: ApiRequest) -> ApiResponse:
@@ -16,7 +16,7 @@ async def serve_forwarded(app: ASGIApp, request: ApiRequest) -> ApiResponse:
     Errors:  NotDone if this manager is not the leader, and the request had no effect.
     """
     forwarded = ForwardedState()
-    response = await _serve(app, request, {FORWARDED: forwarded})
+    response = await _serve(app, request, {FORWARDED_KEY: forwarded})
     if forwarded.not_done is not None:
         raise forwarded.not_done
     return response
@@ -28,14 +28,14 @@ async def serve_local(app: ASGIApp, request: ApiRequest) -> ApiResponse:
 
 
 async def _serve(app: ASGIApp, request: ApiRequest, state: dict[str, object]) -> ApiResponse:
-    call = _Call(request.body)
+    call = _AsgiCall(request.body)
     await app(_build_scope(request, state), call.receive, call.send)
     if (task := asyncio.current_task()) is not None and task.cancelling():
         raise asyncio.CancelledError  # the app swallowed the cancellation as a client disconnect
     return call.response()
 
 
-class _Call:
+class _AsgiCall:
     """The ASGI `receive` and `send` callables of one request; collects the response."""
 
     def __init__(self, body: bytes) -> None:

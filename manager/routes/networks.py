@@ -26,7 +26,7 @@ _STATUS_SINCE = (1, 52)
 
 @router.get("/networks")
 async def get_networks(env: Cluster) -> JsonResponse:
-    """List the networks of the cluster."""
+    """List swarm-scoped networks."""
     return JsonResponse(await list_networks(env))
 
 
@@ -34,7 +34,7 @@ async def get_networks(env: Cluster) -> JsonResponse:
 async def post_network(
     env: Cluster, create_request: Annotated[NetworkCreateRequest, body(NetworkCreateRequest)]
 ) -> JsonResponse:
-    """Create a network of the cluster: 409 if its name is taken."""
+    """Create a swarm-scoped network: 409 if its name is taken."""
     return JsonResponse(await create_network(env, create_request), status=201)
 
 
@@ -48,6 +48,6 @@ async def get_network(ref: str, env: Cluster, query: Query, request: Request) ->
 
 @router.delete("/networks/{ref}")
 async def delete_network(ref: str, env: Cluster) -> EmptyResponse:
-    """Remove a network of the cluster: 400 while services use it."""
+    """Remove a swarm-scoped network: 400 while services use it."""
     await remove_network(env, ref)
     return EmptyResponse()

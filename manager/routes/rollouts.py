@@ -18,10 +18,10 @@ from manager.cluster.services.rollout import (
 )
 from manager.core.rollout.machine import RolloutCommand
 from manager.routes.envs import Cluster
-from manager.routes.leader_proxy import IS_STALE
+from manager.routes.leader_proxy import IS_STALE_KEY
 
 router = APIRouter()
-_RETRY = "retry"
+_RETRY_COMMAND = "retry"
 
 
 @router.get("/cluster/rollouts")
@@ -33,7 +33,7 @@ async def get_rollouts(env: Cluster) -> JsonResponse:
 @router.get("/services/{ref}/rollout")
 async def get_rollout(request: Request, ref: str, env: Cluster) -> JsonResponse:
     """Show a service's last rollout."""
-    is_stale = request.scope["state"].get(IS_STALE, False)
+    is_stale = request.scope["state"].get(IS_STALE_KEY, False)
     return JsonResponse(replace(inspect_rollout(env, ref), IsStale=is_stale))
 
 
@@ -48,11 +48,11 @@ async def post_rollout(
     request: Request, ref: str, verb: str, env: Cluster, query: Query
 ) -> JsonResponse:
     """Promote, pause, resume, abort or retry a rollout."""
-    if verb == _RETRY:
+    if verb == _RETRY_COMMAND:
         return JsonResponse(await retry_rollout(env, ref, get_author(request)))
     if verb not in [*RolloutCommand]:
         raise InvalidArgument(
-            f"unknown verb {verb!r}: expected {', '.join([*RolloutCommand, _RETRY])}"
+            f"unknown verb {verb!r}: expected {', '.join([*RolloutCommand, _RETRY_COMMAND])}"
         )
     revision, step = query.integer("revision", 0), query.integer("step", 0)
     return JsonResponse(await control_rollout(env, ref, RolloutCommand(verb), revision, step))

@@ -72,8 +72,8 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
     ) -> EmptyResponse:
         """Update the labels. With automatic rotation enabled, new data creates a new version."""
         version = parse_object_version(resource, query)
-        stored = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
-        check_and_log_labels(spec.Labels, LabelScope.SECRET, stored)
+        stored_labels = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
+        check_and_log_labels(spec.Labels, LabelScope.SECRET, stored_labels)
         if spec.Data and spec.Labels.get(ROTATE_LABEL) == "auto":
             await rotate_secret_or_config(
                 env, kind, ref, spec.Data, get_author(request), spec.Labels

@@ -34,7 +34,7 @@ _FIELD_ADDED_IN = {
 }
 
 
-def translate_spec(spec: ServiceSpec, version: Version) -> tuple[ServiceSpec, list[str]]:
+def restrict_spec_to_version(spec: ServiceSpec, version: Version) -> tuple[ServiceSpec, list[str]]:
     """Remove the fields that are newer than `version`; return the spec and a warning per field.
 
     Errors:  InvalidArgument for a job before API 1.41, which would otherwise become a service.

@@ -21,7 +21,7 @@ from manager.cluster.services.revisions import list_revisions, roll_back_to_revi
 from manager.cluster.services.update import AuthSource, roll_back_service, update_service
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
-from manager.routes.service_versions import STATUS_SINCE, translate_spec
+from manager.routes.service_versions import STATUS_SINCE, restrict_spec_to_version
 
 router = APIRouter()
 
@@ -40,7 +40,7 @@ async def post_service(
 ) -> JsonResponse:
     """Create a service: 409 if its name is taken."""
     auth = request.headers.get("x-registry-auth", "")
-    spec, warnings = translate_spec(spec, get_api_version(request))
+    spec, warnings = restrict_spec_to_version(spec, get_api_version(request))
     created = await create_service(env, spec, auth, get_author(request))
     return JsonResponse(_with_warnings(created, warnings), status=201)
 
@@ -72,7 +72,7 @@ async def post_service_update(
     match query.text("rollback"):
         case "" | "none":
             auth = _parse_registry_auth(request, query)
-            spec, warnings = translate_spec(spec, get_api_version(request))
+            spec, warnings = restrict_spec_to_version(spec, get_api_version(request))
             updated = await update_service(env, ref, version, spec, auth, get_author(request))
             return JsonResponse(_with_warnings(updated, warnings))
         case "previous":

@@ -19,7 +19,7 @@ from protos.skep.v1.dispatcher_pb2 import (
 )
 
 # A soft limit: a message may exceed it by its last item, which is at most 1.5 MB.
-_MESSAGE_BYTES = 1_000_000
+_MESSAGE_LIMIT_BYTES = 1_000_000
 # Far more than a task status needs, and far below the size limit of a store transaction.
 _STATUS_LIMIT_BYTES = 256 << 10
 _ENCODER = msgspec.msgpack.Encoder()
@@ -34,10 +34,10 @@ _KINDS = {
 
 
 def change_to_wire(change: AssignmentChange, *, is_complete: bool) -> Iterator[AssignmentsMessage]:
-    """Encode a change as one or more messages of about `_MESSAGE_BYTES` each."""
+    """Encode a change as one or more messages of about `_MESSAGE_LIMIT_BYTES` each."""
     message, size_bytes = AssignmentsMessage(complete=is_complete), 0
     for item in change.items:
-        if size_bytes > _MESSAGE_BYTES:
+        if size_bytes > _MESSAGE_LIMIT_BYTES:
             message.more_follows = True
             yield message
             message, size_bytes = AssignmentsMessage(complete=is_complete), 0

@@ -1,7 +1,7 @@
 """Authentication, authorization and error mapping for the manager's gRPC server.
 
 The interceptor sees every call. The client certificate identifies the caller; the method's row in
-`roles.METHODS` lists the permitted roles. A SkepError becomes a status, which
+`roles.ROLES_BY_METHOD` lists the permitted roles. A SkepError becomes a status, which
 `protos.errors.translate_rpc_errors` converts back at the caller.
 """
 
@@ -19,7 +19,7 @@ import structlog
 
 from api.errors import Forbidden, SkepError
 from manager.ports.transport import NodeRemoved
-from manager.rpc.roles import METHODS
+from manager.rpc.roles import ROLES_BY_METHOD
 from pki.certificates import CertificateRole, Identity
 from pki.errors import BadCertificate
 from pki.trust import AuthenticatedPeer, TrustStore, authenticate_peer
@@ -50,7 +50,7 @@ class NodeLookup(Protocol):
 
 
 def caller() -> Identity:
-    """Return the caller of the current call; JOINING_IDENTITY for a joining node."""
+    """Return the identity of the current RPC's client; JOINING_IDENTITY for a joining node."""
     return _caller.get()
 
 
@@ -62,7 +62,7 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         cluster_id: str,
         nodes: NodeLookup,
         trust: TrustStore,
-        methods: Mapping[str, frozenset[CertificateRole]] = METHODS,
+        methods: Mapping[str, frozenset[CertificateRole]] = ROLES_BY_METHOD,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
         self._cluster_id = cluster_id
@@ -74,7 +74,7 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         self._handlers: dict[str, _Handler] = {}
 
     def set_trust(self, trust: TrustStore) -> None:
-        """Check all further calls against these roots and tokens, also on open connections."""
+        """Check all further calls against these roots and tokens, even on open connections."""
         self._trust = trust
         self._peers.clear()
 

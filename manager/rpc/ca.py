@@ -36,12 +36,12 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class CAService(CAServicer):
-    """Serves on every manager; signing requests are forwarded to the leader."""
+    """Runs on every manager; a follower forwards signing requests to the leader."""
 
     def __init__(self, env: ClusterEnv, leadership: Leadership, leader: LeaderCA) -> None:
         self._env = env
         self._leadership = leadership
-        self._leader = leader
+        self._leader_ca = leader
 
     async def GetRootCertificate(
         self, request: GetRootCertificateRequest, context: Context
@@ -106,7 +106,7 @@ class CAService(CAServicer):
                 node_id=requester.node_id, role=requester.role, cluster_id=requester.cluster_id
             )
         )
-        return await self._leader.issue(address, request)
+        return await self._leader_ca.issue(address, request)
 
 
 def _identify_requester(request: IssueNodeCertificateRequest) -> Identity:

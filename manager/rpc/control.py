@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 from manager.ports.leadership import ApiRequest, ApiResponse
-from manager.ports.manager_status import LocalStatus
+from manager.ports.manager_status import RaftMemberStatus
 from protos.skep.v1.control_pb2 import (
     Header,
     HttpRequest,
@@ -22,9 +22,9 @@ Serve = Callable[[ApiRequest], Awaitable[ApiResponse]]
 class ManagerControlService(ControlServicer):
     """Passes forwarded requests to this manager's HTTP application."""
 
-    def __init__(self, serve: Serve, status: Callable[[], LocalStatus]) -> None:
+    def __init__(self, serve: Serve, get_status: Callable[[], RaftMemberStatus]) -> None:
         self._serve = serve
-        self._status = status
+        self._get_status = get_status
 
     async def Forward(self, request: HttpRequest, context: Any) -> HttpResponse:
         """Serve a forwarded API request. Errors: NotDone if this manager is not the leader."""
@@ -33,7 +33,7 @@ class ManagerControlService(ControlServicer):
                 method=request.method,
                 path=request.path,
                 query=request.query.encode("latin-1", "replace"),
-                headers=tuple(_decode_headers(request.headers)),
+                headers=tuple(_headers_from_wire(request.headers)),
                 body=request.body,
             )
         )
@@ -48,7 +48,7 @@ class ManagerControlService(ControlServicer):
 
     async def Status(self, request: StatusRequest, context: Any) -> StatusResponse:
         """Return this manager's own status."""
-        status = self._status()
+        status = self._get_status()
         return StatusResponse(
             node_id=status.node_id,
             raft_id=status.raft_id,
@@ -61,6 +61,6 @@ class ManagerControlService(ControlServicer):
         )
 
 
-def _decode_headers(headers: Iterable[Header]) -> Iterable[tuple[bytes, bytes]]:
+def _headers_from_wire(headers: Iterable[Header]) -> Iterable[tuple[bytes, bytes]]:
     for header in headers:
         yield header.name.encode("latin-1", "replace"), header.value.encode("latin-1", "replace")

@@ -55,45 +55,45 @@ _AVAILABILITIES = {
 class DispatcherService(DispatcherServicer):
     """Serves agents on the leader; a follower redirects them to the leader.
 
-    sessions:  returns the current term's sessions, or None on a follower.
-    dispatch:  returns the current term's dispatch loop, or None on a follower.
-    leader:    returns the leader's address, or None if it is unknown.
+    get_sessions:  returns the current term's sessions, or None on a follower.
+    get_dispatch:  returns the current term's dispatch loop, or None on a follower.
+    get_leader:    returns the leader's address, or None if it is unknown.
     """
 
     def __init__(
         self,
-        sessions: Callable[[], AgentSessions | None],
-        dispatch: Callable[[], DispatchLoop | None],
-        leader: Callable[[], WeightedPeer | None],
+        get_sessions: Callable[[], AgentSessions | None],
+        get_dispatch: Callable[[], DispatchLoop | None],
+        get_leader: Callable[[], WeightedPeer | None],
     ) -> None:
-        self._sessions = sessions
-        self._dispatch = dispatch
-        self._leader = leader
+        self._get_sessions = get_sessions
+        self._get_dispatch = get_dispatch
+        self._get_leader = get_leader
 
     async def Session(
         self, request: SessionRequest, context: Context
     ) -> AsyncIterator[SessionMessage]:
         """Register the caller's node, and send it session messages until the session ends."""
-        sessions = self._sessions()
+        sessions = self._get_sessions()
         if sessions is None:
             yield SessionMessage(leader=self._build_leader_redirect())
             return
         node_id = caller().node_id
         registration = Registration(
-            description=_decode(request.description, NodeDescription),
+            description=_decode_description(request.description, NodeDescription),
             address=request.address or _parse_peer_host(context.peer()),
             data_path_address=request.data_path_address,
         )
         session_id = await sessions.register(node_id, registration)
         try:
             async for info in sessions.watch_session(node_id, session_id):
-                yield _to_wire(info, session_id, sessions.period_s)
+                yield _session_to_wire(info, session_id, sessions.period_s)
         finally:
             sessions.mark_disconnected(node_id, session_id)
 
     async def Heartbeat(self, request: HeartbeatRequest, context: Context) -> HeartbeatResponse:
         """Record a heartbeat of the caller's node. Errors: NoSession, NotLeader."""
-        sessions = self._sessions()
+        sessions = self._get_sessions()
         if sessions is None:
             raise NotLeader
         node_id = caller().node_id
@@ -108,7 +108,7 @@ class DispatcherService(DispatcherServicer):
 
         Errors:  NoSession, NotLeader, NotDone, OutcomeUnknown.
         """
-        sessions = self._sessions()
+        sessions = self._get_sessions()
         if sessions is None:
             raise NotLeader
         await sessions.pause(caller().node_id, request.session_id)
@@ -138,19 +138,19 @@ class DispatcherService(DispatcherServicer):
         return UpdateTaskStatusResponse()
 
     def _require_dispatch(self) -> DispatchLoop:
-        dispatch = self._dispatch()
+        dispatch = self._get_dispatch()
         if dispatch is None:
             raise NotLeader
         return dispatch
 
     def _build_leader_redirect(self) -> Manager:
-        leader = self._leader()
+        leader = self._get_leader()
         if leader is None:
             raise NoLeader
         return _manager_to_wire(leader)
 
 
-def _to_wire(info: SessionInfo, session_id: str, period_s: float) -> SessionMessage:
+def _session_to_wire(info: SessionInfo, session_id: str, period_s: float) -> SessionMessage:
     cluster_info = info.cluster
     return SessionMessage(
         session_id=session_id,
@@ -167,7 +167,7 @@ def _manager_to_wire(peer: WeightedPeer) -> Manager:
     return Manager(node_id=peer.node_id, address=peer.address, weight=peer.weight)
 
 
-def _decode(value: ApiValue, kind: type[T]) -> T:
+def _decode_description(value: ApiValue, kind: type[T]) -> T:
     if value.version > VERSION:
         raise Unsupported(
             f"the node describes itself in version {value.version}; this manager reads up to "

@@ -30,16 +30,16 @@ from protos.skep.v1.logs_pb2_grpc import LogsServicer
 
 # Larger than the log broker's buffer for one reader, so that a chunk of output and its log
 # positions normally fit in one message.
-_MESSAGE_BYTES = 2 << 20
+_MAX_MESSAGE_BYTES = 2 << 20
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class LogsService(LogsServicer):
-    """Serves only on the leader; `broker` returns None on a follower."""
+    """Serves only on the leader; `get_broker` returns None on a follower."""
 
-    def __init__(self, broker: Callable[[], LogBroker | None]) -> None:
-        self._broker = broker
+    def __init__(self, get_broker: Callable[[], LogBroker | None]) -> None:
+        self._get_broker = get_broker
 
     async def Read(self, request: LogsRequest, context: Context) -> AsyncIterator[LogsPiece]:
         """Send the requested logs. Errors: NotLeader."""
@@ -48,9 +48,9 @@ class LogsService(LogsServicer):
         chunks = self._require_broker().read(selector, from_wire(request.options), start_positions)
         async for chunk in chunks:
             data, positions = chunk.data, positions_to_wire(chunk.positions)
-            for start in range(0, len(data), _MESSAGE_BYTES):
-                is_last = start + _MESSAGE_BYTES >= len(data)
-                part = data[start : start + _MESSAGE_BYTES]
+            for start in range(0, len(data), _MAX_MESSAGE_BYTES):
+                is_last = start + _MAX_MESSAGE_BYTES >= len(data)
+                part = data[start : start + _MAX_MESSAGE_BYTES]
                 yield LogsPiece(data=part, positions=positions if is_last else [])
 
     async def Listen(
@@ -58,7 +58,7 @@ class LogsService(LogsServicer):
     ) -> AsyncIterator[LogsOrder]:
         """Send log subscriptions to the caller's node. Errors: NoSession, NotLeader."""
         async for message in self._require_broker().listen(caller().node_id, request.session_id):
-            yield _to_wire(message)
+            yield _subscription_to_wire(message)
 
     async def Publish(
         self, requests: AsyncIterator[LogsPublishRequest], context: Context
@@ -68,13 +68,13 @@ class LogsService(LogsServicer):
         return LogsPublishResponse()
 
     def _require_broker(self) -> LogBroker:
-        broker = self._broker()
+        broker = self._get_broker()
         if broker is None:
             raise NotLeader
         return broker
 
 
-def _to_wire(message: SubscriptionMessage) -> LogsOrder:
+def _subscription_to_wire(message: SubscriptionMessage) -> LogsOrder:
     return LogsOrder(
         reading_id=message.reading_id,
         options=to_wire(message.options),

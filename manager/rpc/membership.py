@@ -41,24 +41,26 @@ class MembershipService(MembershipServicer):
     def __init__(
         self,
         membership: MembershipManager,
-        schema: Callable[[], int],
-        node_id: Callable[[], str] = caller_node_id,
+        get_schema: Callable[[], int],
+        get_caller_id: Callable[[], str] = caller_node_id,
     ) -> None:
         """Create the service.
 
-        schema: the schema of the cluster's state, which a joining manager must be able to read.
+        get_schema: returns the store's schema, which a joining manager must be able to read.
         """
         self._membership = membership
-        self._schema = schema
-        self._node_id = node_id
+        self._get_schema = get_schema
+        self._get_caller_id = get_caller_id
 
     async def Join(self, request: JoinRequest, context: Any) -> JoinResponse:
         """Add the caller as a Raft member. Errors: TooOldToJoin, and the errors of `add`."""
         if not request.raft_id or not request.address:
             raise InvalidArgument("a manager joins with a raft id and its address")
-        if (request.schema or FIRST_SCHEMA) < self._schema():
+        if (request.schema or FIRST_SCHEMA) < self._get_schema():
             raise TooOldToJoin
-        await self._membership.add(request.raft_id, MemberAddress(self._node_id(), request.address))
+        await self._membership.add(
+            request.raft_id, MemberAddress(self._get_caller_id(), request.address)
+        )
         return JoinResponse(
             members=[to_wire(member) for member in self._membership.list_local()],
             removed=sorted(self._membership.removed),

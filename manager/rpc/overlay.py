@@ -33,19 +33,19 @@ _MAX_WAIT_S = 30.0
 
 
 class OverlayRpcService(OverlayServicer):
-    """Serves only on the leader; `loop`, `keys` and `reports` return None on a follower."""
+    """Serves only on the leader; the `get_*` callables return None on a follower."""
 
     def __init__(
         self,
-        loop: Callable[[], OverlayLoop | None],
-        keys: Callable[[], NetworkKeyLoop | None],
-        reports: Callable[[], GatewayReports | None],
+        get_loop: Callable[[], OverlayLoop | None],
+        get_key_loop: Callable[[], NetworkKeyLoop | None],
+        get_reports: Callable[[], GatewayReports | None],
         store: ReplicatedStore,
         clock: Clock,
     ) -> None:
-        self._reports = reports
-        self._loop = loop
-        self._keys = keys
+        self._get_reports = get_reports
+        self._get_loop = get_loop
+        self._get_key_loop = get_key_loop
         self._store = store
         self._clock = clock
 
@@ -74,7 +74,7 @@ class OverlayRpcService(OverlayServicer):
     async def Report(self, request: wire.ReportRequest, context: Context) -> wire.ReportResponse:
         """Record the report of the caller's gateway. Errors: NoSession, NotLeader, Unsupported."""
         self._require_loop().check_session(caller().node_id, request.session_id)
-        reports = self._reports()
+        reports = self._get_reports()
         if reports is None:
             raise NotLeader
         reports.add(caller().node_id, report_from_wire(request))
@@ -130,14 +130,14 @@ class OverlayRpcService(OverlayServicer):
         Errors:  NoSession, NotLeader.
         """
         self._require_loop().check_session(caller().node_id, request.session_id)
-        keys = self._keys()
-        if keys is None:
+        key_loop = self._get_key_loop()
+        if key_loop is None:
             raise NotLeader
-        await keys.renew()
+        await key_loop.renew()
         return wire.RenewKeysResponse()
 
     def _require_loop(self) -> OverlayLoop:
-        loop = self._loop()
+        loop = self._get_loop()
         if loop is None:
             raise NotLeader
         return loop
@@ -163,17 +163,17 @@ def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
 def _split_changes(changes: Iterable[NetworkUpdate]) -> Iterator[list[NetworkUpdate]]:
     """Group changes into at least one batch; a large change to one network is split up."""
     batch: list[NetworkUpdate] = []
-    size = 0
+    item_count = 0
     for change in changes:
         for part in chain.from_iterable(map(_split_by_certificates, _split_by_members(change))):
-            part_size = (
+            part_item_count = (
                 len(part.members) + sum(map(_count_items, part.services)) + len(part.targets) + 1
             )
-            if batch and size + part_size > _ITEMS_PER_MESSAGE:
+            if batch and item_count + part_item_count > _ITEMS_PER_MESSAGE:
                 yield batch
-                batch, size = [], 0
+                batch, item_count = [], 0
             batch.append(part)
-            size += part_size
+            item_count += part_item_count
     yield batch
 
 
@@ -190,17 +190,17 @@ def _split_by_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
     Without large certificates the list of services is never split, because older nodes would
     mistake the first part for the full list.
     """
-    start = size = 0
+    start = item_count = 0
     for position, service in enumerate(change.services):
-        if size > _ITEMS_PER_MESSAGE:
+        if item_count > _ITEMS_PER_MESSAGE:
             yield NetworkUpdate(
                 network_id=change.network_id,
                 network=change.network,
                 members=change.members,
                 services=change.services[start:position],
             )
-            change, start, size = replace(change, network=None, members=()), position, 0
-        size += _count_items(service) - 1
+            change, start, item_count = replace(change, network=None, members=()), position, 0
+        item_count += _count_items(service) - 1
     yield replace(change, services=change.services[start:])
 
 

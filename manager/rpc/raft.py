@@ -34,9 +34,11 @@ class RaftService(RaftServicer):
     Each stream starts with a greeting, which names the sender, its address and the receiver.
     """
 
-    def __init__(self, inbound: PeerReceiver, node_id: Callable[[], str] = caller_node_id) -> None:
+    def __init__(
+        self, inbound: PeerReceiver, get_caller_id: Callable[[], str] = caller_node_id
+    ) -> None:
         self._inbound = inbound
-        self._node_id = node_id
+        self._get_caller_id = get_caller_id
 
     async def Step(self, requests: AsyncIterator[StepRequest], context: Any) -> StepResponse:
         """Receive messages until the sender ends the stream."""
@@ -64,7 +66,7 @@ class RaftService(RaftServicer):
         if not has_greeting or not greeting.sender:
             raise InvalidArgument("a stream of raft messages must begin with a greeting")
         self._inbound.accept_stream(
-            greeting.sender, greeting.receiver, greeting.address, self._node_id()
+            greeting.sender, greeting.receiver, greeting.address, self._get_caller_id()
         )
         return greeting.sender
 

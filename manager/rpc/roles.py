@@ -10,7 +10,7 @@ _MANAGERS = frozenset({CertificateRole.MANAGER})
 _NODES = frozenset({CertificateRole.MANAGER, CertificateRole.WORKER})
 _ALL = frozenset(CertificateRole)
 
-METHODS: Mapping[str, frozenset[CertificateRole]] = {
+ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Raft/Step": _MANAGERS,
     "/skep.v1.Raft/SendSnapshot": _MANAGERS,
     "/skep.v1.Membership/Join": _MANAGERS,

@@ -44,7 +44,7 @@ _RPC_GRACE_S = 0.5
 
 
 class SwitchableApp:
-    """An application that can be replaced while it serves."""
+    """An ASGI application that can be replaced while it serves."""
 
     def __init__(self, app: ASGIApp) -> None:
         self.app = app

@@ -38,8 +38,8 @@ def collect_gauges(consensus: Consensus, store: ReplicatedStore) -> Iterable[Gau
     for name, (help_text, value) in unlabelled.items():
         yield Gauge(name, help_text, [((), float(value))])
     view = store.view()
-    objects = [((kind,), float(len(view.rows(table)))) for kind, table in TABLES.items()]
-    yield Gauge("skep_store_objects", "Objects by kind.", objects, ("kind",))
+    object_samples = [((kind,), float(len(view.rows(table)))) for kind, table in TABLES.items()]
+    yield Gauge("skep_store_objects", "Objects by kind.", object_samples, ("kind",))
     states = Counter(node.status.State or "unknown" for node in view.nodes)
-    nodes = [((state,), float(count)) for state, count in sorted(states.items())]
-    yield Gauge("skep_nodes", "Nodes by state.", nodes, ("state",))
+    node_samples = [((state,), float(count)) for state, count in sorted(states.items())]
+    yield Gauge("skep_nodes", "Nodes by state.", node_samples, ("state",))

@@ -10,7 +10,7 @@ from manager.consensus.consensus import Consensus
 from manager.core.dispatcher.session_info import FOLLOWER_WEIGHT, WeightedPeer
 from manager.core.member import RaftMember
 from manager.core.store.migrate import SCHEMA
-from manager.ports.manager_status import LocalStatus
+from manager.ports.manager_status import RaftMemberStatus
 from process.version import own_version
 
 
@@ -48,10 +48,10 @@ class RaftStatusView:
         """Transfer leadership to another member."""
         await self._consensus.membership.transfer_leadership()
 
-    def local_status(self) -> LocalStatus:
+    def local_status(self) -> RaftMemberStatus:
         """Return this manager's status."""
         status = self._consensus.status()
-        return LocalStatus(
+        return RaftMemberStatus(
             node_id=self._node_id,
             raft_id=status.raft_id,
             term=status.term,
@@ -62,7 +62,7 @@ class RaftStatusView:
             schema=SCHEMA,
         )
 
-    async def remote_status(self, address: str) -> LocalStatus:
+    async def remote_status(self, address: str) -> RaftMemberStatus:
         """Return the status of the manager at this address."""
         return await self._client.status(address)
 

@@ -28,7 +28,7 @@ from pki.trust import TrustStore
 
 log = structlog.get_logger(__name__)
 
-_POLL_S = 1.0
+_POLL_INTERVAL_S = 1.0
 
 
 class TlsState:
@@ -71,7 +71,7 @@ class TlsState:
                 while True:
                     await self._refresh()
                     with suppress(TimeoutError):
-                        async with asyncio.timeout(_POLL_S):
+                        async with asyncio.timeout(_POLL_INTERVAL_S):
                             await anext(changes)
 
     async def _refresh(self) -> None:
@@ -113,8 +113,8 @@ class TlsState:
             self._trust_inputs = (pems, tokens)
             roots = dict.fromkeys(root for pem in pems for root in load_chain(pem))
             token_cas = [derive_join_ca(parse_join_token(token)) for token in tokens if token]
-            self._built_trust = TrustStore(tuple(roots), tuple(token_cas))
-        return self._built_trust
+            self._cached_trust = TrustStore(tuple(roots), tuple(token_cas))
+        return self._cached_trust
 
 
 class StoreNodeLookup:

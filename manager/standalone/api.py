@@ -78,7 +78,7 @@ class DockerApiApp:
     """Serves /_ping, /version and /info, rejects engine endpoints, and passes on the rest."""
 
     def __init__(self, manager: ASGIApp, is_locked: Callable[[], bool]) -> None:
-        self._manager = manager
+        self._manager_app = manager
         self._is_locked = is_locked
         self._local_api = Api()
         self._local_api.include_router(self._create_router())
@@ -91,7 +91,7 @@ class DockerApiApp:
             # Prepend the header, so that it takes precedence over one sent by the client.
             name, author = build_author_header(connection.author)
             scope["headers"] = [(name.lower(), author), *scope["headers"]]
-        await (self._local_api if is_local else self._manager)(scope, receive, send)
+        await (self._local_api if is_local else self._manager_app)(scope, receive, send)
 
     def _create_router(self) -> APIRouter:
         router = APIRouter()
@@ -121,7 +121,7 @@ class DockerApiApp:
         """Return the manager's part of `docker info`."""
         if self._is_locked():
             return SwarmInfo(LocalNodeState="locked")
-        response = await serve_local(self._manager, ApiRequest("GET", "/info", b"", (), b""))
+        response = await serve_local(self._manager_app, ApiRequest("GET", "/info", b"", (), b""))
         if response.status != _HTTP_OK:
             return SwarmInfo(LocalNodeState="pending", Error=response.body.decode(errors="replace"))
         return msgspec.json.decode(response.body, type=SwarmInfo)

@@ -58,11 +58,11 @@ async def request_certificate(state: StateDirectory, address: str, token_text: s
     """
     token = parse_join_token(token_text)
     key, csr = await asyncio.to_thread(load_or_create_join_csr, state.directory)
-    message = IssueNodeCertificateRequest(
+    request = IssueNodeCertificateRequest(
         signing_request=csr, token=token_text, availability=NodeAvailability.DRAIN.value
     )
     async with open_join_channel(address, token) as channel:
-        issued = await _issue(channel, message)
+        issued = await _issue(channel, request)
     if issued.role != CertificateRole.MANAGER:
         raise WorkerTokenGiven
     await finish_in_thread(state.certificates.replace, _to_credentials(issued, key))
@@ -99,7 +99,7 @@ class CertificateRenewer:
                 self._state.certificates.change_passphrase, None, self._state.keys.ring.node_key
             )
         while True:
-            if self._renewal_requested.is_set() or await self._is_due():
+            if self._renewal_requested.is_set() or await self._is_renewal_due():
                 self._renewal_requested.clear()
                 try:
                     await self._renew()
@@ -110,7 +110,7 @@ class CertificateRenewer:
                     continue
             await wait_first(self._renewal_requested.wait(), self._clock.sleep(_CHECK_INTERVAL_S))
 
-    async def _is_due(self) -> bool:
+    async def _is_renewal_due(self) -> bool:
         _, chain = await asyncio.to_thread(self._state.certificates.read_public)
         leaf = load_certificate(chain)
         renew_at = compute_renewal_time(
@@ -122,20 +122,20 @@ class CertificateRenewer:
         """Renew the certificate. If every manager fails, raise the last error."""
         private_key = new_key()
         request = IssueNodeCertificateRequest(signing_request=new_csr(private_key))
-        failure: SkepError = Unavailable("no manager address is known")
+        last_error: SkepError = Unavailable("no manager address is known")
         for address in self._managers:
             try:
                 async with self._open_channel(address) as channel:
                     issued = await _issue(channel, request)
             except SkepError as error:
-                failure = error
+                last_error = error
                 continue
             credentials = _to_credentials(issued, key_to_pem(private_key))
             node_key = self._state.keys.ring.node_key
             await finish_in_thread(self._state.certificates.replace, credentials, node_key)
             log.info("certificate.renewed", node_id=issued.node_id)
             return
-        raise failure
+        raise last_error
 
 
 async def _issue(

@@ -1,6 +1,6 @@
-"""Remove a standalone manager's predecessor: its old node, left behind when it lost its state.
+"""Remove the stale node that a standalone manager left behind when it lost its state.
 
-The predecessor is the node that has this manager's address. After `--force-new-cluster` it is
+The stale node is the node that has this manager's address. After `--force-new-cluster` it is
 instead an engineless node that has this host name and is no longer a Raft member.
 
 Removal takes two steps: demote and label the node, then delete it once it has left Raft. The next
@@ -24,7 +24,7 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 REPLACED_AT_LABEL = "skep.replaced-at"
-_RETRY_S = 1.0
+_RETRY_INTERVAL_S = 1.0
 _HTTP_OK = 200
 _JSON_HEADERS = ((b"content-type", b"application/json"),)
 _NODES_DECODER = msgspec.json.Decoder(list[Node])
@@ -34,7 +34,7 @@ class NodeListFailed(SkepError):
     """The nodes cannot be listed now."""
 
 
-class PredecessorRemover:
+class StaleNodeRemover:
     """Removes one manager's former nodes; `call_api` sends a request to its own API."""
 
     def __init__(
@@ -52,22 +52,22 @@ class PredecessorRemover:
         self._clock = clock
 
     async def run(self) -> None:
-        """Retry until all predecessors are removed."""
+        """Retry until all stale nodes are removed."""
         while True:
             try:
                 if not await self.step():
                     return
             except NodeListFailed as error:
                 log.debug("node.not_replaced_yet", reason=error.message)
-            await self._clock.sleep(_RETRY_S)
+            await self._clock.sleep(_RETRY_INTERVAL_S)
 
     async def step(self) -> bool:
-        """Take the next removal step for each predecessor; return whether there was any."""
+        """Take the next removal step for each stale node; return whether there was any."""
         listing = await self._call_api(ApiRequest("GET", "/nodes", b"", (), b""))
         if listing.status != _HTTP_OK:
             raise NodeListFailed(listing.body.decode(errors="replace"))
-        predecessors = self._find_predecessors(_NODES_DECODER.decode(listing.body))
-        for node in predecessors:
+        stale_nodes = self._find_stale_nodes(_NODES_DECODER.decode(listing.body))
+        for node in stale_nodes:
             if node.ManagerStatus is None:
                 request = ApiRequest("DELETE", f"/nodes/{node.ID}", b"force=1", (), b"")
             elif node.ManagerStatus.Reachability == Reachability.REACHABLE:
@@ -75,19 +75,17 @@ class PredecessorRemover:
             else:
                 labels = {**node.Spec.Labels, REPLACED_AT_LABEL: self._address}
                 spec = replace(node.Spec, Role=NodeRole.WORKER.value, Labels=labels)
-                version = b"version=%d" % node.Version.Index
+                query = b"version=%d" % node.Version.Index
                 body = msgspec.json.encode(spec)
-                request = ApiRequest(
-                    "POST", f"/nodes/{node.ID}/update", version, _JSON_HEADERS, body
-                )
+                request = ApiRequest("POST", f"/nodes/{node.ID}/update", query, _JSON_HEADERS, body)
             response = await self._call_api(request)
             log.info("node.replaced", node_id=node.ID, step=request.method, status=response.status)
-        return bool(predecessors)
+        return bool(stale_nodes)
 
-    def _find_predecessors(self, nodes: Sequence[Node]) -> list[Node]:
-        return [node for node in nodes if self._node_id != node.ID and self._is_predecessor(node)]
+    def _find_stale_nodes(self, nodes: Sequence[Node]) -> list[Node]:
+        return [node for node in nodes if self._node_id != node.ID and self._is_stale(node)]
 
-    def _is_predecessor(self, node: Node) -> bool:
+    def _is_stale(self, node: Node) -> bool:
         if node.ManagerStatus is not None:
             return node.ManagerStatus.Addr == self._address
         return node.Spec.Labels.get(REPLACED_AT_LABEL) == self._address or (

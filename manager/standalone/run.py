@@ -10,7 +10,7 @@ import grpc.aio
 
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.standalone.certificate import CertificateRenewer
-from manager.standalone.replacement import PredecessorRemover
+from manager.standalone.replacement import StaleNodeRemover
 from manager.standalone.session import NodeSession
 from manager.startup.options import ManagerOptions
 from manager.startup.state_directory import StateDirectory
@@ -41,7 +41,7 @@ async def run_standalone_tasks(
         group.create_task(
             NodeSession(options.advertise, open_channel, renewal_requested.set, clock).run()
         )
-        remover = PredecessorRemover(
+        remover = StaleNodeRemover(
             node_id, options.advertise, socket.gethostname(), call_api, clock
         )
         group.create_task(remover.run())

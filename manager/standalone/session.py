@@ -41,20 +41,20 @@ _HEARTBEAT_FRACTION = 0.8
 class NodeSession:
     """Registers this manager's node with the leader; reconnects whenever the session ends.
 
-    own_address:  this manager's address, where each search for the leader starts.
-    on_renewal:   called when the leader requests a renewal of the certificate.
+    own_address:         this manager's address, where each search for the leader starts.
+    on_renewal_request:  called when the leader requests a renewal of the certificate.
     """
 
     def __init__(
         self,
         own_address: str,
         open_channel: Callable[[str], grpc.aio.Channel],
-        on_renewal: Callable[[], None],
+        on_renewal_request: Callable[[], None],
         clock: Clock,
     ) -> None:
         self._own_address = own_address
         self._open_channel = open_channel
-        self._on_renewal = on_renewal
+        self._on_renewal_request = on_renewal_request
         self._clock = clock
 
     async def run(self) -> None:
@@ -100,7 +100,7 @@ class NodeSession:
 
     def _on_message(self, message: SessionMessage) -> None:
         if message.renew_certificate:
-            self._on_renewal()
+            self._on_renewal_request()
 
     async def _send_heartbeats(self, stub: DispatcherStub, first_message: SessionMessage) -> None:
         period_s = first_message.heartbeat_period_ms / 1000

@@ -14,13 +14,13 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_POLL_S = 1.0
+_POLL_INTERVAL_S = 1.0
 
 
 async def unlock_from_file(
     path: Path, unlock: Callable[[str], Awaitable[None]], clock: Clock
 ) -> None:
-    """Return when the manager is unlocked. A wrong key is tried only once."""
+    """Poll the file until the manager is unlocked. A wrong key is tried only once."""
     last_tried_key = ""
     while True:
         try:
@@ -38,4 +38,4 @@ async def unlock_from_file(
                 log.warning("manager.not_unlocked", file=str(path), reason=error.message)
             else:
                 return
-        await clock.sleep(_POLL_S)
+        await clock.sleep(_POLL_INTERVAL_S)

@@ -22,19 +22,19 @@ from process.tasks import finish_in_thread
 log = structlog.get_logger(__name__)
 
 # How long to wait for a client to fetch a new unlock key from this manager before using it anyway.
-_SHOWN_TIMEOUT_S = 30.0
+_KEY_FETCH_TIMEOUT_S = 30.0
 # How long a response with the key may take to reach the client.
 _DELIVERY_DELAY_S = 0.2
-_RETRY_S = 0.5
+_RETRY_INTERVAL_S = 0.5
 
 
 class Unlocker:
-    """Unlocks a manager's keys. `app` serves the request; `opened` is set afterwards."""
+    """Unlocks a manager's keys. `app` serves the request; `unlocked` is set afterwards."""
 
     def __init__(self, keys: Keys) -> None:
         self._keys = keys
-        self._unlocking = asyncio.Lock()
-        self.opened = asyncio.Event()
+        self._lock = asyncio.Lock()
+        self.unlocked = asyncio.Event()
         self.app = create_locked_api(self.unlock)
 
     async def unlock(self, unlock_key: str) -> None:
@@ -42,10 +42,10 @@ class Unlocker:
 
         Errors:  InvalidUnlockKey, TooManyTries; SwarmNotLocked if they are already decrypted.
         """
-        async with self._unlocking:
+        async with self._lock:
             await finish_in_thread(self._keys.unlock, parse_unlock_key(unlock_key))
         log.info("manager.unlocked")
-        self.opened.set()
+        self.unlocked.set()
 
 
 class AutolockWatcher:
@@ -64,12 +64,12 @@ class AutolockWatcher:
         self._consensus = consensus
         self._clock = clock
         self._shown_key: bytes | None = None
-        self._shown = asyncio.Event()
+        self._key_shown_event = asyncio.Event()
 
     def on_key_shown(self) -> None:
         """Record that a client is being shown the cluster's key."""
         self._shown_key = self._cluster_key()
-        self._shown.set()
+        self._key_shown_event.set()
 
     async def run(self) -> None:
         """Track the cluster's unlock key until cancelled; first finish any interrupted rotation."""
@@ -99,7 +99,7 @@ class AutolockWatcher:
             try:
                 await self._consensus.read_barrier()
             except NoLeader:
-                await self._clock.sleep(_RETRY_S)
+                await self._clock.sleep(_RETRY_INTERVAL_S)
             else:
                 return
 
@@ -122,9 +122,9 @@ class AutolockWatcher:
 
     async def _wait_until_shown(self, key: bytes) -> None:
         """Wait until the key was shown and the response has arrived, or until the timeout."""
-        deadline_s = self._clock.now_s() + _SHOWN_TIMEOUT_S
+        deadline_s = self._clock.now_s() + _KEY_FETCH_TIMEOUT_S
         while self._shown_key != key and (remaining_s := deadline_s - self._clock.now_s()) > 0:
-            self._shown.clear()
+            self._key_shown_event.clear()
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._shown.wait(), remaining_s)
+                await asyncio.wait_for(self._key_shown_event.wait(), remaining_s)
         await self._clock.sleep(_DELIVERY_DELAY_S)

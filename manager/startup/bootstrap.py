@@ -42,16 +42,16 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-FirstChange = Callable[[Transaction], None]
+TransactionCallback = Callable[[Transaction], None]
 
 
 @dataclass(frozen=True, slots=True)
 class BootstrapResult:
-    """The opened state. `first_change` creates the initial objects once this manager is leader."""
+    """The opened state. `create_initial_objects` runs once this manager is the leader."""
 
     identity: Identity
     log: OpenLog
-    first_change: FirstChange | None = None
+    create_initial_objects: TransactionCallback | None = None
 
 
 async def bootstrap(
@@ -78,8 +78,8 @@ async def bootstrap(
         return BootstrapResult(identity, await state.create_member(local_member, unlock_key))
     if not state.keys.is_open:
         raise SwarmLocked
-    opened = await state.open(local_member, is_forced=options.force_new_cluster)
-    return BootstrapResult(identity, opened)
+    raft_log = await state.open(local_member, is_forced=options.force_new_cluster)
+    return BootstrapResult(identity, raft_log)
 
 
 async def _init_cluster(
@@ -98,7 +98,7 @@ async def _init_cluster(
     )
     node = _restore_labels(node, old_managers, options.advertise)
 
-    def first_change(tx: Transaction) -> None:
+    def create_initial_objects(tx: Transaction) -> None:
         if snapshot is None:
             tx.clusters.create(cluster)
             add_network(tx, new_ingress_network())
@@ -107,10 +107,10 @@ async def _init_cluster(
         tx.nodes.create(node)
 
     local_member = MemberAddress(node_id, options.advertise)
-    opened = await state.create_cluster(
+    raft_log = await state.create_cluster(
         local_member, credentials, cluster.unlock_key or None, snapshot
     )
-    return BootstrapResult(identity, opened, first_change)
+    return BootstrapResult(identity, raft_log, create_initial_objects)
 
 
 def _restore_labels(node: Node, old_managers: Sequence[Node], address: str) -> Node:
@@ -118,9 +118,9 @@ def _restore_labels(node: Node, old_managers: Sequence[Node], address: str) -> N
 
     The labels of the other former managers are lost, so they are logged.
     """
-    former = find_former_node(old_managers, node.description.Hostname, address)
+    former_node = find_former_node(old_managers, node.description.Hostname, address)
     for manager in old_managers:
-        if manager is not former and manager.spec.Labels:
+        if manager is not former_node and manager.spec.Labels:
             log.warning(
                 "restore.labels_gone",
                 hostname=manager.description.Hostname,
@@ -128,8 +128,8 @@ def _restore_labels(node: Node, old_managers: Sequence[Node], address: str) -> N
             )
     return (
         node
-        if former is None
-        else replace(node, spec=replace(node.spec, Labels=former.spec.Labels))
+        if former_node is None
+        else replace(node, spec=replace(node.spec, Labels=former_node.spec.Labels))
     )
 
 

@@ -51,7 +51,7 @@ async def advance(
             await log.compact(model.start)
             await log.write(WriteBatch(hard_state=model.hard_state))
     if old_handle:
-        await log.drop(old_handle)
+        await log.delete_chunks(old_handle)
     return snapshot.handle
 
 

@@ -138,7 +138,7 @@ async def test_older_chunks_can_be_read_until_dropped(path: Path) -> None:
         await take_snapshot(log, 6, [b"y"])
 
         assert b"x" == await log.read_chunk(old.handle, 9)
-        await log.drop(old.handle)
+        await log.delete_chunks(old.handle)
 
         with pytest.raises(LookupError):
             await log.read_chunk(old.handle, 9)

@@ -58,7 +58,7 @@ class FakeLog:
         await self._wait_for_disk()
         self.chunks[handle, number] = chunk
 
-    async def drop(self, handle: int) -> None:
+    async def delete_chunks(self, handle: int) -> None:
         await self._wait_for_disk()
         self.chunks = {key: chunk for key, chunk in self.chunks.items() if key[0] != handle}
 

@@ -18,7 +18,7 @@ import pytest
 
 from api.errors import Forbidden, InvalidArgument, SkepError, Unavailable
 from manager.adapters.keys import Keys
-from manager.rpc.roles import METHODS
+from manager.rpc.roles import ROLES_BY_METHOD
 from pki.certificate_files import CertificateFiles
 from pki.certificates import CertificateRole, Identity
 from pki.channels import MESSAGE_LIMIT_BYTES, Credentials, open_channel
@@ -51,11 +51,13 @@ def all_rpc_methods() -> Iterator[str]:
                 yield f"/{service.full_name}/{method.name}"
 
 
-MANAGERS_ONLY = [name for name, roles in METHODS.items() if roles == {CertificateRole.MANAGER}]
+MANAGERS_ONLY = [
+    name for name, roles in ROLES_BY_METHOD.items() if roles == {CertificateRole.MANAGER}
+]
 
 
 def test_role_table_lists_exactly_the_rpc_methods() -> None:
-    assert {*METHODS} == {*all_rpc_methods()}
+    assert {*ROLES_BY_METHOD} == {*all_rpc_methods()}
 
 
 @pytest.fixture(scope="module")
@@ -96,7 +98,7 @@ def test_worker_and_joining_node_cannot_call_manager_methods(
     assert 200 == cluster.request("GET", "/swarm").status
 
 
-@pytest.mark.parametrize("method", sorted(METHODS))
+@pytest.mark.parametrize("method", sorted(ROLES_BY_METHOD))
 def test_certificate_of_another_ca_cannot_call_any_method(
     cluster: ManagerProcess, method: str
 ) -> None:
@@ -110,7 +112,7 @@ def test_certificate_of_another_ca_cannot_call_any_method(
             asyncio.run(send(cluster.address, replace(credentials, roots=roots), method))
 
 
-@pytest.mark.parametrize("method", sorted(METHODS))
+@pytest.mark.parametrize("method", sorted(ROLES_BY_METHOD))
 def test_malformed_message_is_rejected_and_the_manager_survives(
     cluster: ManagerProcess, worker: Credentials, method: str
 ) -> None:

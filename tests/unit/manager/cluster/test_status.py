@@ -9,14 +9,14 @@ from manager.adapters.backup_file import BackupFiles
 from manager.adapters.prometheus import PrometheusMetrics
 from manager.cluster.manager_env import ManagerEnv
 from manager.cluster.status import ClusterStatus, get_cluster_status
-from manager.ports.manager_status import LocalStatus
+from manager.ports.manager_status import RaftMemberStatus
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 
-def _status(number: int, commit: int = 50, applied: int = 50) -> LocalStatus:
-    return LocalStatus(
+def _status(number: int, commit: int = 50, applied: int = 50) -> RaftMemberStatus:
+    return RaftMemberStatus(
         node_id=f"m{number}",
         raft_id=number,
         term=3,
@@ -31,14 +31,14 @@ def _status(number: int, commit: int = 50, applied: int = 50) -> LocalStatus:
 class FakeStatusSource:
     """Statuses by address; other addresses are unreachable."""
 
-    def __init__(self, others: dict[str, LocalStatus], own: LocalStatus) -> None:
+    def __init__(self, others: dict[str, RaftMemberStatus], own: RaftMemberStatus) -> None:
         self._others = others
         self._own = own
 
-    def local_status(self) -> LocalStatus:
+    def local_status(self) -> RaftMemberStatus:
         return self._own
 
-    async def remote_status(self, address: str) -> LocalStatus:
+    async def remote_status(self, address: str) -> RaftMemberStatus:
         if address not in self._others:
             raise Unavailable(f"the manager at {address} cannot be reached")
         return self._others[address]

@@ -10,7 +10,7 @@ import pytest
 from api.errors import Unavailable
 from manager.core.store import command
 from manager.loops.raise_schema import SchemaLoop
-from manager.ports.manager_status import LocalStatus
+from manager.ports.manager_status import RaftMemberStatus
 from manager.store.replicated_store import ReplicatedStore
 from tests.fakes.clock import FakeClock
 from tests.fakes.membership import FakeMembership, member
@@ -24,10 +24,10 @@ class FakeSchemas:
         self.schemas = schemas
         self.queried = asyncio.Event()
 
-    def local_status(self) -> LocalStatus:
+    def local_status(self) -> RaftMemberStatus:
         return self._status(1, 2)
 
-    async def remote_status(self, address: str) -> LocalStatus:
+    async def remote_status(self, address: str) -> RaftMemberStatus:
         self.queried.set()
         schema = self.schemas[address]
         if schema is None:
@@ -35,8 +35,8 @@ class FakeSchemas:
         return self._status(9, schema)
 
     @staticmethod
-    def _status(raft_id: int, schema: int) -> LocalStatus:
-        return LocalStatus(
+    def _status(raft_id: int, schema: int) -> RaftMemberStatus:
+        return RaftMemberStatus(
             node_id="m", raft_id=raft_id, term=1, leader=1, commit_index=1, applied_index=1,
             version="1", schema=schema,
         )  # fmt: skip

@@ -218,7 +218,7 @@ async def test_forwarded_request_is_not_forwarded_again() -> None:
         "query_string": b"",
         "headers": [],
         "client": None,
-        "state": {leader_proxy.FORWARDED: forwarded},
+        "state": {leader_proxy.FORWARDED_KEY: forwarded},
     }
     await harness.app(scope, receive, send)
 

@@ -8,7 +8,7 @@ from msgspec import convert, to_builtins
 from api.errors import InvalidArgument
 from api.types.services import ServiceSpec
 from api.versions import CURRENT, MINIMUM
-from manager.routes.service_versions import translate_spec
+from manager.routes.service_versions import restrict_spec_to_version
 
 CONTAINER = {
     "Image": "web",
@@ -29,17 +29,17 @@ SPEC = convert({"TaskTemplate": TASK}, ServiceSpec)
 
 
 def test_newest_version_keeps_the_spec() -> None:
-    assert translate_spec(SPEC, CURRENT) == (SPEC, [])
+    assert restrict_spec_to_version(SPEC, CURRENT) == (SPEC, [])
 
 
 def test_oldest_version_gets_a_warning_for_each_newer_field() -> None:
-    _, warnings = translate_spec(SPEC, MINIMUM)
+    _, warnings = restrict_spec_to_version(SPEC, MINIMUM)
 
     assert len(warnings) == 11
 
 
 def test_only_fields_of_newer_versions_are_ignored() -> None:
-    spec, warnings = translate_spec(SPEC, (1, 40))
+    spec, warnings = restrict_spec_to_version(SPEC, (1, 40))
 
     container = to_builtins(spec.TaskTemplate.ContainerSpec)
     assert ("Sysctls" in container, "CapabilityAdd" in container) == (True, False)
@@ -50,4 +50,4 @@ def test_only_fields_of_newer_versions_are_ignored() -> None:
 
 def test_job_is_refused_before_1_41() -> None:
     with pytest.raises(InvalidArgument, match=r"jobs need API v1\.41"):
-        translate_spec(convert({"Mode": {"GlobalJob": {}}}, ServiceSpec), (1, 40))
+        restrict_spec_to_version(convert({"Mode": {"GlobalJob": {}}}, ServiceSpec), (1, 40))

@@ -4,7 +4,7 @@ import msgspec
 
 from api.types.nodes import ManagerStatus, Node, Reachability
 from manager.ports.leadership import ApiResponse
-from manager.standalone.replacement import PredecessorRemover
+from manager.standalone.replacement import StaleNodeRemover
 from tests.fakes.clock import FakeClock
 
 ADDRESS = "manager-0:2377"
@@ -23,9 +23,7 @@ async def step(**managers):
             writes.append(request.path)
         return ApiResponse(200, (), msgspec.json.encode(nodes))
 
-    return await PredecessorRemover(
-        "new", ADDRESS, "manager-0", call_api, FakeClock()
-    ).step(), writes
+    return await StaleNodeRemover("new", ADDRESS, "manager-0", call_api, FakeClock()).step(), writes
 
 
 async def test_predecessor_that_still_counts_as_reachable_is_waited_for():
