@@ -69,7 +69,7 @@ class ErrorMappingService(RaftService):
 async def serve(receiver: FakeReceiver, port: int = 0) -> AsyncIterator[int]:
     """Serve a receiver, and yield its port."""
     server = grpc.aio.server()
-    service = ErrorMappingService(receiver, node_id=lambda: "")  # type: ignore[arg-type]  # it is used as an Inbound
+    service = ErrorMappingService(receiver, get_caller_id=lambda: "")  # type: ignore[arg-type]  # it is used as an Inbound
     add_RaftServicer_to_server(service, server)
     bound_port = server.add_insecure_port(f"127.0.0.1:{port}")
     await server.start()
