@@ -28,7 +28,7 @@ from agent.routes.metrics import NodeMetricsApp
 from agent.startup.config import DaemonConfig
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.info import SwarmView
-from agent.swarm.networks import NodeNetworks
+from agent.swarm.networks import NodeNetworksEnv
 from agent.swarm.node import SwarmNode
 from api.http.listeners import Listener, ListenerAccess, listen
 from api.http.server import ApiServer
@@ -82,7 +82,7 @@ def create_shortcut(swarm: SwarmWiring) -> ManagerShortcut:
 def install_networks(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> None:
     """Add the network routes. Call this first, so that they take precedence over the engine's."""
     networks = engine.containers.networks
-    app.state.node_networks = NodeNetworks(
+    app.state.node_networks = NodeNetworksEnv(
         networks,
         engine.overlay,
         lambda: swarm.membership.status,

@@ -10,7 +10,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from agent.swarm.networks import (
-    NodeNetworks,
+    NodeNetworksEnv,
     create_node_network,
     inspect_node_network,
     list_node_networks,
@@ -33,13 +33,13 @@ _ENABLE_IPV4_SINCE = 1, 48
 _STATUS_SINCE = 1, 52
 
 
-async def _from_app(request: Request) -> NodeNetworks:
-    env: NodeNetworks = request.app.state.node_networks
+async def _from_app(request: Request) -> NodeNetworksEnv:
+    env: NodeNetworksEnv = request.app.state.node_networks
     await env.wait_for_status()
     return env
 
 
-Networks = Annotated[NodeNetworks, Depends(_from_app)]
+Networks = Annotated[NodeNetworksEnv, Depends(_from_app)]
 
 
 @router.get("/networks")
@@ -92,7 +92,7 @@ async def remove_network(ref: str, env: Networks) -> EmptyResponse:
     return EmptyResponse()
 
 
-async def _with_containers(env: NodeNetworks, network: Network) -> Network:
+async def _with_containers(env: NodeNetworksEnv, network: Network) -> Network:
     with suppress(NotFound):  # it may have been removed since it was listed
         details = await inspect_node_network(env, network.Id, scope="", is_verbose=False)
         return replace(network, Containers=details.Containers)

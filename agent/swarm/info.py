@@ -46,7 +46,7 @@ class SwarmView:
             NodeAddr=split_host_port(node.state.advertise, 0)[0],
             LocalNodeState=get_local_node_state(status),
             ControlAvailable=is_control_available(status),
-            Error=status.error or node.problem,
+            Error=status.error or node.error_message,
             RemoteManagers=managers or None,
         )
         return (
@@ -80,10 +80,10 @@ class SwarmView:
         """Return why the manager is not ready; a timeout means that it has found no leader."""
         try:
             async with asyncio.timeout(_LEADER_TIMEOUT_S):
-                ready = await fetch(self.manager, ManagerRequest(b"GET", b"/health/ready"))
+                response = await fetch(self.manager, ManagerRequest(b"GET", b"/health/ready"))
         except TimeoutError:
             return NoLeader().message
-        return "" if ready.status == 200 else _parse_error_message(ready.body)
+        return "" if response.status == 200 else _parse_error_message(response.body)
 
 
 def _parse_error_message(body: bytes) -> str:

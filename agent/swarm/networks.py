@@ -47,7 +47,7 @@ _FIRST_ERROR_STATUS = 300
 _NAME_CHECK_TIMEOUT_S = 1.0
 
 
-class ManagerRefused(SkepError):
+class ManagerHttpError(SkepError):
     """An error response of the local manager, with its HTTP status and message."""
 
     def __init__(self, status: int, message: str) -> None:
@@ -63,7 +63,7 @@ class ScopeDowngrade(Forbidden):
 
 
 @dataclass(frozen=True, slots=True)
-class NodeNetworks:
+class NodeNetworksEnv:
     """The dependencies of network operations: the engine, and the local manager's API.
 
     `status` is reliable only after `wait_for_status` returns.
@@ -76,26 +76,29 @@ class NodeNetworks:
     manager: LocalManagerClient
 
 
-async def list_node_networks(env: NodeNetworks, filters: Filters) -> list[Network]:
+async def list_node_networks(env: NodeNetworksEnv, filters: Filters) -> list[Network]:
     """Return the local and swarm-scoped networks that match the filters. Errors: InvalidFilter."""
     local_networks = await list_networks(env.engine, filters)
     if not is_control_available(env.status()):
         return local_networks
     swarm_networks = await _call_manager(env, "GET", "/networks", response_type=_NETWORK_LIST)
     type_filters = set(filters.get("type", ()))
-    is_dangling = filters.flag("dangling")
+    dangling_filter = filters.flag("dangling")
     matching = [
         network
         for network in swarm_networks
         if matches(network, filters)
         and (not type_filters or "custom" in type_filters)
-        and (is_dangling is None or is_dangling == (not env.engine.store.sandboxes_on(network.Id)))
+        and (
+            dangling_filter is None
+            or dangling_filter == (not env.engine.store.sandboxes_on(network.Id))
+        )
     ]
     return [*(network for network in local_networks if network.Scope != SWARM), *matching]
 
 
 async def inspect_node_network(
-    env: NodeNetworks, ref: str, *, scope: str, is_verbose: bool
+    env: NodeNetworksEnv, ref: str, *, scope: str, is_verbose: bool
 ) -> Network:
     """Inspect a network; a cluster network lists its containers on this node.
 
@@ -103,9 +106,9 @@ async def inspect_node_network(
     can use them.
     Errors:  NoSuchNetwork, AmbiguousPrefix, AmbiguousRef.
     """
-    local = _find_local(env, ref)
-    if local is not None and (scope in {"", LOCAL} or local.name in NODE_NETWORKS):
-        return await inspect(env.engine, local.id)
+    local_record = _find_local(env, ref)
+    if local_record is not None and (scope in {"", LOCAL} or local_record.name in NODE_NETWORKS):
+        return await inspect(env.engine, local_record.id)
     if scope == LOCAL:
         raise NoSuchNetwork(ref)
     if not is_control_available(env.status()):
@@ -116,7 +119,7 @@ async def inspect_node_network(
     path = f"/networks/{quote(ref, safe='')}?verbose={str(is_verbose).lower()}"
     try:
         cluster_network: Network = await _call_manager(env, "GET", path, response_type=Network)
-    except ManagerRefused as error:
+    except ManagerHttpError as error:
         if error.http != NoSuchNetwork.http:
             raise
         raise NoSuchNetwork(ref) from error
@@ -126,12 +129,12 @@ async def inspect_node_network(
 
 
 async def create_node_network(
-    env: NodeNetworks, request: NetworkCreateRequest
+    env: NodeNetworksEnv, request: NetworkCreateRequest
 ) -> NetworkCreateResponse:
     """Create a local network, or a swarm-scoped network through the local manager.
 
     Errors:  any error of the engine or manager; NotManager and others without a local manager;
-             ScopeDowngrade; NetworkExists, also if a network of the other scope has the name.
+             ScopeDowngrade; NetworkExists, even if a network of the other scope has the name.
     """
     if request.ConfigOnly or (request.Driver != _OVERLAY and request.Scope != SWARM):
         if await _has_swarm_network(env, request.Name):
@@ -152,11 +155,11 @@ async def create_node_network(
     return response
 
 
-async def remove_node_network(env: NodeNetworks, ref: str) -> None:
+async def remove_node_network(env: NodeNetworksEnv, ref: str) -> None:
     """Remove a local or swarm-scoped network. Errors: as for creating a network."""
-    local = _find_local(env, ref)
-    if local is not None:
-        await remove(env.engine, local.id)
+    local_record = _find_local(env, ref)
+    if local_record is not None:
+        await remove(env.engine, local_record.id)
         return
     if not is_control_available(env.status()):
         if (record := env.engine.store.find(ref)) is None or record.scope == LOCAL:
@@ -166,7 +169,7 @@ async def remove_node_network(env: NodeNetworks, ref: str) -> None:
 
 
 async def prune_node_networks(
-    env: NodeNetworks, filters: Filters, in_use: set[str]
+    env: NodeNetworksEnv, filters: Filters, in_use: set[str]
 ) -> NetworkPruneResponse:
     """Remove unused local and swarm-scoped networks.
 
@@ -179,13 +182,13 @@ async def prune_node_networks(
                 continue
             try:
                 await _call_manager(env, "DELETE", f"/networks/{network.Id}")
-            except ManagerRefused:
+            except ManagerHttpError:
                 continue
             removed = [*removed, network.Name]
     return NetworkPruneResponse(removed or None)
 
 
-async def _has_swarm_network(env: NodeNetworks, name: str) -> bool:
+async def _has_swarm_network(env: NodeNetworksEnv, name: str) -> bool:
     """Return whether a network of the cluster is known to have this name."""
     if any(record.name == name for record in env.engine.store.all() if record.scope == SWARM):
         return True
@@ -201,7 +204,7 @@ async def _has_swarm_network(env: NodeNetworks, name: str) -> bool:
     return network.Name == name
 
 
-def _find_local(env: NodeNetworks, ref: str) -> NetworkRecord | None:
+def _find_local(env: NodeNetworksEnv, ref: str) -> NetworkRecord | None:
     """Return the local-scoped network with this name or id; None if there is none."""
     try:
         record = env.engine.store.get(ref)
@@ -210,14 +213,14 @@ def _find_local(env: NodeNetworks, ref: str) -> NetworkRecord | None:
     return record if record.scope == LOCAL else None
 
 
-def _require_manager(env: NodeNetworks) -> None:
+def _require_manager(env: NodeNetworksEnv) -> None:
     error = get_manager_unavailable_error(env.status())
     if error is not None:
         raise error
 
 
 async def _call_manager(
-    env: NodeNetworks,
+    env: NodeNetworksEnv,
     method: str,
     path: str,
     payload: msgspec.Struct | None = None,
@@ -231,7 +234,7 @@ async def _call_manager(
         env.manager, ManagerRequest(method.encode(), target, headers if body else (), body)
     )
     if response.status >= _FIRST_ERROR_STATUS:
-        raise ManagerRefused(response.status, _parse_error_message(response.body))
+        raise ManagerHttpError(response.status, _parse_error_message(response.body))
     return (
         msgspec.json.decode(response.body, type=response_type)
         if response_type is not None

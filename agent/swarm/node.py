@@ -31,7 +31,7 @@ from agent.ports.manager_process import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.ports.random_source import RandomSource
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
-from agent.swarm.role import FirstReady, RoleReconciler
+from agent.swarm.role import RoleReconciler, StartupFuture
 from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor
 from agent.tasks.worker import TaskWorker
@@ -82,7 +82,7 @@ class SwarmNode:
         self._session: ManagerSession | None = None
         self._has_session = False
         self._membership_error = ""
-        self._failure = ""
+        self._fatal_error = ""
         self._session_error = ""
         self._status_deadline_s = 0.0
 
@@ -113,15 +113,15 @@ class SwarmNode:
             manager=self._supervisor.status.phase,
             has_session=self._has_session,
             is_expired=self._env.certificates.is_expired,
-            error=self._supervisor.status.error or self._membership_error or self._failure,
+            error=self._supervisor.status.error or self._membership_error or self._fatal_error,
         )
 
     @property
-    def problem(self) -> str:
+    def error_message(self) -> str:
         """Why the node has no session yet, or why it accepts no tasks; otherwise ""."""
         if self._session_error and not self._has_session:
             return f"no session with a manager: {self._session_error}"
-        return self._env.worker.problem
+        return self._env.worker.error_message
 
     @property
     def node_id(self) -> str:
@@ -167,7 +167,7 @@ class SwarmNode:
                 + self.state.advertise
             )
         else:
-            fallback = self.problem or "no manager has responded yet"
+            fallback = self.error_message or "no manager has responded yet"
         return status.error or fallback
 
     async def wait_until(self, condition: Callable[[SwarmStatus], bool]) -> None:
@@ -200,8 +200,8 @@ class SwarmNode:
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
         error = None if task.cancelled() else task.exception()
         if error is not None:
-            self._failure = str(error)
-            log.error("swarm.failed", error=self._failure, exc_info=_if_unexpected(error))
+            self._fatal_error = str(error)
+            log.error("swarm.failed", error=self._fatal_error, exc_info=_exc_info_of(error))
         self._changed.notify()
 
     async def _run(self, mode: StartMode) -> None:
@@ -272,7 +272,7 @@ class SwarmNode:
                 return
             case _:
                 assert_never(mode)
-        first_ready: FirstReady = asyncio.get_running_loop().create_future()
+        first_ready: StartupFuture = asyncio.get_running_loop().create_future()
         group.create_task(reconciler.run(arguments, first_ready), name="swarm.role")
         await first_ready
         await self._env.certificates.load()
@@ -293,8 +293,8 @@ class SwarmNode:
                 credentials_changed=self._wait_for_new_credentials,
                 build_request=self._build_registration,
                 on_message=self._on_session_message,
-                on_loss=self._on_session_lost,
-                loops=self._session_loops,
+                on_session_lost=self._on_session_lost,
+                session_loops=self._session_loops,
                 send_heartbeat=self._env.overlays.connections.send_heartbeat,
                 dial_address=self._resolve_dial_address,
             ),
@@ -392,6 +392,6 @@ class SwarmNode:
         self.state = state
 
 
-def _if_unexpected(error: BaseException) -> BaseException | None:
+def _exc_info_of(error: BaseException) -> BaseException | None:
     """Return the error if its traceback is worth logging."""
     return None if isinstance(error, SkepError) else error

@@ -17,7 +17,7 @@ from process.tasks import race
 
 log = structlog.get_logger(__name__)
 
-FirstReady = asyncio.Future[ManagerReady]
+StartupFuture = asyncio.Future[ManagerReady]
 
 
 class RoleReconciler:
@@ -38,7 +38,9 @@ class RoleReconciler:
         self._file = file
         self._join_addresses = join_addresses
 
-    async def run(self, arguments: ManagerArguments, first_ready: FirstReady | None = None) -> None:
+    async def run(
+        self, arguments: ManagerArguments, first_ready: StartupFuture | None = None
+    ) -> None:
         """Follow the certificate's role until cancelled.
 
         If `first_ready` is given, a manager is started immediately, and the future receives its
@@ -48,10 +50,10 @@ class RoleReconciler:
         if first_ready is not None:
             await self._run_as_manager(arguments, first_ready)
         elif self._certificates.role is NodeRole.MANAGER:
-            has_log = await self._file.has_manager()
+            has_raft_log = await self._file.has_manager()
             await self._run_as_manager(
                 resume_arguments
-                if has_log
+                if has_raft_log
                 else replace(resume_arguments, join=tuple(self._join_addresses()))
             )
         while True:
@@ -63,7 +65,7 @@ class RoleReconciler:
             )
 
     async def _run_as_manager(
-        self, arguments: ManagerArguments, first_ready: FirstReady | None = None
+        self, arguments: ManagerArguments, first_ready: StartupFuture | None = None
     ) -> None:
         async with race(
             self._supervisor.run(arguments, first_ready), self._wait_for_role(NodeRole.WORKER)

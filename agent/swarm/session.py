@@ -40,7 +40,7 @@ _MAX_REDIRECTS = 3
 _JITTER = 0.2
 # The heartbeat timeout, in heartbeat periods. By then the manager has expired the session.
 _HEARTBEAT_TIMEOUT_PERIODS = 3
-_DESCRIPTION_CHECK_S = 20.0
+_DESCRIPTION_CHECK_INTERVAL_S = 20.0
 _FIRST_MESSAGE_TIMEOUT_S = 5.0
 _PAUSE_TIMEOUT_S = 1.0
 
@@ -62,8 +62,8 @@ class SessionEnv:
     build_request:        returns the session request, given the id of the session to resume.
     credentials_changed:  waits until the given credentials are outdated.
     on_message:           receives each session message.
-    on_loss:              receives the reason why a session was lost.
-    loops:                returns the coroutines that run for as long as the session.
+    on_session_lost:      receives the reason why a session was lost.
+    session_loops:        returns the coroutines that run for as long as the session.
     send_heartbeat:       sends a heartbeat, with a timeout; returns the seconds until the next.
     dial_address:         returns the address to dial for a manager's advertised address.
     """
@@ -75,8 +75,10 @@ class SessionEnv:
     credentials_changed: Callable[[Credentials], Awaitable[None]]
     build_request: Callable[[str], Awaitable[SessionRequest]]
     on_message: Callable[[SessionMessage], Awaitable[None]]
-    on_loss: Callable[[SkepError], None]
-    loops: Callable[[DispatcherClient, str], Sequence[Coroutine[Any, Any, None]]] = _no_loops
+    on_session_lost: Callable[[SkepError], None]
+    session_loops: Callable[[DispatcherClient, str], Sequence[Coroutine[Any, Any, None]]] = (
+        _no_loops
+    )
     send_heartbeat: Callable[[DispatcherClient, str, float], Awaitable[float]] = (
         _send_plain_heartbeat
     )
@@ -158,8 +160,8 @@ class ManagerSession:
     async def _run_session(
         self, dispatcher: DispatcherClient, address: str, credentials: Credentials
     ) -> LeaderRedirect | None:
-        registration = await self._env.build_request(self._session_id)
-        messages = dispatcher.session(registration)
+        request = await self._env.build_request(self._session_id)
+        messages = dispatcher.session(request)
         try:
             async with asyncio.timeout(_FIRST_MESSAGE_TIMEOUT_S):
                 first_message = await anext(messages)
@@ -177,9 +179,9 @@ class ManagerSession:
             return await wait_first(
                 self._receive_messages(messages),
                 self._heartbeat_loop(dispatcher, first_message),
-                self._wait_for_new_description(registration),
+                self._wait_for_new_description(request),
                 self._env.credentials_changed(credentials),
-                *self._env.loops(dispatcher, first_message.session_id),
+                *self._env.session_loops(dispatcher, first_message.session_id),
             )
         finally:
             self._dispatcher = None
@@ -205,10 +207,10 @@ class ManagerSession:
             timeout_s = period_s * _HEARTBEAT_TIMEOUT_PERIODS
             period_s = await self._env.send_heartbeat(dispatcher, message.session_id, timeout_s)
 
-    async def _wait_for_new_description(self, registration: SessionRequest) -> None:
+    async def _wait_for_new_description(self, request: SessionRequest) -> None:
         while True:
-            await self._env.clock.sleep(_DESCRIPTION_CHECK_S)
-            if (await self._env.build_request("")).description != registration.description:
+            await self._env.clock.sleep(_DESCRIPTION_CHECK_INTERVAL_S)
+            if (await self._env.build_request("")).description != request.description:
                 return
 
     def _record_failure(self, address: str, error: SkepError) -> None:
@@ -218,7 +220,7 @@ class ManagerSession:
         if isinstance(error, NotFound):
             self._session_id = ""
         is_refusal = isinstance(error, Forbidden | Unauthenticated | NotFound)
-        self._env.on_loss(RemovedFromSwarm(error.message) if is_refusal else error)
+        self._env.on_session_lost(RemovedFromSwarm(error.message) if is_refusal else error)
 
     async def _back_off(self) -> None:
         await self._env.clock.sleep(_BACKOFF.wait_s(self._failures, self._env.random()))

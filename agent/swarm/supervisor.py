@@ -88,7 +88,7 @@ class Supervisor:
         while True:
             self._set_status(ManagerPhase.STARTING, self.status.error)
             started_ns = self._clock.now_ns()
-            was_ready, error = await self._run_one(arguments, first_ready)
+            was_ready, error = await self._run_once(arguments, first_ready)
             if (
                 first_ready is not None
                 and first_ready.done()
@@ -110,7 +110,7 @@ class Supervisor:
         if self.status.phase is ManagerPhase.LOCKED:
             self._set_status(ManagerPhase.SERVING, "")
 
-    async def _run_one(
+    async def _run_once(
         self, arguments: ManagerArguments, first_ready: asyncio.Future[ManagerReady] | None
     ) -> tuple[bool, str]:
         """Run one manager until it exits; return whether it became ready, and its exit reason."""

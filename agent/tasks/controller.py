@@ -41,7 +41,7 @@ class NonZeroExit(TaskFailed):
 
 
 class TaskContainerRemoved(TaskFailed):
-    """The container was removed outside of the agent."""
+    """The container was removed outside the agent."""
 
     def __init__(self) -> None:
         super().__init__("task: the container was removed")
@@ -129,7 +129,7 @@ class TaskController:
         cause = ""
         try:
             if not self._has_started and not executor.inspect(container_id).pid:
-                await self._check_earlier_exit(container_id)
+                await self._check_exit_before_restart(container_id)
                 return
             async with race(
                 executor.wait_exit(container_id), executor.wait_unhealthy(container_id)
@@ -167,7 +167,7 @@ class TaskController:
         if timeout_ns:
             await self._env.executor.wait_listening(container_id, ports, timeout_ns / 1e9)
 
-    async def _check_earlier_exit(self, container_id: str) -> None:
+    async def _check_exit_before_restart(self, container_id: str) -> None:
         """Raise NonZeroExit if the container failed before this daemon started."""
         exit_status = await self._env.executor.wait_exit(container_id)
         if exit_status.code != 0:

@@ -21,32 +21,32 @@ _PAUSE_TIMEOUT_S = 3.0
 class DiskMonitor:
     """Probes the disk after a task or write has failed, and then repeatedly until it recovers.
 
-    `problem` describes the disk error, and is "" while the disk works.
+    `error_message` describes the disk error, and is "" while the disk works.
     """
 
     def __init__(self, records: TaskRecordStore, clock: Clock) -> None:
         self._records = records
         self._clock = clock
-        self._requested = asyncio.Event()
+        self._check_requested = asyncio.Event()
         self._changed = Notifier()
-        self.problem = ""
+        self.error_message = ""
 
     def request_check(self) -> None:
         """Request a check, after a failure that the disk may have caused."""
-        self._requested.set()
+        self._check_requested.set()
 
     async def run(self) -> None:
         """Check the disk on request, until cancelled."""
         while True:
-            await self._requested.wait()
-            self._requested.clear()
+            await self._check_requested.wait()
+            self._check_requested.clear()
             await self._check()
-            while self.problem:
+            while self.error_message:
                 await self._clock.sleep(_CHECK_INTERVAL_S)
                 await self._check()
             await self._clock.sleep(_CHECK_INTERVAL_S)
 
-    async def pause_while_broken(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def pause_until_recovered(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Wait for a disk failure, and then ask the managers to pause this node.
 
         A paused node keeps its tasks, but is assigned no new ones. This call returns when the disk
@@ -54,21 +54,21 @@ class DiskMonitor:
 
         Errors:  SkepError if the RPC fails.
         """
-        await self._changed.wait_for(lambda: bool(self.problem))
+        await self._changed.wait_for(lambda: bool(self.error_message))
         await dispatcher.pause(session_id, _PAUSE_TIMEOUT_S)
-        await self._changed.wait_for(lambda: not self.problem)
+        await self._changed.wait_for(lambda: not self.error_message)
 
     async def _check(self) -> None:
-        previous_problem = self.problem
+        previous_message = self.error_message
         try:
             await self._records.probe_disk()
         except SkepError as error:
-            self.problem = f"this node takes no new tasks: {error.message}"
+            self.error_message = f"this node takes no new tasks: {error.message}"
         else:
-            self.problem = ""
-        if self.problem and not previous_problem:
-            log.error("disk.takes_no_tasks", reason=self.problem)
-        elif previous_problem and not self.problem:
+            self.error_message = ""
+        if self.error_message and not previous_message:
+            log.error("disk.takes_no_tasks", reason=self.error_message)
+        elif previous_message and not self.error_message:
             log.info("disk.takes_tasks_again")
-        if self.problem != previous_problem:
+        if self.error_message != previous_message:
             self._changed.notify()

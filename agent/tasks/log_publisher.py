@@ -50,8 +50,8 @@ class LogPublisher:
         try:
             async for subscription in dispatcher.listen_subscriptions(session_id):
                 if subscription.is_close:
-                    for task in senders.pop(subscription.subscription_id, []):
-                        task.cancel()
+                    for sender in senders.pop(subscription.subscription_id, []):
+                        sender.cancel()
                     continue
                 new_sender = asyncio.create_task(self._send(dispatcher, session_id, subscription))
                 active = [
@@ -61,9 +61,9 @@ class LogPublisher:
                 ]
                 senders[subscription.subscription_id] = [*active, new_sender]
         finally:
-            remaining = [task for tasks in senders.values() for task in tasks]
-            for task in remaining:
-                task.cancel()
+            remaining = [sender for group in senders.values() for sender in group]
+            for sender in remaining:
+                sender.cancel()
             await asyncio.gather(*remaining, return_exceptions=True)
         raise SessionClosed
 

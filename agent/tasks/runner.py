@@ -30,7 +30,7 @@ log = structlog.get_logger(__name__)
 # Error messages from registries and runtimes can be arbitrarily long, so they are truncated.
 _MAX_ERROR_LENGTH = 4000
 
-_SELF_TERMINATED = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
+_SELF_TERMINATED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 # Stores and reports a task's status.
 StatusCallback = Callable[[AssignedTask, TaskStatus], Awaitable[None]]
@@ -94,11 +94,14 @@ class TaskRunner:
         """
         if step.call is ControllerCall.TRANSITION:
             return True, None
-        async with race(self._call(step.call), self._wait_for_interruption(step)) as (work, _):
+        async with race(self._call(step.call), self._wait_for_interruption(step)) as (
+            call_future,
+            _,
+        ):
             pass
-        if work.cancelled():
+        if call_future.cancelled():
             return False, None
-        return True, work.result()
+        return True, call_future.result()
 
     async def _wait_for_interruption(self, step: TaskStep) -> None:
         if step.call is ControllerCall.SHUT_DOWN:
@@ -146,7 +149,7 @@ class TaskRunner:
 
     async def _set_status(self, status: TaskStatus, exit_code: int | None) -> None:
         assert status.State > self.status.State, "an observed state only moves forward"
-        if status.State in _SELF_TERMINATED:
+        if status.State in _SELF_TERMINATED_STATES:
             await self._controller.remove_files()
         self.status = replace(
             status,
@@ -161,16 +164,16 @@ class TaskRunner:
         container_id = self._controller.container_id
         if container_id is None and previous is None:
             return None
-        running = self._controller.inspect() if container_id is not None else None
+        container = self._controller.inspect() if container_id is not None else None
         previous_or_empty = previous or ContainerStatus()
         return ContainerStatus(
             ContainerID=container_id or previous_or_empty.ContainerID,
-            PID=running.pid if running is not None else 0,
+            PID=container.pid if container is not None else 0,
             ExitCode=previous_or_empty.ExitCode if exit_code is None else exit_code,
         )
 
     def _build_port_status(self, state: TaskState) -> PortStatus:
         if state is not TaskState.RUNNING:
             return PortStatus()
-        running = self._controller.inspect()
-        return PortStatus(list(running.ports)) if running is not None else PortStatus()
+        container = self._controller.inspect()
+        return PortStatus(list(container.ports)) if container is not None else PortStatus()

@@ -80,18 +80,18 @@ class TaskWorker:
 
     def __init__(self, env: WorkerEnv) -> None:
         self._env = env
-        self._assigned = Assignments()
+        self._assignments = Assignments()
         self._reporter = Reporter()
         self._task_changed = Notifier()
         self._runners: dict[str, TaskRunner] = {}
         self._publisher = LogPublisher(env.logs, self._runners.get, self._task_changed)
-        self._run_tasks: dict[str, asyncio.Task[None]] = {}
+        self._runner_tasks: dict[str, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
-        self._is_restored = asyncio.Event()
+        self._restored = asyncio.Event()
         self._disk = DiskMonitor(env.records, env.clock)
         # Received but not stored yet, because the session broke or the disk failed.
-        self._unsaved_tasks: set[str] = set()
-        self._unsaved_networks: set[str] = set()
+        self._unsaved_task_ids: set[str] = set()
+        self._unsaved_network_ids: set[str] = set()
         self._controller_env = ControllerEnv(
             executor=env.executor,
             files=env.files,
@@ -102,9 +102,9 @@ class TaskWorker:
         )
 
     @property
-    def problem(self) -> str:
+    def error_message(self) -> str:
         """Why the node accepts no new tasks; "" if it does."""
-        return self._disk.problem
+        return self._disk.error_message
 
     async def run(self) -> None:
         """Resume stored tasks and run new ones, until cancelled."""
@@ -113,7 +113,7 @@ class TaskWorker:
                 self._group = group
                 group.create_task(self._disk.run(), name="disk")
                 await self._restore()
-                self._is_restored.set()
+                self._restored.set()
                 await asyncio.get_running_loop().create_future()
         finally:
             await self._env.records.close()
@@ -131,7 +131,7 @@ class TaskWorker:
             self._receive_assignments(dispatcher, session_id, assignments_received),
             self._report(dispatcher, session_id, assignments_received),
             self._publisher.run(dispatcher, session_id),
-            self._disk.pause_while_broken(dispatcher, session_id),
+            self._disk.pause_until_recovered(dispatcher, session_id),
         ]
 
     async def apply_assignments(self, messages: Sequence[AssignmentsMessage]) -> None:
@@ -140,13 +140,13 @@ class TaskWorker:
         A new task that cannot be stored is rejected, so that it is rescheduled on another node;
         existing tasks keep running. If a call is interrupted, the next call completes its work.
         """
-        previous, current = self._assigned, self._assigned.apply(messages)
-        self._assigned = current
+        previous, current = self._assignments, self._assignments.apply(messages)
+        self._assignments = current
         for task in current.tasks.values():
             if previous.tasks.get(task.ID) != task:
                 self._add_or_update(task)
-                self._unsaved_tasks.add(task.ID)
-        self._unsaved_networks |= {
+                self._unsaved_task_ids.add(task.ID)
+        self._unsaved_network_ids |= {
             network.ID
             for network in current.networks.values()
             if previous.networks.get(network.ID) != network
@@ -159,26 +159,26 @@ class TaskWorker:
             self._start_removal(task_id)
 
     async def _store_unsaved(self) -> None:
-        tasks = [task_id for task_id in self._unsaved_tasks if task_id in self._runners]
+        task_ids = [task_id for task_id in self._unsaved_task_ids if task_id in self._runners]
         networks = [
             network
-            for network_id in self._unsaved_networks
-            if (network := self._assigned.networks.get(network_id)) is not None
+            for network_id in self._unsaved_network_ids
+            if (network := self._assignments.networks.get(network_id)) is not None
         ]
         await self._put_networks(networks)
         try:
-            await self._store(tasks, networks)
+            await self._store(task_ids, networks)
         except SkepError as error:
-            log.warning("tasks.not_kept", tasks=len(tasks), error=error.message)
+            log.warning("tasks.not_kept", tasks=len(task_ids), error=error.message)
             self._disk.request_check()
             for runner in [
-                self._runners[task_id] for task_id in tasks if task_id not in self._run_tasks
+                self._runners[task_id] for task_id in task_ids if task_id not in self._runner_tasks
             ]:
                 if not is_terminal(runner.status.State):
                     await runner.abort(f"this node cannot store the task: {error.message}")
         else:
-            self._unsaved_tasks.clear()
-            self._unsaved_networks.clear()
+            self._unsaved_task_ids.clear()
+            self._unsaved_network_ids.clear()
 
     async def _wait_for_drain(self, task: AssignedTask) -> None:
         """Report the task's status, and wait with a timeout until all nodes have drained it."""
@@ -220,7 +220,7 @@ class TaskWorker:
             )
         except SkepError as error:  # With a full disk, they are kept until the next startup.
             log.warning("tasks.old_records_kept", error=error.message)
-        self._assigned = Assignments(tasks=tasks, networks=networks)
+        self._assignments = Assignments(tasks=tasks, networks=networks)
         active_task_ids = {
             task_id for task_id in tasks if not is_terminal(stored.tasks[task_id].status.State)
         }
@@ -244,7 +244,7 @@ class TaskWorker:
         self, dispatcher: DispatcherClient, session_id: str, assignments_received: asyncio.Event
     ) -> None:
         messages: list[AssignmentsMessage] = []
-        await self._is_restored.wait()
+        await self._restored.wait()
         try:
             async for message in dispatcher.assignments(session_id):
                 messages.append(message)
@@ -281,8 +281,8 @@ class TaskWorker:
     def _start_runner(self, task_id: str) -> None:
         assert self._group is not None
         runner = self._runners[task_id]
-        if task_id not in self._run_tasks and not is_terminal(runner.status.State):
-            self._run_tasks[task_id] = self._group.create_task(
+        if task_id not in self._runner_tasks and not is_terminal(runner.status.State):
+            self._runner_tasks[task_id] = self._group.create_task(
                 _run_supervised(runner), name=f"task:{task_id}"
             )
 
@@ -291,13 +291,14 @@ class TaskWorker:
         runner = self._runners.pop(task_id)
         self._reporter.forget(task_id)
         self._group.create_task(
-            self._remove(runner, self._run_tasks.pop(task_id, None)), name=f"task.remove:{task_id}"
+            self._remove(runner, self._runner_tasks.pop(task_id, None)),
+            name=f"task.remove:{task_id}",
         )
 
-    async def _remove(self, runner: TaskRunner, run_task: asyncio.Task[None] | None) -> None:
-        if run_task is not None:
-            run_task.cancel()
-            await asyncio.wait({run_task})
+    async def _remove(self, runner: TaskRunner, runner_task: asyncio.Task[None] | None) -> None:
+        if runner_task is not None:
+            runner_task.cancel()
+            await asyncio.wait({runner_task})
         failures = 0
         while True:
             try:
@@ -335,16 +336,16 @@ class TaskWorker:
             await self._env.records.put(records, networks)
 
     def _build_container(self, task: AssignedTask) -> TaskContainer:
-        return build_task_container(task, self._env.node(), self._assigned.networks)
+        return build_task_container(task, self._env.node(), self._assignments.networks)
 
     def _pin_networks(self, task: AssignedTask) -> AbstractAsyncContextManager[None]:
-        assigned = self._assigned.networks
+        networks = self._assignments.networks
         ids = (attachment.NetworkID for attachment in task.Networks)
-        return self._env.networks.pin_networks([assigned[id_] for id_ in ids if id_ in assigned])
+        return self._env.networks.pin_networks([networks[id_] for id_ in ids if id_ in networks])
 
     def _build_files(self, task: AssignedTask) -> Sequence[TaskFile]:
-        assigned = self._assigned
-        return build_task_files(task, self._env.node(), assigned.secrets, assigned.configs)
+        assignments = self._assignments
+        return build_task_files(task, self._env.node(), assignments.secrets, assignments.configs)
 
 
 async def _run_supervised(runner: TaskRunner) -> None:

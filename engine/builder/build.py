@@ -72,7 +72,7 @@ async def _build(
 ) -> tuple[BuiltImage, ...]:
     """Return an image for each platform, followed by the stages that the build exports."""
     dockerfile, now_ns = definition.dockerfile, env.clock.now_ns
-    images = BaseImages(env, request, client, journal)
+    base_images = BaseImages(env, request, client, journal)
     local_contexts = LocalContexts(client, journal, now_ns)
 
     async def open_source(source: Source) -> FileTree:
@@ -85,7 +85,7 @@ async def _build(
         linter = await asyncio.to_thread(
             create_linter, dockerfile, request.options.build_args.get(CHECK_ARG)
         )
-        plan = await resolve_plan(definition, request.options, images, linter)
+        plan = await resolve_plan(definition, request.options, base_images, linter)
         report_lint_warnings(linter, definition, journal)
         warn_unsupported_options(request, definition, journal)
         local_contexts.fetch(plan.local_paths, definition.ignored)
@@ -96,7 +96,9 @@ async def _build(
         ) as job:
             results = await solve(job, plan.steps)
             await env.cache.record_use(job.used_layers, now_ns())
-            capture = capture_provenance(request, definition, plan, images, sources, started_ns)
+            capture = capture_provenance(
+                request, definition, plan, base_images, sources, started_ns
+            )
             built_images = tuple(
                 BuiltImage(
                     target=target,
@@ -104,7 +106,7 @@ async def _build(
                     has_inline_cache=_wants_inline_cache(request),
                     capture=capture,
                     sbom_layers=results[target.sbom_step] if target.sbom_step else (),
-                    bases=tuple(images.records),
+                    bases=tuple(base_images.records),
                 )
                 for target in (*plan.targets, *plan.stages)
             )
@@ -118,7 +120,7 @@ async def _build(
         error.source = error.source or dockerfile.source
         raise
     finally:
-        images.release()
+        base_images.release()
         await run_to_completion(local_contexts.close())
 
 

@@ -46,14 +46,14 @@ class Attester:
         self._manifests: dict[str, tuple[Manifest, list[bytes]]] = {}
 
     async def _ensure_manifest(
-        self, image: Descriptor, image_manifest: Manifest
+        self, descriptor: Descriptor, image_manifest: Manifest
     ) -> tuple[Manifest, list[bytes]]:
         """Return the attestation manifest and its blobs, creating them on the first call.
 
-        `image` is the descriptor of `image_manifest`.
+        `descriptor` is the descriptor of `image_manifest`.
         Errors:  InvalidArgument (invalid output of the SBOM generator).
         """
-        if image.digest not in self._manifests:
+        if descriptor.digest not in self._manifests:
             platform = self._image.target.platform
             names = [format_image_purl(str(name), platform) for name in self._names] or [
                 _UNNAMED_SUBJECT
@@ -61,9 +61,9 @@ class Attester:
             attestations = await create_attestations(
                 self._env, self._result, self._image, is_inline=True, layers=image_manifest.layers
             )
-            subjects = [to_subject(name, image.digest) for name in names]
-            self._manifests[image.digest] = create_attestation_manifest(attestations, subjects)
-        return self._manifests[image.digest]
+            subjects = [to_subject(name, descriptor.digest) for name in names]
+            self._manifests[descriptor.digest] = create_attestation_manifest(attestations, subjects)
+        return self._manifests[descriptor.digest]
 
     async def push(self, target: PushTarget, document: bytes, media_type: str) -> tuple[bytes, str]:
         """Push the image manifest and the attestation manifest, and return their index.
@@ -87,20 +87,20 @@ class Attester:
         manifest = to_oci_manifest(original)
         document = document if manifest is original else encode_manifest(manifest)
         platform = self._image.target.platform
-        image = replace(
+        image_descriptor = replace(
             create_descriptor(document, manifest.mediaType or media_type), platform=platform
         )
-        attestation, blobs = await self._ensure_manifest(image, manifest)
+        attestation_manifest, blobs = await self._ensure_manifest(image_descriptor, manifest)
         for blob in blobs:
             await upload_document(registry, target, blob)
-        attestation_bytes = encode_manifest(attestation)
+        attestation_bytes = encode_manifest(attestation_manifest)
         attestation_entry = as_attestation(
-            create_descriptor(attestation_bytes, OCI_MANIFEST), image
+            create_descriptor(attestation_bytes, OCI_MANIFEST), image_descriptor
         )
-        index = encode_index([image, attestation_entry], {})
+        index = encode_index([image_descriptor, attestation_entry], {})
         index_descriptor = create_descriptor(index, OCI_INDEX)
         for descriptor, content in (
-            (image, document),
+            (image_descriptor, document),
             (attestation_entry, attestation_bytes),
             (index_descriptor, index),
         ):
@@ -117,7 +117,7 @@ class Attester:
         image_descriptor, document = get_manifest(images, image)
         manifest = parse_manifest(document)
         assert isinstance(manifest, Manifest)
-        attestation, blobs = await self._ensure_manifest(image_descriptor, manifest)
+        attestation_manifest, blobs = await self._ensure_manifest(image_descriptor, manifest)
         for blob in blobs:
             await store_document(images, blob, leases)
-        return await store_attestation(images, image_descriptor, attestation, leases)
+        return await store_attestation(images, image_descriptor, attestation_manifest, leases)

@@ -18,7 +18,7 @@ from engine.builder.buildkit.worker import describe_worker
 from engine.builder.env import BuildEnv
 from protos.buildkit import gateway_pb2 as wire
 
-_BUILD_HEADER = "buildkit-controlapi-buildid"
+_BUILD_ID_HEADER = "buildkit-controlapi-buildid"
 # Clients need `return` to finish a build, and `reference.output` to base one build on another.
 _FRONTEND_CAPS = (
     "solve.base",
@@ -77,7 +77,7 @@ class BridgeService:
         return {f"{prefix}/{name}": handler for name, handler in methods.items()}
 
     async def _ping(self, _: wire.PingRequest, call: Call) -> wire.PongResponse:
-        if call.header(_BUILD_HEADER):
+        if call.header(_BUILD_ID_HEADER):
             with suppress(NotFound):
                 # The lookup sets `gateway_connected`, which `Control.Solve` waits for.
                 await self._attach_to_build(call)
@@ -110,17 +110,17 @@ class BridgeService:
         return wire.EvaluateResponse()
 
     async def _read_file(self, request: wire.ReadFileRequest, call: Call) -> wire.ReadFileResponse:
-        files, byte_range = await self._find_readable_ref(request.Ref, call), request.Range
+        files, byte_range = await self._get_readable_ref(request.Ref, call), request.Range
         data = await asyncio.to_thread(
             files.read, request.FilePath, byte_range.Offset, byte_range.Length
         )
         return wire.ReadFileResponse(Data=data)
 
     async def _stat_file(self, request: wire.StatFileRequest, call: Call) -> wire.StatFileResponse:
-        files = await self._find_readable_ref(request.Ref, call)
+        files = await self._get_readable_ref(request.Ref, call)
         return wire.StatFileResponse(stat=await asyncio.to_thread(files.stat, request.Path))
 
-    async def _find_readable_ref(self, ref: str, call: Call) -> ReadableRef:
+    async def _get_readable_ref(self, ref: str, call: Call) -> ReadableRef:
         """Return a remote source that the client has fetched. Errors: NotFound."""
         build = await self._attach_to_build(call)
         if ref not in build.readable_refs:
@@ -140,6 +140,6 @@ class BridgeService:
 
         Errors:  NotFound.
         """
-        build = await self._builds.find(call.header(_BUILD_HEADER))
+        build = await self._builds.wait_for_build(call.header(_BUILD_ID_HEADER))
         build.gateway_connected.set()
         return build

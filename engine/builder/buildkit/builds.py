@@ -41,7 +41,7 @@ class ClientBuild:
         self.started = asyncio.Event()
         self.gateway_connected = asyncio.Event()
         self.returned: asyncio.Future[ReturnRequest] = asyncio.get_running_loop().create_future()
-        self.results: dict[str, tuple[BuildResult, BuiltImage]] = {}
+        self.results_by_id: dict[str, tuple[BuildResult, BuiltImage]] = {}
         self.build_results: list[BuildResult] = []
         self.readable_refs: dict[str, ReadableRef] = {}
         self.cleanup = ExitStack()
@@ -54,8 +54,8 @@ class ClientBuild:
         self.build_results.append(result)
         result_ids = []
         for image in result.images:
-            result_ids.append(f"{self.ref}/{len(self.results)}")
-            self.results[result_ids[-1]] = result, image
+            result_ids.append(f"{self.ref}/{len(self.results_by_id)}")
+            self.results_by_id[result_ids[-1]] = result, image
         return result_ids
 
     async def wait_for_return(self) -> ReturnRequest:
@@ -142,7 +142,7 @@ class BuildRegistry:
         """Return whether a build with this ref is pending, running or recently finished."""
         return ref in self._builds
 
-    async def find(self, ref: str) -> ClientBuild:
+    async def wait_for_build(self, ref: str) -> ClientBuild:
         """Return a started build, waiting briefly for its start. Errors: NotFound."""
         build = self._ensure_entry(ref)
         with suppress(TimeoutError):
@@ -166,9 +166,9 @@ class BuildRegistry:
     def get_result(self, result_id: str) -> tuple[BuildResult, BuiltImage]:
         """Return a result of any build by its ID. Errors: NotFound."""
         build = self._builds.get(result_id.rpartition("/")[0])
-        if build is None or result_id not in build.results:
+        if build is None or result_id not in build.results_by_id:
             raise NotFound(f"no such result: {result_id}")
-        return build.results[result_id]
+        return build.results_by_id[result_id]
 
     def _ensure_entry(self, ref: str) -> ClientBuild:
         if ref not in self._builds:

@@ -145,7 +145,7 @@ class SessionClient:
         """Implement `BuildClient.content_store`."""
         return SessionContentStore(self.session, name)
 
-    async def upload(self, path: str) -> AsyncIterator[bytes]:
+    async def pull_upload(self, path: str) -> AsyncIterator[bytes]:
         """Yield the context that the client reads from its stdin. Errors: Unavailable."""
         headers = [("urlpath", path), ("urlhost", "buildkit-session")]
         async with self.session.call(_UPLOAD, headers) as call:

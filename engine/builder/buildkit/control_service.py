@@ -116,7 +116,7 @@ class ControlService:
             for response in to_status_responses(await self._history.read_events(request.Ref)):
                 yield response
             return
-        build = await self._builds.find(request.Ref)
+        build = await self._builds.wait_for_build(request.Ref)
         async for events in build.journal.follow():
             for response in to_status_responses(events):
                 yield response

@@ -43,16 +43,16 @@ class _PendingFile(NamedTuple):
 class _Directory:
     """A directory that the client is listing.
 
-    `names` are the local copy's entries that have not been compared yet, in reverse order.
+    `remaining_names` are the local entries that have not been compared yet, in reverse order.
     """
 
-    __slots__ = ("last_name", "names", "prefix", "times")
+    __slots__ = ("last_name", "prefix", "remaining_names", "times")
 
     def __init__(
         self, prefix: bytes, names: list[bytes], times: tuple[int, int] | None = None
     ) -> None:
         self.prefix = prefix
-        self.names = sorted(names, reverse=True)
+        self.remaining_names = sorted(names, reverse=True)
         self.times = times
         self.last_name = b""
 
@@ -79,7 +79,7 @@ class DirectorySync:
         self._hard_links: list[tuple[bytes, bytes]] = []
         self._directory_times: list[tuple[bytes, tuple[int, int]]] = []
         self.is_complete = False
-        self.received = 0
+        self.received_bytes = 0
 
     def process(self, messages: Sequence[bytes]) -> list[bytes]:
         """Process packets; return the packets to send back.
@@ -166,7 +166,7 @@ class DirectorySync:
 
         Local entries that sort before `name` are deleted, because the client did not list them.
         """
-        names = directory.names
+        names = directory.remaining_names
         while names and names[-1] < name:
             _remove(self._root + directory.prefix + names.pop())
         if not names or names[-1] != name:
@@ -189,7 +189,7 @@ class DirectorySync:
 
     def _leave_directory(self) -> None:
         directory = self._stack.pop()
-        for name in directory.names:
+        for name in directory.remaining_names:
             _remove(self._root + directory.prefix + name)
         if directory.times is not None:
             # Set it at the end, because writing into a directory changes its mtime.
@@ -206,7 +206,7 @@ class DirectorySync:
                 raise InvalidArgument("the client sent too many files concurrently")
             fd = self._open_fds[file_id] = _create_file(pending.path)
         if data:
-            self.received += len(data)
+            self.received_bytes += len(data)
             written = os.write(fd, data)
             while written < len(data):
                 written += os.write(fd, data[written:])

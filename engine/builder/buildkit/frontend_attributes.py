@@ -29,13 +29,13 @@ _CHOICES = {
     "force-network-mode": ("none", "host", "sandbox"),
     "image-resolve-mode": ("default", "pull", "local"),
 }
-_OPTIONS = frozenset({
+_KNOWN_OPTIONS = frozenset({
     "add-hosts", "cache-from", "cache-imports", "cgroup-parent", "cmdline", "context", "contextkey",
     "cpuperiod", "cpuquota", "cpusetcpus", "cpusetmems", "cpushares", "dockerfilekey", "filename",
     "frontend.caps", "hostname", "memory", "memswap", "multi-platform", "no-cache", "platform",
     "requestid", "shm-size", "source", "target", "ulimit", *_CHOICES,
 })  # fmt: skip
-_PREFIXES = (
+_KNOWN_PREFIXES = (
     "attest:", "build-arg:", "context:", "input-metadata:", "label:", "local-sessionid:",
     "sharedkey:", "vcs:",
 )  # fmt: skip
@@ -52,7 +52,7 @@ class FrontendRequest:
 
     `sessions` maps the name of a local directory to a session ID, if a different session serves it.
     `shared_key_hints` maps the name to a key that distinguishes directories with the same name.
-    `upload` is the URL path of a context that the client reads from its stdin. With
+    `upload_path` is the URL path of a context that the client reads from its stdin. With
     `is_multi_platform`, the result is keyed by platform even if there is only one platform.
     """
 
@@ -60,7 +60,7 @@ class FrontendRequest:
     subrequest: str = ""
     sessions: Mapping[str, str] = field(default_factory=dict)
     shared_key_hints: Mapping[str, str] = field(default_factory=dict)
-    upload: str = ""
+    upload_path: str = ""
     is_multi_platform: bool = False
 
 
@@ -78,7 +78,7 @@ def parse_frontend_request(
     """
     _check_frontend(frontend, attributes)
     context = attributes.get("context", "")
-    upload = context.removeprefix(_UPLOAD_URL) if context.startswith(f"{_UPLOAD_URL}/") else ""
+    upload_path = context.removeprefix(_UPLOAD_URL) if context.startswith(f"{_UPLOAD_URL}/") else ""
     is_dockerfile_in_context = context and "dockerfilekey" not in attributes
     subrequest = attributes.get("requestid", "")
     attestations = AttestationOptions() if subrequest else parse_attestations(attributes)
@@ -93,7 +93,7 @@ def parse_frontend_request(
             dockerfile_dir=CONTEXT
             if is_dockerfile_in_context
             else attributes.get("dockerfilekey", _DOCKERFILE_DIR),
-            context="" if upload else context,
+            context="" if upload_path else context,
             cache_from=_parse_cache_imports(attributes),
             attestations=attestations,
             frontend=frontend,
@@ -103,7 +103,7 @@ def parse_frontend_request(
         subrequest=subrequest,
         sessions=_select_by_prefix(attributes, "local-sessionid:"),
         shared_key_hints=_select_by_prefix(attributes, "sharedkey:localdir:"),
-        upload=upload,
+        upload_path=upload_path,
         is_multi_platform=bool(
             attributes.get("multi-platform") and parse_bool_attribute(attributes, "multi-platform")
         ),
@@ -194,7 +194,7 @@ def _check_options(attributes: Mapping[str, str]) -> tuple[str, ...]:
     return tuple(
         f"frontend option {name[:100]} is not supported and has no effect"
         for name in sorted(attributes)
-        if name not in _OPTIONS and not name.startswith(_PREFIXES)
+        if name not in _KNOWN_OPTIONS and not name.startswith(_KNOWN_PREFIXES)
     )
 
 

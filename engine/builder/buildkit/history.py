@@ -43,6 +43,7 @@ class HistoryRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     `log_digest` is the digest of its progress log as clients export it, or "" if unknown. The
     provenance documents themselves are not loaded; they are read from disk on demand.
+    `steps`, `cached` and `completed` count the build's steps, and `warnings` counts its warnings.
     """
 
     ref: str

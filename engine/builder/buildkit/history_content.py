@@ -17,7 +17,7 @@ from engine.builder.buildkit.progress import to_status_responses
 from engine.builder.progress.events import ProgressEvent
 from protos.buildkit import content_pb2 as wire
 
-LOG_TYPE = "application/vnd.buildkit.status.v0"
+LOG_MEDIA_TYPE = "application/vnd.buildkit.status.v0"
 
 _CHUNK_BYTES = 1 << 20
 
@@ -46,13 +46,13 @@ class HistoryContentService:
         }
 
     async def _info(self, request: wire.InfoRequest, _: Call) -> wire.InfoResponse:
-        _ref, size, _index = await self._find(request.digest)
+        _ref, size, _index = await self._locate_blob(request.digest)
         return wire.InfoResponse(info=wire.Info(digest=request.digest, size=size))
 
     async def _read(
         self, request: wire.ReadContentRequest, _: Call
     ) -> AsyncGenerator[wire.ReadContentResponse, None]:
-        ref, _size, index = await self._find(request.digest)
+        ref, _size, index = await self._locate_blob(request.digest)
         if index is None:
             content = b"".join(_encode_log(await self._history.read_events(ref)))
         else:
@@ -62,7 +62,7 @@ class HistoryContentService:
             chunk = content[offset : min(offset + _CHUNK_BYTES, end)]
             yield wire.ReadContentResponse(offset=offset, data=chunk)
 
-    async def _find(self, digest: str) -> tuple[str, int, int | None]:
+    async def _locate_blob(self, digest: str) -> tuple[str, int, int | None]:
         """Return a blob's build ref, its size, and its provenance index (None for the log).
 
         Errors:  NotFound.

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from engine.builder.attestations.core.manifest import IN_TOTO_MEDIA_TYPE, PREDICATE_TYPE
+from engine.builder.attestations.core.manifest import IN_TOTO_MEDIA_TYPE, PREDICATE_TYPE_ANNOTATION
 from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.attestations.core.provenance import build_provenance, get_predicate_type
 from engine.builder.buildkit.builds import ClientBuild
@@ -16,7 +16,7 @@ from engine.core.images.digest import digest_of
 from engine.core.images.platform import format_platform
 from protos.buildkit.control_pb2 import BuildResultInfo, Descriptor
 
-_MAX_MODE = ProvenanceOptions(is_max_mode=True)
+_MAX_MODE_OPTIONS = ProvenanceOptions(is_max_mode=True)
 _MAX_DOCUMENT_BYTES = 8 << 20
 
 
@@ -26,7 +26,7 @@ def generate_provenance(build: ClientBuild) -> tuple[list[HistoryProvenance], li
     for image in build.build_results[-1].images if build.build_results else ():
         if image.capture is None:
             continue
-        predicate = build_provenance(image.capture, image.target, _MAX_MODE, time.time_ns())
+        predicate = build_provenance(image.capture, image.target, _MAX_MODE_OPTIONS, time.time_ns())
         content = msgspec.json.encode(predicate)
         if len(content) <= _MAX_DOCUMENT_BYTES:
             platform = format_platform(image.target.platform)
@@ -44,7 +44,7 @@ def to_result_fields(record: HistoryRecord) -> dict[str, Any]:
                     media_type=IN_TOTO_MEDIA_TYPE,
                     digest=provenance.digest,
                     size=provenance.size,
-                    annotations={PREDICATE_TYPE: get_predicate_type(_MAX_MODE)},
+                    annotations={PREDICATE_TYPE_ANNOTATION: get_predicate_type(_MAX_MODE_OPTIONS)},
                 )
             ]
         )

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Mapping
 from api.url_credentials import redact_credentials
 from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.history import BuildHistory, HistoryExport, HistoryRecord
-from engine.builder.buildkit.history_content import LOG_TYPE, compute_log_digest
+from engine.builder.buildkit.history_content import LOG_MEDIA_TYPE, compute_log_digest
 from engine.builder.buildkit.history_provenance import generate_provenance, to_result_fields
 from engine.builder.buildkit.progress import to_timestamp
 from engine.builder.progress.events import Vertex, VertexWarning
@@ -64,7 +64,7 @@ async def create_history_record(
 
 def _to_message(record: HistoryRecord) -> BuildHistoryRecord:
     """Convert a history record to its protobuf message."""
-    log = Descriptor(media_type=LOG_TYPE, digest=record.log_digest, size=record.log_size)
+    log = Descriptor(media_type=LOG_MEDIA_TYPE, digest=record.log_digest, size=record.log_size)
     return BuildHistoryRecord(
         Ref=record.ref,
         Frontend=record.frontend,

@@ -37,7 +37,7 @@ async def receive_directory(call: Call, root: Path, progress: Callable[[int], No
         while messages := await call.receive():
             replies = await _run_in_thread(lambda: sync.process(messages))
             call.send_nowait(*replies)
-            progress(sync.received)
+            progress(sync.received_bytes)
             packet_count += len(messages)
             if packet_count > _BATCH_AFTER_PACKETS and sum(map(len, messages)) < _FULL_BATCH_BYTES:
                 await asyncio.sleep(_BATCH_DELAY_S)

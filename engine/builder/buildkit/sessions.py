@@ -76,8 +76,8 @@ class Session:
     async def monitor_health(self) -> None:
         """Send health checks, and return when the client stops responding."""
         last_received = -1
-        while last_received != self._connection.received:
-            last_received = self._connection.received
+        while last_received != self._connection.received_bytes:
+            last_received = self._connection.received_bytes
             with suppress(TimeoutError, SkepError):  # an error also shows that the client is alive
                 async with (
                     asyncio.timeout(_HEALTH_TIMEOUT_S),

@@ -118,7 +118,9 @@ class BuildKitSolver:
         Errors:  those of `export`.
         """
         selected_ids = {ref.id for ref in (result.ref, *result.refs.refs.values()) if ref.id}
-        result_ids = [*(result_id for result_id in build.results if result_id in selected_ids)]
+        result_ids = [
+            *(result_id for result_id in build.results_by_id if result_id in selected_ids)
+        ]
         result_ids += sorted(selected_ids.difference(result_ids))
         exports = parse_exporters(build.request)
         results = [self.builds.get_result(result_id) for result_id in result_ids]
@@ -144,7 +146,7 @@ class BuildKitSolver:
         """Yield the build's `BuildClient`. If the context is a tar upload, it is unpacked first."""
         if not build.request.Session:
             if frontend_request and (
-                frontend_request.upload or frontend_request.request.dockerfile_dir != CONTEXT
+                frontend_request.upload_path or frontend_request.request.dockerfile_dir != CONTEXT
             ):
                 raise InvalidArgument("could not access local files without session")
             async with self.env.uploads.receive(None, {}) as empty_client:
@@ -160,10 +162,12 @@ class BuildKitSolver:
             },
             shared_key_hints=frontend_request.shared_key_hints if frontend_request else {},
         )
-        if frontend_request is None or not frontend_request.upload:
+        if frontend_request is None or not frontend_request.upload_path:
             yield client
             return
-        async with self.env.uploads.receive(client.upload(frontend_request.upload), {}) as uploaded:
+        async with self.env.uploads.receive(
+            client.pull_upload(frontend_request.upload_path), {}
+        ) as uploaded:
             yield replace(client, uploaded=uploaded)
 
 

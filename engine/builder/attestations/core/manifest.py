@@ -25,7 +25,7 @@ from engine.core.images.manifest import (
 from engine.core.images.push_plan import encode_manifest
 
 IN_TOTO_MEDIA_TYPE = "application/vnd.in-toto+json"
-PREDICATE_TYPE = "in-toto.io/predicate-type"
+PREDICATE_TYPE_ANNOTATION = "in-toto.io/predicate-type"
 _UNKNOWN = "unknown"
 
 
@@ -35,7 +35,9 @@ def create_attestation_manifest(
     """Return the manifest and its blobs: the config first, then the statements."""
     documents = [encode_statement(attestation, subjects) for attestation in attestations]
     layers = [
-        _to_descriptor(IN_TOTO_MEDIA_TYPE, document, {PREDICATE_TYPE: attestation.predicate_type})
+        _to_descriptor(
+            IN_TOTO_MEDIA_TYPE, document, {PREDICATE_TYPE_ANNOTATION: attestation.predicate_type}
+        )
         for attestation, document in zip(attestations, documents, strict=True)
     ]
     config: dict[str, Any] = {

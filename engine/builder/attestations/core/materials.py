@@ -94,9 +94,9 @@ def _find_used_images(
     capture: ProvenanceCapture, target: BuildTarget, steps: list[BuildStep]
 ) -> Iterator[tuple[ImageRequest, BaseImage]]:
     """Yield the images that the steps use. An image without layers is matched by its digest."""
-    used = {step.action.chain_ids for step in steps if isinstance(step.action, UseImage)}
+    used_chain_ids = {step.action.chain_ids for step in steps if isinstance(step.action, UseImage)}
     for request, image in capture.images.items():
-        if image.chain_ids in used or image.digest == target.base_digest:
+        if image.chain_ids in used_chain_ids or image.digest == target.base_digest:
             yield request, image
 
 

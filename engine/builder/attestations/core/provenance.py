@@ -19,17 +19,19 @@ from engine.core.images.manifest import Descriptor
 from engine.core.images.platform import format_platform, normalize_platform
 from engine.core.timestamps import format_utc
 
-_TYPE_V1 = "https://github.com/moby/buildkit/blob/master/docs/attestations/slsa-definitions.md"
-_TYPE_V02 = "https://mobyproject.org/buildkit@v1"
-_VCS = "vcs:"
+_BUILD_TYPE_V1 = (
+    "https://github.com/moby/buildkit/blob/master/docs/attestations/slsa-definitions.md"
+)
+_BUILD_TYPE_V02 = "https://mobyproject.org/buildkit@v1"
+_VCS_PREFIX = "vcs:"
 # Attributes that appear elsewhere in the provenance, are client-specific, or do not affect results.
-_OMITTED = frozenset({
+_OMITTED_ATTRIBUTES = frozenset({
     "cache-from", "cache-imports", "cgroup-parent", "context", "filename", "image-resolve-mode",
     "platform",
 })  # fmt: skip
 _OMITTED_PREFIXES = (
     "attest:", "build-arg:BUILDKIT_ATTEST_", "input-metadata:", "local-sessionid:",
-    "sharedkey:", _VCS,
+    "sharedkey:", _VCS_PREFIX,
 )  # fmt: skip
 _PRIVATE_PREFIXES = ("build-arg:", "label:")
 
@@ -61,7 +63,7 @@ class _ProvenanceData:
     """The data that both SLSA versions contain, in different fields."""
 
     builder_id: str
-    config: Json
+    config_source: Json
     request: Json
     build_config: Json
     platform: str
@@ -93,9 +95,9 @@ def _collect_data(
     }
     included_arguments = arguments if options.is_max_mode else public_arguments
     vcs = {
-        name.removeprefix(_VCS): redact_credentials(value)
+        name.removeprefix(_VCS_PREFIX): redact_credentials(value)
         for name, value in capture.attributes.items()
-        if name.startswith(_VCS) and value
+        if name.startswith(_VCS_PREFIX) and value
     }
     metadata: Json = {"vcs": vcs} if vcs else {}
     build_config: Json = {}
@@ -107,7 +109,7 @@ def _collect_data(
             metadata["layers"] = layers_by_step
     return _ProvenanceData(
         builder_id=options.builder_id,
-        config=_build_config_source(capture),
+        config_source=_build_config_source(capture),
         request=_build_request_parameters(
             capture, included_arguments, materials, is_max_mode=options.is_max_mode
         ),
@@ -124,14 +126,14 @@ def _collect_data(
 
 
 def _to_slsa_v02(data: _ProvenanceData) -> Json:
-    config = dict(data.config)
-    config["entryPoint"] = config.pop("path")
+    config_source = dict(data.config_source)
+    config_source["entryPoint"] = config_source.pop("path")
     return {
         "builder": {"id": data.builder_id},
-        "buildType": _TYPE_V02,
+        "buildType": _BUILD_TYPE_V02,
         "materials": data.materials.to_json(),
         "invocation": {
-            "configSource": config,
+            "configSource": config_source,
             "parameters": data.request,
             "environment": {"platform": data.platform},
         },
@@ -146,8 +148,8 @@ def _to_slsa_v02(data: _ProvenanceData) -> Json:
                 "materials": data.materials.is_pinned,
             },
             "reproducible": data.is_reproducible,
-            f"{_TYPE_V02}#hermetic": data.is_hermetic,
-            f"{_TYPE_V02}#metadata": data.metadata,
+            f"{_BUILD_TYPE_V02}#hermetic": data.is_hermetic,
+            f"{_BUILD_TYPE_V02}#metadata": data.metadata,
         },
     }
 
@@ -156,8 +158,8 @@ def _to_slsa_v1(data: _ProvenanceData) -> Json:
     build_config = {"buildConfig": data.build_config} if data.build_config else {}
     return {
         "buildDefinition": {
-            "buildType": _TYPE_V1,
-            "externalParameters": {"configSource": data.config, "request": data.request},
+            "buildType": _BUILD_TYPE_V1,
+            "externalParameters": {"configSource": data.config_source, "request": data.request},
             "internalParameters": {**build_config, "builderPlatform": data.platform},
             "resolvedDependencies": data.materials.to_json(),
         },
@@ -180,12 +182,12 @@ def _to_slsa_v1(data: _ProvenanceData) -> Json:
 
 
 def _build_config_source(capture: ProvenanceCapture) -> Json:
-    config: Json = {"path": capture.dockerfile.filename}
+    config_source: Json = {"path": capture.dockerfile.filename}
     if capture.context:
-        config["uri"] = redact_credentials(capture.context)
+        config_source["uri"] = redact_credentials(capture.context)
         if digest := capture.digests.get(capture.context):
-            config["digest"] = to_digest_set(digest)
-    return config
+            config_source["digest"] = to_digest_set(digest)
+    return config_source
 
 
 def _select_frontend_args(capture: ProvenanceCapture) -> dict[str, str]:
@@ -193,7 +195,7 @@ def _select_frontend_args(capture: ProvenanceCapture) -> dict[str, str]:
     return {
         name: redact_credentials(value)
         for name, value in sorted(capture.attributes.items())
-        if name not in _OMITTED and not name.startswith(_OMITTED_PREFIXES)
+        if name not in _OMITTED_ATTRIBUTES and not name.startswith(_OMITTED_PREFIXES)
     }
 
 

@@ -15,7 +15,7 @@ from api.errors import InvalidArgument
 from engine.builder.attestations.core.materials import to_digest_set
 from engine.builder.plan.sbom_scan import MAIN_SBOM_NAME
 
-SPDX = "https://spdx.dev/Document"
+SPDX_PREDICATE_TYPE = "https://spdx.dev/Document"
 
 _STATEMENT_TYPE = "https://in-toto.io/Statement/v1"
 _SUFFIX = ".json"
@@ -93,10 +93,14 @@ def _parse_sbom(name: str, content: bytes) -> Attestation:
             not statement.predicate_type
             and msgspec.json.decode(content, type=_SpdxDocument).version
         ):
-            return Attestation(name, SPDX, content)
+            return Attestation(name, SPDX_PREDICATE_TYPE, content)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"the SBOM generator's {name[:200]} is malformed: {error}") from None
-    if statement.predicate_type != SPDX:
+    if statement.predicate_type != SPDX_PREDICATE_TYPE:
         kind = statement.predicate_type[:200]
-        raise InvalidArgument(f"the SBOM generator's {name[:200]} is of type {kind!r}, not {SPDX}")
-    return Attestation(name, SPDX, bytes(statement.predicate), tuple(statement.subject or ()))
+        raise InvalidArgument(
+            f"the SBOM generator's {name[:200]} is of type {kind!r}, not {SPDX_PREDICATE_TYPE}"
+        )
+    return Attestation(
+        name, SPDX_PREDICATE_TYPE, bytes(statement.predicate), tuple(statement.subject or ())
+    )

@@ -79,7 +79,7 @@ class GrpcClient(Http2Connection):
                 while not (self._is_closed or self._is_draining):
                     if len(self._calls) < settings.max_concurrent_streams:
                         return
-                    await self._call_ended.wait()
+                    await self._capacity_changed.wait()
         except TimeoutError:
             raise Unavailable(
                 f"the client accepts only {settings.max_concurrent_streams} concurrent calls"
@@ -104,4 +104,4 @@ class GrpcClient(Http2Connection):
         for stream_id in list(self._calls):
             if stream_id > last_stream_id:
                 self._end_call(stream_id, Unavailable(CONNECTION_CLOSED))
-        self._call_ended.notify()
+        self._capacity_changed.notify()

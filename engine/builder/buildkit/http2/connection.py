@@ -35,7 +35,7 @@ _PREFACE_BYTES = 24
 _MAX_WINDOW_BYTES = (1 << 31) - 1
 _READ_BYTES = 256 << 10
 _SEND_BUFFER_BYTES = 256 << 10  # above this, DATA stays queued in its call
-_UNREAD_LIMIT_BYTES = 16 << 20
+_UNSENT_LIMIT_BYTES = 16 << 20
 _PENDING_LIMIT_BYTES = 32 << 20
 _GOAWAY_TIMEOUT_S = 1.0
 _SETTINGS = {
@@ -66,10 +66,10 @@ class Http2Connection(ABC):
         self._calls: dict[int, Call] = {}
         self._blocked_calls: dict[int, Call] = {}  # blocked by flow control or a full buffer
         self._is_closed = False
-        self._call_ended = Notifier()
+        self._capacity_changed = Notifier()
         self._unsent = bytearray()
         self._has_unsent = asyncio.Event()
-        self.received = 0
+        self.received_bytes = 0
         self._refill_connection_window()
 
     async def serve(self) -> None:
@@ -159,7 +159,7 @@ class Http2Connection(ABC):
 
     async def _read_loop(self) -> None:
         while data := await self._transport.read(_READ_BYTES):
-            self.received += len(data)
+            self.received_bytes += len(data)
             for batch in self._batcher.feed(data, self._calls):
                 if isinstance(batch, int):
                     self._on_goaway(batch)
@@ -183,7 +183,7 @@ class Http2Connection(ABC):
         for event in batch_events:
             self._handle_event(event)
         self._refill_connection_window()
-        if len(self._unsent) > _UNREAD_LIMIT_BYTES:
+        if len(self._unsent) > _UNSENT_LIMIT_BYTES:
             raise ProtocolViolation(
                 "the peer does not read responses", ErrorCodes.ENHANCE_YOUR_CALM
             )
@@ -207,7 +207,7 @@ class Http2Connection(ABC):
                 self.flush(call)
                 call.wake()
             case events.RemoteSettingsChanged():
-                self._call_ended.notify()  # the limit on concurrent streams may have risen
+                self._capacity_changed.notify()  # the limit on concurrent streams may have risen
                 self._flush_calls()
 
     def _on_data(self, event: events.DataReceived) -> None:
@@ -243,14 +243,14 @@ class Http2Connection(ABC):
         self._blocked_calls.pop(stream_id, None)
         if call := self._calls.pop(stream_id, None):
             call.end(error)
-            self._call_ended.notify()
+            self._capacity_changed.notify()
 
     def _end_all_calls(self, error: SkepError) -> None:
         self._is_closed = True
         for call in self._calls.values():
             call.end(error)
         self._calls.clear()
-        self._call_ended.notify()
+        self._capacity_changed.notify()
 
 
 def _start_h2(*, is_client: bool) -> H2Connection:

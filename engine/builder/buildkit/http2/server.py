@@ -24,7 +24,7 @@ Handler = Callable[[Call], Coroutine[Any, Any, None]]
 
 _RESPONSE_HEADERS = [(":status", "200"), ("content-type", "application/grpc")]
 _OK_TRAILERS = [("grpc-status", "0")]
-_UNESCAPED = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")  # in grpc-message
+_UNESCAPED_CHARACTERS = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")  # in grpc-message
 
 
 class GrpcServer(Http2Connection):
@@ -101,7 +101,7 @@ class GrpcServer(Http2Connection):
         code, message, details = self._to_status(error)
         return [
             ("grpc-status", str(code)),
-            ("grpc-message", quote(message, safe=_UNESCAPED)),
+            ("grpc-message", quote(message, safe=_UNESCAPED_CHARACTERS)),
             ("grpc-status-details-bin", base64.b64encode(details).decode().rstrip("=")),
         ]
 

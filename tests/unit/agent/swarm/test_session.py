@@ -42,7 +42,7 @@ class SessionHarness:
             credentials_changed=self._until_outdated,
             build_request=self._register,
             on_message=self._on_message,
-            on_loss=self.losses.append,
+            on_session_lost=self.losses.append,
         )
         self.session = ManagerSession(env, ManagerPeers().with_managers(BOTH))
 

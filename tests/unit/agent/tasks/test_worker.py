@@ -642,7 +642,7 @@ async def test_full_disk_rejects_new_task_and_pauses_node() -> None:
         )
         await harness.reported(TaskState.SHUTDOWN)
         await until(lambda: harness.manager.pauses == ["s"])
-        assert "this node takes no new tasks: no space left" in harness.worker.problem
+        assert "this node takes no new tasks: no space left" in harness.worker.error_message
 
 
 async def test_recovered_disk_restarts_session() -> None:
@@ -661,7 +661,7 @@ async def test_recovered_disk_restarts_session() -> None:
         harness.clock.advance(10)
 
         await until(lambda: any(loop.done() for loop in loops))
-        assert "" == harness.worker.problem
+        assert "" == harness.worker.error_message
         for loop in loops:
             loop.cancel()
         await asyncio.wait(loops)

@@ -97,7 +97,7 @@ def test_context_and_dockerfile_location(
 ) -> None:
     parsed = parse(attributes)
 
-    actual = (parsed.request.context, parsed.request.dockerfile_dir, parsed.upload)
+    actual = (parsed.request.context, parsed.request.dockerfile_dir, parsed.upload_path)
     assert (context, directory, upload) == actual
 
 

@@ -9,7 +9,7 @@ import pytest
 from api.errors import InvalidArgument
 from engine.builder.attestations.core.manifest import create_attestation_manifest, to_oci_manifest
 from engine.builder.attestations.core.statement import (
-    SPDX,
+    SPDX_PREDICATE_TYPE,
     Attestation,
     encode_statement,
     parse_sboms,
@@ -21,7 +21,7 @@ from engine.core.images.push_plan import build_manifest
 SBOM = b'{"spdxVersion":"SPDX-2.3","packages":[]}'
 
 
-def generator_statement(kind: str = SPDX, subjects: str = "null") -> bytes:
+def generator_statement(kind: str = SPDX_PREDICATE_TYPE, subjects: str = "null") -> bytes:
     """Return a statement as a generator writes it."""
     head = f'"_type":"https://in-toto.io/Statement/v0.1","predicateType":"{kind}"'
     return f'{{{head},"subject":{subjects},"predicate":{SBOM.decode()}}}'.encode()
@@ -30,11 +30,13 @@ def generator_statement(kind: str = SPDX, subjects: str = "null") -> bytes:
 def test_statement_has_the_image_as_subject() -> None:
     image = to_subject("pkg:docker/a@1", "sha256:77")
 
-    statement = json.loads(encode_statement(Attestation("sbom.json", SPDX, SBOM), [image]))
+    statement = json.loads(
+        encode_statement(Attestation("sbom.json", SPDX_PREDICATE_TYPE, SBOM), [image])
+    )
 
     assert {
         "_type": "https://in-toto.io/Statement/v1",
-        "predicateType": SPDX,
+        "predicateType": SPDX_PREDICATE_TYPE,
         "subject": [{"name": "pkg:docker/a@1", "digest": {"sha256": "77"}}],
         "predicate": json.loads(SBOM),
     } == statement
@@ -82,12 +84,12 @@ def test_manifest_lists_statements_by_their_type() -> None:
     image = to_subject("pkg:docker/a@1", "sha256:77")
 
     manifest, [config, document] = create_attestation_manifest(
-        [Attestation("s", SPDX, SBOM)], [image]
+        [Attestation("s", SPDX_PREDICATE_TYPE, SBOM)], [image]
     )
 
     [layer] = manifest.layers
     assert "application/vnd.in-toto+json" == layer.mediaType
-    assert {"in-toto.io/predicate-type": SPDX} == layer.annotations
+    assert {"in-toto.io/predicate-type": SPDX_PREDICATE_TYPE} == layer.annotations
     assert [digest_of(config), digest_of(document)] == [manifest.config.digest, layer.digest]
     assert {
         "architecture": "unknown",
