@@ -88,7 +88,7 @@ async def _build(
         plan = await resolve_plan(definition, request.options, base_images, linter)
         report_lint_warnings(linter, definition, journal)
         warn_unsupported_options(request, definition, journal)
-        local_contexts.fetch(plan.local_paths, definition.ignored)
+        local_contexts.fetch(plan.local_paths, definition.ignore_patterns)
         imported_cache = ImportedCache(env, client, journal)
         await imported_cache.load(request.cache_from)
         async with start_job(

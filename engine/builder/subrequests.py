@@ -49,13 +49,13 @@ async def run_subrequest(
         raise Unsupported(f"unsupported request {subrequest}")
     if subrequest == "frontend.subrequests.describe":
         return _to_metadata(*_describe_subrequests())
-    sources = SourceFetcher(env, client, journal)
+    fetcher = SourceFetcher(env, client, journal)
     try:
-        client = await with_remote_context(request, client, sources)
+        client = await with_remote_context(request, client, fetcher)
         now_ns = env.clock.now_ns
         definition = await read_definition(request, client, journal, now_ns)
     finally:
-        sources.close()
+        fetcher.close()
     if subrequest == "frontend.targets":
         targets = await asyncio.to_thread(list_targets, definition.dockerfile)
         return _to_metadata(targets.json, targets.text)

@@ -55,7 +55,7 @@ async def redirect_docker_socket(
 
 
 async def remount_api_sockets(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Replace the previous daemon's socket in a running container by the current one.
+    """Replace the previous daemon's socket in a running container with the current one.
 
     A bind mount refers to an inode, and the daemon creates a new socket inode at every startup.
     """

@@ -34,7 +34,7 @@ _DRAIN_TIMEOUT_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
-class PutOptions:
+class PutArchiveOptions:
     """The `noOverwriteDirNonDir` and `copyUIDGID` options of `put_archive`."""
 
     no_overwrite_dir_non_dir: bool = False
@@ -47,10 +47,10 @@ async def path_stat(env: ContainersEnv, ref: str, path: str) -> str:
     Errors:  NoSuchContainer, ContainerPathNotFound.
     """
     record = env.store.resolve(ref)
-    absolute = absolute_path(path)
+    abs_path = absolute_path(path)
     async with rootfs_view(env, record) as view:
-        info = await _translate_missing(env.archiver.stat(view, absolute), path, ref)
-    return _build_stat_header(absolute, info)
+        info = await _translate_missing(env.archiver.stat(view, abs_path), path, ref)
+    return _build_stat_header(abs_path, info)
 
 
 async def get_archive(env: ContainersEnv, ref: str, path: str) -> tuple[str, AsyncIterator[bytes]]:
@@ -59,19 +59,23 @@ async def get_archive(env: ContainersEnv, ref: str, path: str) -> tuple[str, Asy
     Errors:  NoSuchContainer, ContainerPathNotFound, InvalidArgument (a parent is not a directory).
     """
     record = env.store.resolve(ref)
-    absolute = absolute_path(path)
-    name = base_name(absolute)
+    abs_path = absolute_path(path)
+    name = base_name(abs_path)
     (info, chunks), stack = await read_and_keep_mounted(
         env,
         record,
-        lambda view: _translate_missing(env.archiver.pack(view, absolute, name), path, ref),
+        lambda view: _translate_missing(env.archiver.pack(view, abs_path, name), path, ref),
     )
     publish_event(env, record, "archive-path", path=path)
-    return _build_stat_header(absolute, info), RootfsStream(chunks, stack)
+    return _build_stat_header(abs_path, info), RootfsStream(chunks, stack)
 
 
 async def put_archive(
-    env: ContainersEnv, ref: str, path: str, chunks: AsyncIterator[bytes], options: PutOptions
+    env: ContainersEnv,
+    ref: str,
+    path: str,
+    chunks: AsyncIterator[bytes],
+    options: PutArchiveOptions,
 ) -> None:
     """Extract a tar into a directory of a container.
 
@@ -93,7 +97,7 @@ async def _extract_archive(
     ref: str,
     path: str,
     chunks: AsyncIterator[bytes],
-    options: PutOptions,
+    options: PutArchiveOptions,
 ) -> None:
     async with rootfs_view(env, record) as view:
         owner = None
@@ -131,7 +135,7 @@ async def _translate_missing(work: Awaitable[Result], path: str, ref: str) -> Re
         raise ContainerPathNotFound(path, ref) from error
 
 
-def _build_stat_header(absolute: str, info: FileInfo) -> str:
+def _build_stat_header(abs_path: str, info: FileInfo) -> str:
     return encode_stat_header(
-        base_name(absolute), info.size, info.mode, info.mtime_ns, info.link_target
+        base_name(abs_path), info.size, info.mode, info.mtime_ns, info.link_target
     )

@@ -60,7 +60,7 @@ async def attach(env: ContainersEnv, ref: str, query: AttachQuery) -> AttachSess
              LogsUnreadable.
     """
     record = env.store.resolve(ref)
-    keys = parse_detach_keys(query.detach_keys)
+    detach_keys = parse_detach_keys(query.detach_keys)
     if record.state.status is Status.PAUSED:
         raise Conflict(f"container {record.id} is paused, unpause the container before attach")
     if record.state.status is Status.RESTARTING:
@@ -73,7 +73,7 @@ async def attach(env: ContainersEnv, ref: str, query: AttachQuery) -> AttachSess
         stdout=query.stdout,
         stderr=query.stderr,
         raw=tty or not query.framed,
-        detach_keys=keys,
+        detach_keys=detach_keys,
     )
 
     async def serve(client: Duplex) -> None:

@@ -9,7 +9,7 @@ from engine.containers.user_namespace import get_export_id_maps
 from engine.ports.archiver import LayerPaths
 
 # Mount points that the engine creates when a container starts. They do not count as changes.
-_PLACEHOLDERS = (
+_MOUNT_POINTS = (
     "/.dockerenv", "/dev", "/dev/console", "/dev/mqueue", "/dev/pts", "/dev/shm",  # noqa: S108  (mount points)
     "/etc",
     "/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/proc", "/run", "/run/secrets", "/sbin",
@@ -30,4 +30,4 @@ async def changes(env: ContainersEnv, ref: str) -> list[FilesystemChange] | None
 def layer_paths(env: ContainersEnv, record: ContainerRecord) -> LayerPaths:
     """Return the paths of a container's writable layer and of its image's layers."""
     upper, lowers = env.images.snapshotter.rootfs_paths(record.id, record.chain_ids)
-    return LayerPaths(upper, lowers, _PLACEHOLDERS, get_export_id_maps(env))
+    return LayerPaths(upper, lowers, _MOUNT_POINTS, get_export_id_maps(env))

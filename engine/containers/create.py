@@ -58,7 +58,7 @@ from engine.volumes.remove import remove as remove_volume
 log = structlog.get_logger(__name__)
 
 # Maps containerd's shim names to runtime names.
-_SHIMS = {"io.containerd.runc.v2": "runc"}
+_RUNTIME_BY_SHIM = {"io.containerd.runc.v2": "runc"}
 _MAX_NAME_ATTEMPTS = 64
 
 
@@ -95,7 +95,7 @@ async def create(
         platform_warnings = (
             []
             if platforms or matches_platform(image.platform, host_platform)
-            else [_platform_warning(image, host_platform)]
+            else [_format_platform_warning(image, host_platform)]
         )
         rollback.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
         record, warnings = await _build_record(
@@ -115,7 +115,7 @@ async def create(
     return ContainerCreateResponse(container_id, [*platform_warnings, *warnings])
 
 
-def _platform_warning(image: ImageRecord, host: OciPlatform) -> str:
+def _format_platform_warning(image: ImageRecord, host: OciPlatform) -> str:
     """Return the warning that the image's platform differs from the host's."""
     return (
         f"The requested image's platform ({format_platform(image.platform)}) does not match the "
@@ -210,7 +210,7 @@ def _plan_mounts(
         return with_shallow_read_only(mount) if shallow_read_only else mount
 
     volumes_from = {
-        ref: _resolve_referenced(env, ref).mounts for ref in volumes_from_names(host_config)
+        ref: _resolve_container(env, ref).mounts for ref in volumes_from_names(host_config)
     }
     mounts = _name_anonymous_volumes(plan_mounts(host_config, config.Volumes, volumes_from, adjust))
     return [_resolve_image_mount(env, mount) for mount in mounts]
@@ -296,7 +296,7 @@ async def _prepare_bind_sources(env: ContainersEnv, mounts: list[MountRecord]) -
     return [hint for hint in hints.values() if hint]
 
 
-def _resolve_referenced(env: ContainersEnv, ref: str) -> ContainerRecord:
+def _resolve_container(env: ContainersEnv, ref: str) -> ContainerRecord:
     try:
         return env.store.resolve(ref)
     except NoSuchContainer as error:
@@ -309,7 +309,7 @@ def _resolve_namespace_modes(env: ContainersEnv, host_config: HostConfig) -> Hos
 
     def resolve_mode(mode: str) -> str:
         ref = create_checks.joined_container(mode)
-        return mode if ref is None else f"container:{_resolve_referenced(env, ref).id}"
+        return mode if ref is None else f"container:{_resolve_container(env, ref).id}"
 
     return replace(
         host_config,
@@ -322,7 +322,7 @@ def _resolve_namespace_modes(env: ContainersEnv, host_config: HostConfig) -> Hos
 def _with_defaults(env: ContainersEnv, requested: HostConfig) -> HostConfig:
     """Return the host configuration with the daemon's defaults, as inspect shows it."""
     settings, features = env.settings.current, env.kernel.features()
-    runtime = _SHIMS.get(requested.Runtime, requested.Runtime) or settings.default_runtime
+    runtime = _RUNTIME_BY_SHIM.get(requested.Runtime, requested.Runtime) or settings.default_runtime
     if runtime not in settings.runtimes:
         raise InvalidArgument(f"unknown or invalid runtime name: {runtime}")
     log_config = requested.LogConfig

@@ -16,7 +16,7 @@ from engine.networks.host_and_none import HostNetworkChangeRefused
 from process.tasks import run_to_completion
 
 
-class NotOnNetwork(Internal):
+class NotConnectedToNetwork(Internal):
     """The container is stopped, and not configured for the network."""
 
     def __init__(self, container_id: str, network: str) -> None:
@@ -28,7 +28,8 @@ async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectReq
 
     With `Force`, a network that no longer exists is removed from the container's configuration.
     Errors:  NoSuchNetwork, NoSuchContainer, HostNetworkChangeRefused, SharedNetworkNamespace,
-             MarkedForRemoval, NotOnNetwork, and the errors of `engine.networks.disconnect`.
+             MarkedForRemoval, NotConnectedToNetwork, and the errors of
+             `engine.networks.disconnect`.
     """
     container = env.store.resolve(request.Container)
     try:
@@ -50,7 +51,7 @@ async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectReq
         )
         if not record.state.has_process or name not in record.endpoints:
             if name not in record.requested_endpoints:
-                raise NotOnNetwork(record.id, name)
+                raise NotConnectedToNetwork(record.id, name)
             await env.store.put(updated)
             return
         await save_network_change(env, record, updated)

@@ -8,7 +8,7 @@ from api.types.exec import ExecCreateRequest
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.exec_instance import ExecInstance, put_instance
-from engine.containers.exec_process import find_exec_user
+from engine.containers.exec_process import resolve_exec_user
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import NotRunning, Status
 from engine.core.containers.detach_keys import parse_detach_keys
@@ -25,17 +25,17 @@ async def exec_create(env: ContainersEnv, ref: str, request: ExecCreateRequest) 
     parse_detach_keys(request.DetachKeys)
     check_env_variables(request.Env or [])
     record = env.store.resolve(ref)
-    check_exec_possible(record)
+    check_can_exec(record)
     if request.User:
-        await find_exec_user(env, record, request.User)
+        await resolve_exec_user(env, record, request.User)
         record = env.store.get(record.id)
-        check_exec_possible(record)
+        check_can_exec(record)
     instance = put_instance(env, ExecInstance(id=new_id(), container_id=record.id, request=request))
     publish_exec_event(env, record, instance, f"exec_create: {' '.join(instance.command)}")
     return instance.id
 
 
-def check_exec_possible(record: ContainerRecord) -> None:
+def check_can_exec(record: ContainerRecord) -> None:
     """Raise NotRunning or Conflict unless the container can run a command."""
     match record.state.status:
         case Status.RUNNING:

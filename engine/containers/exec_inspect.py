@@ -6,13 +6,13 @@ from msgspec import UNSET
 
 from api.types.exec import ExecInspectResponse, ProcessConfig
 from engine.containers.env import ContainersEnv
-from engine.containers.exec_instance import find_instance
+from engine.containers.exec_instance import get_instance
 from engine.core.containers.exec_state import ExecPhase
 
 
 async def exec_inspect(env: ContainersEnv, exec_id: str) -> ExecInspectResponse:
     """Return the configuration and state of an exec instance. Errors: NoSuchExec."""
-    instance = find_instance(env, exec_id)
+    instance = get_instance(env, exec_id)
     request, state = instance.request, instance.state
     return ExecInspectResponse(
         ID=instance.id,

@@ -35,8 +35,8 @@ class ExecInstance(Struct, frozen=True, kw_only=True):
         return self.request.Cmd or []
 
 
-def find_instance(env: ContainersEnv, exec_id: str) -> ExecInstance:
-    """Return an instance. Errors: NoSuchExec, also after its container's removal."""
+def get_instance(env: ContainersEnv, exec_id: str) -> ExecInstance:
+    """Return an instance. Errors: NoSuchExec (unknown, or its container was removed)."""
     entry = env.live.find_exec(exec_id)
     if entry is None:
         raise NoSuchExec(exec_id)
@@ -51,8 +51,8 @@ def put_instance(env: ContainersEnv, instance: ExecInstance) -> ExecInstance:
     return instance
 
 
-def drop_instance(env: ContainersEnv, instance: ExecInstance) -> None:
-    """Delete an instance. Idempotent, also after its container's removal."""
+def delete_instance(env: ContainersEnv, instance: ExecInstance) -> None:
+    """Delete an instance. Idempotent, even after its container's removal."""
     if env.live.find_exec(instance.id) is not None:
         env.live.get_or_create(instance.container_id).execs.pop(instance.id, None)
 
@@ -67,7 +67,7 @@ def apply_exec_event(
     directory: Path | None = None,
 ) -> ExecInstance:
     """Apply an event and return the updated instance. Errors: NoSuchExec, Conflict."""
-    instance = find_instance(env, exec_id)
+    instance = get_instance(env, exec_id)
     state = advance(exec_id, instance.state, event, pid=pid, exit_code=exit_code)
     return put_instance(
         env, replace(instance, state=state, directory=directory or instance.directory)

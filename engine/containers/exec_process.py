@@ -28,9 +28,9 @@ async def prepare_process(
     if env.live.get_or_create(record.id).monitored is None:
         raise NotRunning(record.id)
     request = instance.request
-    user = await find_exec_user(env, record, request.User or record.config.User)
+    user = await resolve_exec_user(env, record, request.User or record.config.User)
     process = build_exec_process(
-        container=_inherited_spec_input(env, record, user),
+        container=_build_spec_input(env, record, user),
         command=instance.command,
         user=user,
         env=request.Env,
@@ -50,7 +50,7 @@ async def prepare_process(
     )
 
 
-async def find_exec_user(env: ContainersEnv, record: ContainerRecord, spec: str) -> User:
+async def resolve_exec_user(env: ContainersEnv, record: ContainerRecord, spec: str) -> User:
     """Look up "user:group" in a running container. Errors: InvalidArgument."""
     root = env.images.snapshotter.root(record.id)
     passwd, group = await asyncio.gather(
@@ -59,7 +59,7 @@ async def find_exec_user(env: ContainersEnv, record: ContainerRecord, spec: str)
     return resolve_user(spec, passwd, group, record.host_config.GroupAdd)
 
 
-def _inherited_spec_input(env: ContainersEnv, record: ContainerRecord, user: User) -> SpecInput:
+def _build_spec_input(env: ContainersEnv, record: ContainerRecord, user: User) -> SpecInput:
     """Return the settings that an exec inherits from its container."""
     settings = env.settings.current
     return SpecInput(

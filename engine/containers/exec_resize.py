@@ -6,7 +6,7 @@ import asyncio
 
 from api.errors import Conflict, Expired
 from engine.containers.env import ContainersEnv
-from engine.containers.exec_instance import ExecInstance, find_instance
+from engine.containers.exec_instance import ExecInstance, get_instance
 from engine.containers.resize import check_size
 from engine.core.containers.exec_state import ExecPhase
 
@@ -20,10 +20,10 @@ async def exec_resize(env: ContainersEnv, exec_id: str, height: int, width: int)
     Errors:  NoSuchExec, InvalidArgument, Conflict if the process is not running.
     """
     check_size(height, width)
-    instance = find_instance(env, exec_id)
+    instance = get_instance(env, exec_id)
     if not instance.started.is_set():
         await _wait_until_started(instance)
-        instance = find_instance(env, exec_id)
+        instance = get_instance(env, exec_id)
     if instance.state.phase is not ExecPhase.RUNNING or instance.directory is None:
         raise Conflict(f"cannot resize a stopped exec instance: {exec_id}")
     if instance.request.Tty:

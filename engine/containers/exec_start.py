@@ -14,12 +14,12 @@ from api.frames import Stream, pack_frame
 from api.http.hijack import Duplex
 from api.types.exec import ExecStartRequest
 from engine.containers.env import ContainersEnv
-from engine.containers.exec_create import check_exec_possible, publish_exec_event
+from engine.containers.exec_create import check_can_exec, publish_exec_event
 from engine.containers.exec_instance import (
     ExecInstance,
     apply_exec_event,
-    drop_instance,
-    find_instance,
+    delete_instance,
+    get_instance,
 )
 from engine.containers.exec_process import prepare_process
 from engine.containers.stdio import StreamConfig, StreamEndReason, copy_streams, read_output
@@ -53,27 +53,27 @@ async def exec_start(
     Errors:  NoSuchExec, NotRunning, Conflict (paused, already started);
              with `Detach` also RuntimeFailed.
     """
-    instance = find_instance(env, exec_id)
+    instance = get_instance(env, exec_id)
     record = env.store.find(instance.container_id)
     if record is None:
         raise NoSuchExec(exec_id)
-    size = _parse_console_size(request.ConsoleSize or instance.request.ConsoleSize)
-    check_exec_possible(record)
+    console_size = _parse_console_size(request.ConsoleSize or instance.request.ConsoleSize)
+    check_can_exec(record)
     instance = apply_exec_event(env, exec_id, ExecEvent.START)
     if request.Detach:
-        stream = await _launch(env, instance, size)
+        stream = await _launch(env, instance, console_size)
         if stream is not None:
             stream.close()
         return None
 
     async def serve(client: Duplex) -> None:
-        await _serve(env, instance, size, client, raw=request.Tty)
+        await _serve(env, instance, console_size, client, raw=request.Tty)
 
     return ExecSession(request.Tty, serve)
 
 
-def _parse_console_size(size: object) -> tuple[int, int] | None:
-    match size:
+def _parse_console_size(console_size: object) -> tuple[int, int] | None:
+    match console_size:
         case [int(height), int(width)] if 0 <= height <= 0xFFFF and 0 <= width <= 0xFFFF:
             return (height, width) if height and width else None
         case list():
@@ -85,7 +85,7 @@ def _parse_console_size(size: object) -> tuple[int, int] | None:
 async def _serve(
     env: ContainersEnv,
     instance: ExecInstance,
-    size: tuple[int, int] | None,
+    console_size: tuple[int, int] | None,
     client: Duplex,
     *,
     raw: bool,
@@ -99,7 +99,7 @@ async def _serve(
         detach_keys=parse_detach_keys(request.DetachKeys),
     )
     try:
-        stream = await _launch(env, instance, size)
+        stream = await _launch(env, instance, console_size)
     except SkepError as error:
         message = f"{error.message}\r\n".encode()
         await client.write(message if raw else pack_frame(Stream.STDOUT, message))
@@ -121,11 +121,11 @@ async def _serve(
 
 
 async def _launch(
-    env: ContainersEnv, instance: ExecInstance, size: tuple[int, int] | None
+    env: ContainersEnv, instance: ExecInstance, console_size: tuple[int, int] | None
 ) -> MonitorStream | None:
     """Start the process in a background task, so that a client disconnect cannot cancel it."""
     stream_future: asyncio.Future[MonitorStream | None] = asyncio.get_running_loop().create_future()
-    env.live.spawn(_run(env, instance, size, stream_future), f"exec:{instance.id}")
+    env.live.spawn(_run(env, instance, console_size, stream_future), f"exec:{instance.id}")
     try:
         return await asyncio.shield(stream_future)
     except asyncio.CancelledError:
@@ -144,12 +144,12 @@ def _close_abandoned_stream(stream_future: asyncio.Future[MonitorStream | None])
 async def _run(
     env: ContainersEnv,
     instance: ExecInstance,
-    size: tuple[int, int] | None,
+    console_size: tuple[int, int] | None,
     stream_future: asyncio.Future[MonitorStream | None],
 ) -> None:
     """Start the process, resolve `stream_future`, await the exit, and later delete the exec."""
     try:
-        monitored = await _start(env, instance, size, stream_future)
+        monitored = await _start(env, instance, console_size, stream_future)
     finally:
         if not stream_future.done():
             stream_future.cancel()
@@ -157,19 +157,19 @@ async def _run(
         await _wait_for_exit(env, instance, monitored)
     await env.bundles.remove_exec(instance.container_id, instance.id)
     await env.clock.sleep(_RETENTION_S)
-    drop_instance(env, instance)
+    delete_instance(env, instance)
 
 
 async def _start(
     env: ContainersEnv,
     instance: ExecInstance,
-    size: tuple[int, int] | None,
+    console_size: tuple[int, int] | None,
     stream_future: asyncio.Future[MonitorStream | None],
 ) -> MonitoredProcess | None:
     record = env.store.get(instance.container_id)
     publish_exec_event(env, record, instance, f"exec_start: {' '.join(instance.command)}")
     try:
-        spec = await prepare_process(env, record, instance, size)
+        spec = await prepare_process(env, record, instance, console_size)
         monitored, stream = await env.monitor.exec(spec)
     except SkepError as error:
         exit_code = error.exit_code if isinstance(error, RuntimeFailed) else _EXIT_NOT_STARTED

@@ -13,7 +13,7 @@ from api.http.query import Query
 from api.types.containers import ContainerConfig
 from api.types.exec import ExecCreateResponse
 from engine.builder.dockerfile.changes import apply_changes
-from engine.containers.archive import PutOptions, get_archive, path_stat, put_archive
+from engine.containers.archive import PutArchiveOptions, get_archive, path_stat, put_archive
 from engine.containers.changes import changes
 from engine.containers.commit import CommitRequest, commit
 from engine.containers.export import export
@@ -41,7 +41,7 @@ async def read_path(ref: str, query: Query, env: Containers) -> Response:
 @router.put("/containers/{ref:path}/archive", response_model=None)
 async def write_path(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Extract a tar into a container. Returns 400 (malformed), 403 (read-only) or 404."""
-    options = PutOptions(
+    options = PutArchiveOptions(
         no_overwrite_dir_non_dir=query.boolean("noOverwriteDirNonDir"),
         copy_uid_gid=query.boolean("copyUIDGID"),
     )

@@ -58,4 +58,4 @@ def warn_unsupported_options(
     for cache in (*request.cache_from, *request.cache_to):
         warnings += check_cache_attributes(cache.kind, cache.attributes)
     for message in dict.fromkeys(warnings):
-        journal.add(VertexWarning(step=definition.step, short=message))
+        journal.add(VertexWarning(step=definition.vertex_id, short=message))

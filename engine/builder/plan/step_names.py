@@ -50,15 +50,15 @@ def format_instruction(
     Errors:  BudgetExceeded.
     """
     budget.charge_strings([instruction.text])
-    name, _, rest = instruction.text.partition(" ")
+    name, _, arguments = instruction.text.partition(" ")
     if isinstance(instruction, Run):
-        return f"{name.upper()} {_format_run_command(instruction, rest, variables, budget)}"
+        return f"{name.upper()} {_format_run_command(instruction, arguments, variables, budget)}"
     try:
-        return f"{name.upper()} {expand(rest, variables, escape, budget=budget)}"
+        return f"{name.upper()} {expand(arguments, variables, escape, budget=budget)}"
     except BudgetExceeded:
         raise
     except InvalidArgument:
-        return f"{name.upper()} {rest}"
+        return f"{name.upper()} {arguments}"
 
 
 def _format_run_command(

@@ -169,7 +169,7 @@ class CopyFiles:
 
     `unpack` is True to unpack all archives, None to unpack only local ones. With `is_link`
     (`COPY --link`), the layer is independent of the lower layers, and symlinks in the destination
-    are not followed.
+    are not followed. `keeps_parents` is `COPY --parents`; `is_add` marks an ADD instruction.
     """
 
     parts: tuple[CopyPart, ...]
@@ -200,7 +200,7 @@ class BuildStep:
 
     `id` is the `sha256:` digest of its definition, stable across builds of an unchanged Dockerfile.
     `name` is shown by clients (`[build 2/4] RUN make`). `base` is the step whose snapshot it
-    extends. `stage` is the alias or index of its stage.
+    extends. `stage` is the alias or index of its stage. `ignores_cache` forces it to run.
     """
 
     id: str

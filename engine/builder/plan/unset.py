@@ -18,7 +18,7 @@ from engine.builder.dockerfile.instructions import Unset
 from engine.builder.plan.state import StageState
 
 # Maps the values of `FROM --reset` to config fields.
-_FIELDS = {
+_RESET_FIELDS = {
     "cmd": "Cmd",
     "entrypoint": "Entrypoint",
     "env": "Env",
@@ -73,10 +73,12 @@ def apply_unset(state: StageState, instruction: Unset) -> StageState:
 
 def apply_reset(state: StageState, values: Collection[str]) -> StageState:
     """Return the state without the config fields that `FROM --reset` names."""
-    fields = list(_FIELDS) if "all" in values else values
+    fields = list(_RESET_FIELDS) if "all" in values else values
     if "env" in fields:
         state = _remove_variables(state, list(get_variables(state.config)))
-    changes = {name: getattr(_EMPTY_CONFIG, name) for name in map(_FIELDS.__getitem__, fields)}
+    changes = {
+        name: getattr(_EMPTY_CONFIG, name) for name in map(_RESET_FIELDS.__getitem__, fields)
+    }
     has_workdir = state.has_workdir or "workdir" in fields
     state = state.with_config(structs.replace(state.config, **changes))
     return replace(state, has_workdir=has_workdir)

@@ -42,11 +42,11 @@ def plan_stages(scope: PlatformScope) -> PlannedStages | MissingImages:
 
 
 def _dispatch_stages(
-    scope: PlatformScope, stages: Sequence[ResolvedStage], numbers: Iterable[int]
+    scope: PlatformScope, stages: Sequence[ResolvedStage], stage_indexes: Iterable[int]
 ) -> tuple[StageState, ...]:
     planned: dict[int, StageState] = {}
-    for number in numbers:
-        resolved = stages[number]
+    for stage_index in stage_indexes:
+        resolved = stages[stage_index]
         triggers = parse_triggers(scope, stages, resolved)
         instructions = (*triggers, *resolved.instructions)
         state = start_stage(scope, stages, planned, resolved, instructions)
@@ -58,7 +58,7 @@ def _dispatch_stages(
             except InvalidArgument as error:
                 raise DockerfileError(error.message, lines=[instruction.lines]) from error
         try:
-            planned[number] = state.finalize()
+            planned[stage_index] = state.finalize()
         except InvalidArgument as error:
             raise DockerfileError(error.message, lines=[resolved.stage.lines]) from error
     return tuple(planned.values())

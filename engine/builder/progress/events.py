@@ -1,5 +1,7 @@
 """Progress events of a build: the vertexes, statuses, logs and warnings of `Control.Status`.
 
+The `step` field of a status, log or warning is the ID of its vertex.
+
 Source:  the fields of BuildKit's status stream.
 """
 

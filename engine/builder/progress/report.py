@@ -22,66 +22,66 @@ def compute_vertex_id(name: str) -> str:
 
 @contextmanager
 def report_step(
-    journal: ProgressJournal, now_ns: Callable[[], int], step: Vertex
+    journal: ProgressJournal, now_ns: Callable[[], int], vertex: Vertex
 ) -> Iterator[None]:
     """Report the start of a step, and its completion, failure or cancellation."""
-    step = replace(step, started_ns=now_ns())
-    journal.add(step)
+    vertex = replace(vertex, started_ns=now_ns())
+    journal.add(vertex)
     try:
         yield
     except BaseException as error:
         message = error.message if isinstance(error, SkepError) else CANCELED
-        journal.add(replace(step, completed_ns=now_ns(), error=message))
+        journal.add(replace(vertex, completed_ns=now_ns(), error=message))
         raise
-    journal.add(replace(step, completed_ns=now_ns()))
+    journal.add(replace(vertex, completed_ns=now_ns()))
 
 
 class StatusLines:
     """Sequential status lines of a step: starting a line completes the previous one."""
 
-    def __init__(self, journal: ProgressJournal, now_ns: Callable[[], int], step: str) -> None:
+    def __init__(self, journal: ProgressJournal, now_ns: Callable[[], int], vertex_id: str) -> None:
         self._journal = journal
         self._now_ns = now_ns
-        self._step = step
-        self._last: VertexStatus | None = None
+        self._vertex_id = vertex_id
+        self._current: VertexStatus | None = None
 
     def start(self, text: str) -> None:
         """Start a new status line."""
         self.finish()
         now = self._now_ns()
-        self._last = VertexStatus(id=text, step=self._step, started_ns=now, at_ns=now)
-        self._journal.add(self._last)
+        self._current = VertexStatus(id=text, step=self._vertex_id, started_ns=now, at_ns=now)
+        self._journal.add(self._current)
 
     def warn(self, text: str) -> None:
         """Report a warning, which the client prints at the end of the build."""
-        self._journal.add(VertexWarning(step=self._step, short=text))
+        self._journal.add(VertexWarning(step=self._vertex_id, short=text))
 
     def finish(self) -> None:
         """Complete the current status line."""
-        if self._last is not None:
+        if self._current is not None:
             now = self._now_ns()
-            self._journal.add(replace(self._last, completed_ns=now, at_ns=now))
-            self._last = None
+            self._journal.add(replace(self._current, completed_ns=now, at_ns=now))
+            self._current = None
 
 
 class TransferProgress:
     """A status line that shows the number of bytes transferred."""
 
     def __init__(
-        self, journal: ProgressJournal, now_ns: Callable[[], int], step: str, text: str
+        self, journal: ProgressJournal, now_ns: Callable[[], int], vertex_id: str, text: str
     ) -> None:
         self._journal = journal
         self._now_ns = now_ns
-        self._line = VertexStatus(id=text, step=step, started_ns=now_ns())
+        self._status = VertexStatus(id=text, step=vertex_id, started_ns=now_ns())
 
     def update(self, current: int) -> None:
         """Report the current byte count, at most ten times a second."""
-        now, self._line = self._now_ns(), replace(self._line, current=current)
-        if now - self._line.at_ns >= _UPDATE_INTERVAL_NS:
-            self._line = replace(self._line, at_ns=now)
-            self._journal.add(self._line)
+        now, self._status = self._now_ns(), replace(self._status, current=current)
+        if now - self._status.at_ns >= _UPDATE_INTERVAL_NS:
+            self._status = replace(self._status, at_ns=now)
+            self._journal.add(self._status)
 
     def finish(self) -> None:
         """Report that the transfer is complete."""
         now = self._now_ns()
-        self._journal.add(replace(self._line, at_ns=now, completed_ns=now))
+        self._journal.add(replace(self._status, at_ns=now, completed_ns=now))

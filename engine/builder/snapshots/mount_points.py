@@ -57,7 +57,7 @@ def _resolve_path(root_fd: int, path: str) -> tuple[list[str], list[str]]:
     """
     existing: list[str] = []
     pending = path.split("/")[::-1]
-    links = 0
+    symlink_count = 0
     while pending:
         name = pending.pop()
         if name in {"", "."}:
@@ -80,8 +80,8 @@ def _resolve_path(root_fd: int, path: str) -> tuple[list[str], list[str]]:
             target = os.readlink("", dir_fd=fd)
         finally:
             os.close(fd)
-        links += 1
-        if links > _MAX_SYMLINKS:
+        symlink_count += 1
+        if symlink_count > _MAX_SYMLINKS:
             return existing, []
         existing = [] if target.startswith("/") else existing
         pending += target.split("/")[::-1]

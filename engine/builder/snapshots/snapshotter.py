@@ -178,15 +178,15 @@ class StepSnapshotter(OverlaySnapshotter):
     def _mount_volatile(self, snapshot_id: str, lower: Sequence[str]) -> None:
         snapshot_dir, base = self._roots / snapshot_id, f"../roots/{snapshot_id}"
         target = snapshot_dir / "merged"
-        data = f"lowerdir={':'.join(lower)},upperdir={base}/upper,workdir={base}/work"
+        mount_options = f"lowerdir={':'.join(lower)},upperdir={base}/upper,workdir={base}/work"
         with self._rename_lock:
             try:
                 _remove_volatile_marker(snapshot_dir)
-                mount("overlay", target, "overlay", 0, data + self._options + _VOLATILE)
+                mount("overlay", target, "overlay", 0, mount_options + self._options + _VOLATILE)
             except OSError as error:
                 if error.errno != errno.EINVAL:  # kernels before 5.10
                     raise
-                mount("overlay", target, "overlay", 0, data + self._options)
+                mount("overlay", target, "overlay", 0, mount_options + self._options)
 
     def _commit_snapshot(self, snapshot_id: str, layer_id: str) -> None:
         snapshot_dir = self._roots / snapshot_id

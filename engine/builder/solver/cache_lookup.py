@@ -115,8 +115,8 @@ async def _digest_input(
         case _:
             files = await job.open_source(part.source)
             is_archive = job.options.context_kind is ContextKind.ARCHIVE
-            has_owners = is_archive and part.source == LocalFiles(CONTEXT)
-            return await _hash_files(job, step, part, files, with_owners=has_owners)
+            with_owners = is_archive and part.source == LocalFiles(CONTEXT)
+            return await _hash_files(job, step, part, files, with_owners=with_owners)
 
 
 async def _hash_layers(job: BuildJob, step: BuildStep, part: CopyPart, chain: LayerChain) -> str:

@@ -125,13 +125,13 @@ class ImportedCache:
         )
 
     def _add_layers(
-        self, store: RemoteBlobStore, cache: bytes | None, blobs: Sequence[Descriptor]
+        self, store: RemoteBlobStore, cache_config: bytes | None, blobs: Sequence[Descriptor]
     ) -> None:
-        if cache is None:
+        if cache_config is None:
             raise InvalidArgument(f"{store.reference.familiar} has no build cache")
-        for key, (step, layer) in parse_cache_config(cache).items():
-            if 0 <= layer < len(blobs):
-                self._layers.setdefault(key, _ImportedLayer(step, store, blobs[layer]))
+        for key, (step, layer_index) in parse_cache_config(cache_config).items():
+            if 0 <= layer_index < len(blobs):
+                self._layers.setdefault(key, _ImportedLayer(step, store, blobs[layer_index]))
 
     def _get_chain_ids(self, parents: Sequence[str]) -> list[str] | None:
         """Return the layers' chain IDs, or None if a layer has never been part of an image."""
@@ -147,7 +147,7 @@ class ImportedCache:
         imported: _ImportedLayer,
         parents: Sequence[str],
         parent_chain_ids: Sequence[str],
-        step: str,
+        vertex_id: str,
     ) -> StepRecord:
         images, exported = self._images, imported.step
         parent = parent_chain_ids[-1] if parent_chain_ids else None
@@ -156,7 +156,7 @@ class ImportedCache:
             blob=imported.blob, diff_id=exported.diff_id, chain_id=layer_chain_id, parent=parent,
             is_unpacked=False, is_fetched=False,
         )  # fmt: skip
-        progress = PullProgress(self._journal, images.clock.now_ns, step)
+        progress = PullProgress(self._journal, images.clock.now_ns, vertex_id)
         with images.store.holding([imported.blob.digest, layer_chain_id, *parent_chain_ids]):
             layer = await imported.store.fetch_layer(plan, progress)
             now = images.clock.now_ns()

@@ -47,7 +47,7 @@ async def resolve_plan(
     Errors:  DockerfileError, and those of `BaseImages.resolve`.
     """
     dockerfile = definition.dockerfile
-    ignore_patterns = await asyncio.to_thread(PathPatterns, definition.ignored)
+    ignore_patterns = await asyncio.to_thread(PathPatterns, definition.ignore_patterns)
     await asyncio.to_thread(check_dockerfile, dockerfile, linter)
     return await plan_with_images(
         images,
@@ -62,8 +62,8 @@ def report_lint_warnings(
 ) -> None:
     """Send the lint warnings to the client. Errors: DockerfileError, if they fail the build."""
     for number, warning in enumerate(linter.warnings, 1):
-        event = to_vertex_warning(warning, definition.dockerfile, definition.step)
+        event = to_vertex_warning(warning, definition.dockerfile, definition.vertex_id)
         # Each warning carries the whole Dockerfile, so that the client can show an excerpt.
-        includes_source = number * len(event.source) <= _MAX_ATTACHED_SOURCE_BYTES
-        journal.add(event if includes_source else replace(event, source=b"", lines=()))
+        attach_source = number * len(event.source) <= _MAX_ATTACHED_SOURCE_BYTES
+        journal.add(event if attach_source else replace(event, source=b"", lines=()))
     linter.raise_if_fatal(definition.dockerfile)

@@ -26,7 +26,7 @@ from engine.images.release import release
 from engine.images.select_platform import choose_image
 from process.error_groups import unwrap_group
 
-_INPUT = "input:"
+_INPUT_PREFIX = "input:"
 _FINAL_STATUSES = {"Pull complete", "Already exists"}
 
 
@@ -72,18 +72,20 @@ class BaseImages:
             raise DockerfileError(error.message, lines=[request.lines]) from error
 
     async def _resolve_one(self, request: ImageRequest) -> BaseImage:
-        if request.reference.startswith(_INPUT):
-            return _image_from_input(self._request.inputs, request.reference.removeprefix(_INPUT))
+        if request.reference.startswith(_INPUT_PREFIX):
+            return _image_from_input(
+                self._request.inputs, request.reference.removeprefix(_INPUT_PREFIX)
+            )
         name = f"[internal] load metadata for {request.reference}"
-        step = compute_vertex_id(name)
-        with report_step(self._journal, self._images.clock.now_ns, Vertex(id=step, name=name)):
+        vertex_id = compute_vertex_id(name)
+        with report_step(self._journal, self._images.clock.now_ns, Vertex(id=vertex_id, name=name)):
             if request.reference.startswith(OCI_LAYOUT_SCHEME):
-                progress = PullProgress(self._journal, self._images.clock.now_ns, step)
+                progress = PullProgress(self._journal, self._images.clock.now_ns, vertex_id)
                 base = await fetch_from_layout(self._env, self._client, request, progress)
                 self._held_layers += base.chain_ids
                 return base
             image = None if self._request.options.pull else self._find_local(request)
-            image = image or await self._pull(request, step)
+            image = image or await self._pull(request, vertex_id)
             self._env.cache.acquire_base(image)
             self.records.append(image)
             document = await asyncio.to_thread(self._images.blobs.read, image.id)
@@ -101,9 +103,9 @@ class BaseImages:
         except NotFound:
             return None
 
-    async def _pull(self, request: ImageRequest, step: str) -> ImageRecord:
+    async def _pull(self, request: ImageRequest, vertex_id: str) -> ImageRecord:
         auth = await get_registry_auth(self._client, parse_normalized(request.reference))
-        progress = PullProgress(self._journal, self._images.clock.now_ns, step)
+        progress = PullProgress(self._journal, self._images.clock.now_ns, vertex_id)
         (image,) = await pull(
             self._images,
             request.reference,
@@ -130,11 +132,11 @@ async def _delete_image_content(env: BuildEnv, image: ImageRecord) -> None:
 class PullProgress:
     """Reports each layer of a pull as a status line of a step."""
 
-    def __init__(self, journal: ProgressJournal, now_ns: Callable[[], int], step: str) -> None:
+    def __init__(self, journal: ProgressJournal, now_ns: Callable[[], int], vertex_id: str) -> None:
         self._journal = journal
         self._now_ns = now_ns
-        self._step = step
-        self._started: dict[str, int] = {}
+        self._vertex_id = vertex_id
+        self._started_ns: dict[str, int] = {}
 
     def report_message(self, status: str, item: str = "") -> None:
         """Ignore the message: the step's name already covers it."""
@@ -155,12 +157,12 @@ class PullProgress:
         self._journal.add(
             VertexStatus(
                 id=item,
-                step=self._step,
+                step=self._vertex_id,
                 name=status,
                 current=current,
                 total=total,
                 at_ns=now,
-                started_ns=self._started.setdefault(item, now),
+                started_ns=self._started_ns.setdefault(item, now),
                 completed_ns=now if is_done else 0,
             )
         )
@@ -169,10 +171,10 @@ class PullProgress:
 def _image_from_input(inputs: Mapping[str, BuiltImage], key: str) -> BaseImage:
     """Return another build's result as an image. Errors: NoSuchImage."""
     if key not in inputs:
-        raise NoSuchImage(f"{_INPUT}{key}")
+        raise NoSuchImage(f"{_INPUT_PREFIX}{key}")
     built = inputs[key]
     return BaseImage(
-        reference=f"{_INPUT}{key}",
+        reference=f"{_INPUT_PREFIX}{key}",
         digest=compute_layers_digest(built.layers),
         chain_ids=built.layers,
         config=built.target.config,

@@ -7,12 +7,12 @@ from api.types.registry import AuthConfig
 from engine.builder.client import BuildClient
 
 # The host under which clients store their Docker Hub credentials.
-_DOCKER_HUB = "registry-1.docker.io"
+_DOCKER_HUB_HOST = "registry-1.docker.io"
 
 
 async def get_registry_auth(client: BuildClient, reference: Reference) -> AuthConfig | None:
     """Return the client's credentials for a reference's registry."""
     credentials = await client.credentials(
-        _DOCKER_HUB if reference.domain == DEFAULT_DOMAIN else reference.domain
+        _DOCKER_HUB_HOST if reference.domain == DEFAULT_DOMAIN else reference.domain
     )
     return None if credentials is None else credentials.auth

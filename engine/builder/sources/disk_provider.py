@@ -156,10 +156,10 @@ def _is_archive(directory: Path) -> bool:
     [name] = os.listdir(directory)
     directory_fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        archive = open_archive(directory_fd, name)
-        if archive is not None:
-            os.close(archive)
-        return archive is not None
+        archive_fd = open_archive(directory_fd, name)
+        if archive_fd is not None:
+            os.close(archive_fd)
+        return archive_fd is not None
     finally:
         os.close(directory_fd)
 

@@ -61,22 +61,22 @@ class SourceFetcher:
         return await self._fetch_once(source, lambda: self._fetch(source), url)
 
     async def fetch_context(
-        self, url: str, dockerfile: str, *, keeps_git_dir: bool = False, owner: str = ""
+        self, url: str, dockerfile: str, *, keep_git_dir: bool = False, owner: str = ""
     ) -> FileTree:
         """Return a remote build context. A plain Dockerfile is saved as `dockerfile`.
 
         `owner` replaces the owners of an archive's files.
         """
-        sources = self._env.sources
+        provider = self._env.sources
         if not is_http_url(url):
-            return await self.fetch_source(GitFiles(url, keep_git_dir=keeps_git_dir))
+            return await self.fetch_source(GitFiles(url, keep_git_dir=keep_git_dir))
 
         async def fetch() -> SourceLease:
             title = "[internal] load remote build context"
             authorization = await self._get_http_authorization(url)
             return await self._download_with_progress(
                 title,
-                lambda progress: sources.fetch_context(
+                lambda progress: provider.fetch_context(
                     url, dockerfile, progress, authorization, owner=owner
                 ),
             )
@@ -99,15 +99,15 @@ class SourceFetcher:
             return self._leases[key].tree
 
     async def _fetch(self, source: FetchedSource) -> SourceLease:
-        sources = self._env.sources
+        provider = self._env.sources
         match source:
             case InlineFiles():
-                return await sources.write_inline_files(source)
+                return await provider.write_inline_files(source)
             case RemoteFile():
                 authorization = await self._get_http_authorization(source.url)
                 return await self._download_with_progress(
                     redact_credentials(source.url),
-                    lambda progress: sources.download(source, progress, authorization),
+                    lambda progress: provider.download(source, progress, authorization),
                 )
             case GitFiles():
                 git_url = parse_git_url(
@@ -116,26 +116,26 @@ class SourceFetcher:
                 title = f"[internal] load git source {redact_credentials(source.url)}"
                 with report_step(self._journal, self._now_ns, _create_internal_vertex(title)):
                     async with self._open_git_credentials(git_url) as credentials:
-                        return await sources.clone(git_url, credentials)
+                        return await provider.clone(git_url, credentials)
 
     async def _download_with_progress(
         self, title: str, fetch: Callable[[DownloadProgress], Awaitable[SourceLease]]
     ) -> SourceLease:
         """Run a download as a vertex, and report its progress."""
-        step = _create_internal_vertex(title)
-        line = VertexStatus(id="downloading", step=step.id, started_ns=self._now_ns())
+        vertex = _create_internal_vertex(title)
+        initial = VertexStatus(id="downloading", step=vertex.id, started_ns=self._now_ns())
 
         def report(current: int, total: int) -> None:
             now = self._now_ns()
             completed_ns = now if current == total else 0
             self._journal.add(
                 VertexStatus(
-                    id=line.id, step=line.step, current=current, total=total, at_ns=now,
-                    started_ns=line.started_ns, completed_ns=completed_ns,
+                    id=initial.id, step=initial.step, current=current, total=total, at_ns=now,
+                    started_ns=initial.started_ns, completed_ns=completed_ns,
                 )
             )  # fmt: skip
 
-        with report_step(self._journal, self._now_ns, step):
+        with report_step(self._journal, self._now_ns, vertex):
             return await fetch(report)
 
     @asynccontextmanager
@@ -181,9 +181,9 @@ class SourceFetcher:
 
     async def _serve_ssh_agent(self, stack: AsyncExitStack) -> Path:
         """Return the path of a socket that forwards to the client's SSH agent."""
-        pins, key = self._env.pins, new_id()
-        stack.push_async_callback(pins.release, key)
-        directory = await pins.create_mount_point(key, 0)
+        pins, mount_id = self._env.pins, new_id()
+        stack.push_async_callback(pins.release, mount_id)
+        directory = await pins.create_mount_point(mount_id, 0)
 
         async def forward(requests: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             return await self._client.forward_ssh_agent(_DEFAULT_AGENT, requests)

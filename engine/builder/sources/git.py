@@ -36,7 +36,7 @@ from engine.builder.plan.git_url import (
 from engine.builder.sources.provider import GitCredentials, SourceLease
 from engine.builder.sources.source_cache import SourceCache, SourceMetadata
 
-_KIND = "source.git.checkout"
+_SOURCE_KIND = "source.git.checkout"
 _MAX_THREADS = 4
 _GIT_CONFIG = {
     "advice.detachedHead": "false",
@@ -138,9 +138,10 @@ class GitSource:
                 return _measure_disk_usage(files)
 
             size = await run_with_processes(self._executor, work)
-            name = f"git snapshot for {redact_credentials(url.remote)}#{revision.commit}"
+            description = f"git snapshot for {redact_credentials(url.remote)}#{revision.commit}"
             await self._cache.commit(
-                staging, SourceMetadata(key=key, kind=_KIND, description=name, size=size)
+                staging,
+                SourceMetadata(key=key, kind=_SOURCE_KIND, description=description, size=size),
             )
         except BaseException:
             self._cache.discard_staging(staging)
@@ -248,11 +249,11 @@ def _build_git_environment(remote: str, credentials: GitCredentials) -> dict[str
         if credentials.header:
             settings[f"http.{public_origin}.extraHeader"] = credentials.header
     agent = str(credentials.agent) if credentials.agent else "none"
-    options = {
+    ssh_options = {
         "BatchMode": "yes", "StrictHostKeyChecking": "accept-new", "LogLevel": "ERROR",
         "UserKnownHostsFile": "/dev/null", "IdentityFile": "none", "IdentityAgent": agent,
     }  # fmt: skip
-    ssh = ["ssh", "-F", "/dev/null", *(f"-o{name}={value}" for name, value in options.items())]
+    ssh = ["ssh", "-F", "/dev/null", *(f"-o{name}={value}" for name, value in ssh_options.items())]
     environment = {
         name: value for name, value in os.environ.items() if _INHERITED_ENV.fullmatch(name)
     }

@@ -31,12 +31,12 @@ from engine.builder.sources.source_cache import SourceCache, SourceMetadata
 from engine.core.images.proxies import read_proxies, select_proxy
 from process.tasks import finish_in_thread
 
-_KIND = "source.http"
+_SOURCE_KIND = "source.http"
 _MAX_BYTES = 100 << 30
 _CONNECT_TIMEOUT_S, _READ_TIMEOUT_S = 15, 60
-_UNNAMED = "__unnamed__"
-_MODE = 0o600
-_REDIRECTS = frozenset({301, 302, 303, 307, 308})
+_DEFAULT_FILE_NAME = "__unnamed__"
+_FILE_MODE = 0o600
+_REDIRECT_STATUSES = frozenset({301, 302, 303, 307, 308})
 _MAX_REDIRECTS = 10
 _MAX_NAME_BYTES = 255  # NAME_MAX
 _SECOND_NS = 1_000_000_000
@@ -129,7 +129,7 @@ class HttpDownloader:
                 ssl=await self._get_tls_context() if request_url.scheme == "https" else True,
                 allow_redirects=False,
             )
-            if response.status not in _REDIRECTS or "Location" not in response.headers:
+            if response.status not in _REDIRECT_STATUSES or "Location" not in response.headers:
                 return response
             response.close()
             target = urljoin(target, response.headers["Location"])
@@ -162,13 +162,14 @@ class HttpDownloader:
                 path, self._max_bytes, lambda size: progress(size, content_length or 0)
             ) as file:
                 await file.append(stream.chunks())
-            digest = f"sha256:{stream.digest.hexdigest()}"
+            digest = f"sha256:{stream.hasher.hexdigest()}"
             _verify_checksum(digest, source)
             modified = response.headers.get("Last-Modified", "")
             await finish_in_thread(_set_mode_and_mtime, path, modified)
             metadata = SourceMetadata(
-                key=key, kind=_KIND, description=redact_credentials(source.url), size=file.size,
-                etag=response.headers.get("ETag", ""), modified=modified, digest=digest,
+                key=key, kind=_SOURCE_KIND, description=redact_credentials(source.url),
+                size=file.size, etag=response.headers.get("ETag", ""), modified=modified,
+                digest=digest,
             )  # fmt: skip
             await self._cache.commit(staging, metadata)
         except BaseException:
@@ -182,12 +183,12 @@ class _HashingStream:
 
     def __init__(self, chunks: AsyncIterator[bytes]) -> None:
         self._chunks = chunks
-        self.digest = hashlib.sha256()
+        self.hasher = hashlib.sha256()
 
     async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the chunks."""
         async for chunk in self._chunks:
-            self.digest.update(chunk)
+            self.hasher.update(chunk)
             yield chunk
 
 
@@ -196,8 +197,8 @@ def _may_send_credentials(original: URL, target: URL) -> bool:
     is_upgrade = (
         target.scheme == "https" and target.is_default_port() and original.is_default_port()
     )
-    is_same = (target.scheme, target.port) == (original.scheme, original.port)
-    return target.host == original.host and (is_same or is_upgrade)
+    is_same_origin = (target.scheme, target.port) == (original.scheme, original.port)
+    return target.host == original.host and (is_same_origin or is_upgrade)
 
 
 def _build_conditional_headers(cached: SourceMetadata | None) -> Mapping[str, str]:
@@ -234,12 +235,12 @@ def _derive_file_name(url: str) -> str:
     return (
         name
         if name not in {"", ".", ".."} and len(os.fsencode(name)) <= _MAX_NAME_BYTES
-        else _UNNAMED
+        else _DEFAULT_FILE_NAME
     )
 
 
 def _set_mode_and_mtime(path: Path, modified: str) -> None:
-    path.chmod(_MODE)
+    path.chmod(_FILE_MODE)
     with suppress(ValueError, TypeError, OverflowError):
         mtime_ns = int(parsedate_to_datetime(modified).timestamp()) * _SECOND_NS
         os.utime(path, ns=(mtime_ns, mtime_ns))

@@ -31,14 +31,16 @@ class LocalContexts:
         self._trees: dict[str, asyncio.Future[FileTree]] = {}
         self._tasks: list[asyncio.Task[None]] = []
 
-    def fetch(self, paths: Mapping[str, tuple[str, ...]], ignored: Sequence[str]) -> None:
+    def fetch(self, paths: Mapping[str, tuple[str, ...]], ignore_patterns: Sequence[str]) -> None:
         """Start the transfers, so that they overlap with the steps that need no context.
 
-        `paths` are the paths that the plan reads from each context, () for all. `ignored` has the
-        `.dockerignore` patterns of the main context. A named context has its own `.dockerignore`.
+        `paths` are the paths that the plan reads from each context, () for all. `ignore_patterns`
+        apply to the main context. A named context has its own `.dockerignore`.
         """
-        for name, follow in paths.items():
-            request = LocalFilesRequest(name, follow, ignored if name == CONTEXT else ())
+        for name, follow_paths in paths.items():
+            request = LocalFilesRequest(
+                name, follow_paths, ignore_patterns if name == CONTEXT else ()
+            )
             future = self._trees[name] = asyncio.get_running_loop().create_future()
             task = asyncio.create_task(
                 self._transfer_and_keep_open(request), name=f"local-context:{name}"
@@ -63,11 +65,11 @@ class LocalContexts:
         name = request.name
         is_main = name == CONTEXT
         title = "[internal] load build context" if is_main else f"[context {name}] load from client"
-        step = Vertex(id=compute_vertex_id(title), name=title)
-        line = "transferring context:" if is_main else f"transferring {name}:"
+        vertex = Vertex(id=compute_vertex_id(title), name=title)
+        status_text = "transferring context:" if is_main else f"transferring {name}:"
         async with AsyncExitStack() as stack:
-            with report_step(self._journal, self._now_ns, step):
-                transfer = TransferProgress(self._journal, self._now_ns, step.id, line)
+            with report_step(self._journal, self._now_ns, vertex):
+                transfer = TransferProgress(self._journal, self._now_ns, vertex.id, status_text)
                 if not is_main:
                     request = replace(request, exclude=await self._read_dockerignore(name))
                 directory = self._client.open_directory(request, transfer.update)

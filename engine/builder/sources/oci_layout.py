@@ -30,8 +30,8 @@ async def fetch_from_layout(
     Errors:  InvalidArgument, NoMatchingManifest, and the errors of `RemoteBlobStore`.
     """
     images = env.images
-    store_name, at, digest = request.reference.removeprefix(OCI_LAYOUT_SCHEME).partition("@")
-    if not at:
+    store_name, separator, digest = request.reference.removeprefix(OCI_LAYOUT_SCHEME).partition("@")
+    if not separator:
         raise InvalidArgument(f"{request.reference[:200]} has no digest")
     blob_store = open_client_store(images, client, f"oci:{store_name.partition(':')[0]}", digest)
     manifest = await blob_store.fetch_manifest(parse_platform(request.platform, images.platform))

@@ -36,8 +36,8 @@ class BuildDefinition:
     """
 
     dockerfile: Dockerfile
-    ignored: tuple[str, ...]
-    step: str
+    ignore_patterns: tuple[str, ...]
+    vertex_id: str
 
 
 async def read_definition(
@@ -49,11 +49,11 @@ async def read_definition(
     names = list_dockerfile_candidates(name)
 
     async def read(
-        title: str, line: str, context_name: str, paths: Sequence[str]
+        title: str, status_text: str, context_name: str, paths: Sequence[str]
     ) -> dict[str, bytes]:
-        step = compute_vertex_id(title)
-        with report_step(journal, now_ns, Vertex(id=step, name=title)):
-            transfer = TransferProgress(journal, now_ns, step, line)
+        vertex_id = compute_vertex_id(title)
+        with report_step(journal, now_ns, Vertex(id=vertex_id, name=title)):
+            transfer = TransferProgress(journal, now_ns, vertex_id, status_text)
             files = await client.read(context_name, paths)
             transfer.update(sum(map(len, files.values())))
             transfer.finish()
@@ -78,13 +78,13 @@ async def read_definition(
     content = files.get(name, files.get(names[-1]))
     if content is None:
         raise DockerfileError(f"failed to read dockerfile: open {name}: no such file or directory")
-    ignore_file = ignore_files.get(IGNORE_FILE, b"")
+    ignore_content = ignore_files.get(IGNORE_FILE, b"")
     if kind is ContextKind.LOCAL:
-        ignore_file = files.get(dockerfile_ignore, ignore_file)
+        ignore_content = files.get(dockerfile_ignore, ignore_content)
     parsed = request.parsed
     return BuildDefinition(
         parsed if parsed and parsed.source == content else await parse_in_thread(request, content),
-        await asyncio.to_thread(_parse_ignore_patterns, request, ignore_file),
+        await asyncio.to_thread(_parse_ignore_patterns, request, ignore_content),
         compute_vertex_id(title),
     )
 
@@ -101,8 +101,8 @@ async def parse_in_thread(request: BuildRequest, content: bytes) -> Dockerfile:
     return await asyncio.to_thread(parse_dockerfile, content, request.dockerfile, syntax)
 
 
-def _parse_ignore_patterns(request: BuildRequest, ignore_file: bytes) -> tuple[str, ...]:
-    patterns = parse_dockerignore(ignore_file)
+def _parse_ignore_patterns(request: BuildRequest, ignore_content: bytes) -> tuple[str, ...]:
+    patterns = parse_dockerignore(ignore_content)
     if request.options.context_kind is ContextKind.CLASSIC:
         return () if request.context else select_ignored_build_files(patterns, request.dockerfile)
     return patterns

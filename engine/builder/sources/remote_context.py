@@ -22,15 +22,15 @@ class RemoteContext:
     As in BuildKit, `.dockerignore` does not apply to a remote context.
     """
 
-    def __init__(self, client: BuildClient, sources: SourceProvider, tree: FileTree) -> None:
+    def __init__(self, client: BuildClient, provider: SourceProvider, tree: FileTree) -> None:
         self._client = client
-        self._sources = sources
+        self._provider = provider
         self._tree = tree
 
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
         """Return small files of a context by path, omitting missing ones."""
         if name == CONTEXT:
-            return await self._sources.read(self._tree, paths)
+            return await self._provider.read(self._tree, paths)
         return await self._client.read(name, paths)
 
     @asynccontextmanager
@@ -76,7 +76,7 @@ class RemoteContext:
 
 
 async def with_remote_context(
-    request: BuildRequest, client: BuildClient, sources: SourceFetcher
+    request: BuildRequest, client: BuildClient, fetcher: SourceFetcher
 ) -> BuildClient:
     """Fetch the request's remote context, if any, and return a client that serves it.
 
@@ -84,10 +84,10 @@ async def with_remote_context(
     """
     if not request.context:
         return client
-    tree = await sources.fetch_context(
+    tree = await fetcher.fetch_context(
         request.context,
         request.dockerfile,
-        keeps_git_dir=is_enabled(request.options.build_args, KEEP_GIT_DIR),
+        keep_git_dir=is_enabled(request.options.build_args, KEEP_GIT_DIR),
         owner="0:0" if request.options.context_kind is ContextKind.CLASSIC else "",
     )
-    return RemoteContext(client, sources.provider, tree)
+    return RemoteContext(client, fetcher.provider, tree)

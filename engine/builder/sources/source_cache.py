@@ -52,7 +52,7 @@ class SourceCache:
         self._clock = clock
         self._ref_counts: Counter[str] = Counter()
         self._entries = self._load()
-        self._by_key = {metadata.key: name for name, metadata in self._entries.items()}
+        self._by_key = {metadata.key: entry_id for entry_id, metadata in self._entries.items()}
 
     def find(self, key: str) -> SourceMetadata | None:
         """Return the metadata of the entry with this key."""
@@ -83,18 +83,18 @@ class SourceCache:
 
     def acquire(self, key: str, subdir: str = "") -> SourceLease:
         """Lease an existing entry, or a subdirectory of it."""
-        name = self._by_key[key]
-        metadata = self._entries[name]
-        self._ref_counts[name] += 1
-        self._entries[name] = replace(
+        entry_id = self._by_key[key]
+        metadata = self._entries[entry_id]
+        self._ref_counts[entry_id] += 1
+        self._entries[entry_id] = replace(
             metadata, used_ns=self._clock.now_ns(), uses=metadata.uses + 1
         )
-        root = self._root / name / "files" / subdir
+        root = self._root / entry_id / "files" / subdir
 
         def release() -> None:
-            self._ref_counts[name] -= 1
-            if self._by_key.get(key) != name:
-                self._delete_if_unused(name)
+            self._ref_counts[entry_id] -= 1
+            if self._by_key.get(key) != entry_id:
+                self._delete_if_unused(entry_id)
 
         return SourceLease(FileTree(root, (root,)), release, metadata.digest)
 
@@ -102,29 +102,29 @@ class SourceCache:
         """Return all entries, in no particular order."""
         return [
             CachedSource(
-                id=name, kind=metadata.kind, description=metadata.description, size=metadata.size,
-                created_ns=metadata.created_ns, used_ns=metadata.used_ns, uses=metadata.uses,
-                is_in_use=self._ref_counts[name] > 0,
+                id=entry_id, kind=metadata.kind, description=metadata.description,
+                size=metadata.size, created_ns=metadata.created_ns, used_ns=metadata.used_ns,
+                uses=metadata.uses, is_in_use=self._ref_counts[entry_id] > 0,
             )
-            for name, metadata in self._entries.items()
+            for entry_id, metadata in self._entries.items()
         ]  # fmt: skip
 
     def remove(self, ids: Sequence[str]) -> None:
         """Delete the entries that are not leased."""
-        for name in ids:
-            if name in self._entries and not self._ref_counts[name]:
-                self._by_key.pop(self._entries[name].key, None)
-                self._delete_if_unused(name)
+        for entry_id in ids:
+            if entry_id in self._entries and not self._ref_counts[entry_id]:
+                self._by_key.pop(self._entries[entry_id].key, None)
+                self._delete_if_unused(entry_id)
 
     def close(self) -> None:
         """Stop the background deletion; it resumes after a restart."""
         self._trash.close()
 
-    def _delete_if_unused(self, name: str) -> None:
+    def _delete_if_unused(self, entry_id: str) -> None:
         """Delete a replaced or removed entry, unless it is still leased."""
-        if name in self._entries and not self._ref_counts[name]:
-            del self._entries[name], self._ref_counts[name]
-            self._trash.discard(self._root / name)
+        if entry_id in self._entries and not self._ref_counts[entry_id]:
+            del self._entries[entry_id], self._ref_counts[entry_id]
+            self._trash.discard(self._root / entry_id)
 
     def _load(self) -> dict[str, SourceMetadata]:
         """Load the entries of earlier runs, and delete incomplete ones."""

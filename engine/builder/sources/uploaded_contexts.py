@@ -173,17 +173,17 @@ class UploadedClient:
         ignored_dirs: list[Path] = []
         while pending:
             directory = pending.pop()
-            for item in os.scandir(self._files / directory):
-                path = f"{directory}/{item.name}".lstrip("/")
-                is_directory = item.is_dir(follow_symlinks=False)
+            for entry in os.scandir(self._files / directory):
+                path = f"{directory}/{entry.name}".lstrip("/")
+                is_directory = entry.is_dir(follow_symlinks=False)
                 if patterns.matches(path) and not (is_directory and patterns.has_exceptions):
                     target = self._ignored / path
                     target.parent.mkdir(parents=True, exist_ok=True)
-                    os.rename(item.path, target)
+                    os.rename(entry.path, target)
                 elif is_directory:
                     pending.append(path)
                     if patterns.matches(path):
-                        ignored_dirs.append(Path(item.path))
+                        ignored_dirs.append(Path(entry.path))
         for ignored_dir in reversed(ignored_dirs):
             with suppress(OSError):  # it still contains re-included files
                 ignored_dir.rmdir()
