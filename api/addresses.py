@@ -11,8 +11,8 @@ from api.errors import Forbidden, Internal, InvalidArgument
 from api.types.networks import SubnetStatus
 
 _MAX_UINT64 = 2**64 - 1
-_WILDCARDS = frozenset({"", "0.0.0.0", "[::]"})  # noqa: S104  (recognised here, not bound)
-_INTERFACE = re.compile(r"[A-Za-z0-9_.-]{1,15}")
+_WILDCARD_HOSTS = frozenset({"", "0.0.0.0", "[::]"})  # noqa: S104  (recognised here, not bound)
+_INTERFACE_NAME = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 
 
 class AddressTaken(Forbidden):
@@ -59,12 +59,12 @@ class Subnet:
             last -= 1
         if self.network.num_addresses > 2:
             first += 1
-        self._bounds = first, last
-        self._first = max(first, int(dynamic_range.network_address))
-        self._last = min(last, int(dynamic_range.broadcast_address))
+        self._usable_bounds = first, last
+        self._dynamic_first = max(first, int(dynamic_range.network_address))
+        self._dynamic_last = min(last, int(dynamic_range.broadcast_address))
         self._used: set[int] = {int(ip_address(address)) for address in reserved}
         self._reserved = frozenset(self._used)
-        self._next = self._first
+        self._next_candidate = self._dynamic_first
 
     @property
     def version(self) -> int:
@@ -73,13 +73,13 @@ class Subnet:
 
     def allocate(self) -> str:
         """Allocate the lowest free address. Errors: SubnetFull."""
-        candidate = self._next
+        candidate = self._next_candidate
         while candidate in self._used:
             candidate += 1
-        if candidate > self._last:
+        if candidate > self._dynamic_last:
             raise SubnetFull(self.version)
         self._used.add(candidate)
-        self._next = candidate + 1
+        self._next_candidate = candidate + 1
         return self._format(candidate)
 
     def claim(self, address: str) -> str:
@@ -88,7 +88,7 @@ class Subnet:
         Errors:  AddressTaken, AddressOutside, InvalidArgument (malformed).
         """
         number = _parse_address(address, self.version)
-        first, last = self._bounds
+        first, last = self._usable_bounds
         if not first <= number <= last:
             raise AddressOutside(address, str(self.network))
         if number in self._used:
@@ -102,15 +102,15 @@ class Subnet:
         if number in self._reserved:
             return
         self._used.discard(number)
-        if self._first <= number < self._next:
-            self._next = number
+        if self._dynamic_first <= number < self._next_candidate:
+            self._next_candidate = number
 
     def usage(self) -> tuple[int, int]:
         """Return the numbers of unavailable addresses and of addresses left for `allocate`."""
-        first, last = self._bounds
+        first, last = self._usable_bounds
         unusable = self.network.num_addresses - (last - first + 1)
-        used = sum(self._first <= number <= self._last for number in self._used)
-        return unusable + len(self._used), self._last - self._first + 1 - used
+        used = sum(self._dynamic_first <= number <= self._dynamic_last for number in self._used)
+        return unusable + len(self._used), self._dynamic_last - self._dynamic_first + 1 - used
 
     def status(self) -> SubnetStatus:
         """Return `usage` as the API type, with counts capped at 64 bits."""
@@ -121,7 +121,7 @@ class Subnet:
 
     def is_assignable(self, address: str) -> bool:
         """Return whether an endpoint may use the address. Errors: InvalidArgument (malformed)."""
-        first, last = self._bounds
+        first, last = self._usable_bounds
         return first <= _parse_address(address, self.version) <= last
 
     def contains(self, address: str) -> bool:
@@ -145,7 +145,7 @@ def parse_cidr(text: str) -> IPv4Network | IPv6Network:
 def has_valid_zone(address: str) -> bool:
     """Return whether an address has no IPv6 zone id, or one that is a valid interface name."""
     _, has_zone, zone = address.partition("%")
-    return not has_zone or _INTERFACE.fullmatch(zone) is not None
+    return not has_zone or _INTERFACE_NAME.fullmatch(zone) is not None
 
 
 def _reject_zone(text: str) -> str:
@@ -162,7 +162,7 @@ def local_address(listen: str) -> str:
     """
     host, _, port = listen.rpartition(":")
     # gRPC binds both IP families for either wildcard.
-    return f"127.0.0.1:{port}" if host in _WILDCARDS else listen
+    return f"127.0.0.1:{port}" if host in _WILDCARD_HOSTS else listen
 
 
 def first_address(subnet: str) -> str:
@@ -198,7 +198,7 @@ def find_free_subnet(
     Errors:  PoolsExhausted.
     """
     used_networks = [ip_network(subnet, strict=False) for subnet in used_subnets]
-    for pool_range in _search_order(
+    for pool_range in _order_for_search(
         [_PoolRange(ip_network(base), size) for base, size in pools], after
     ):
         conflicts = [
@@ -241,11 +241,11 @@ class _PoolRange:
         return max(distance, 0) >> shift
 
 
-def _search_order(pools: list[_PoolRange], previous_subnet: str) -> list[_PoolRange]:
+def _order_for_search(pools: list[_PoolRange], previous_subnet: str) -> list[_PoolRange]:
     """Return the pools' ranges in search order, starting after the subnet `previous_subnet`."""
-    last = ip_network(previous_subnet, strict=False) if previous_subnet else None
+    previous = ip_network(previous_subnet, strict=False) if previous_subnet else None
     for index, pool in enumerate(pools):
-        if last is not None and (number := pool.index_of(last)) is not None:
+        if previous is not None and (number := pool.index_of(previous)) is not None:
             tail, head = replace(pool, first=number + 1), replace(pool, end=number + 1)
             return [tail, *pools[index + 1 :], *pools[:index], head]
     return pools

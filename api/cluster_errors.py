@@ -2,6 +2,7 @@
 
 Docker passes SwarmKit's errors to clients with the gRPC prefix (`rpc error: code = …`), and clients
 match the whole text, so `rpc_text` adds that prefix. `InvalidSpec` is for errors in a spec.
+The class names are sent over gRPC (see protos/errors.py), so they must not change.
 Source of the statuses: Engine API 1.56; a failed precondition gives 400.
 """
 

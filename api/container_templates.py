@@ -71,12 +71,12 @@ def expand_container(
 
     Errors:  TemplateError.
     """
-    data = cache(context.to_record)
+    get_data = cache(context.to_record)
 
     def expand(text: str) -> str:
         if "{{" not in text:
             return text
-        output = render(TEMPLATE_NAME, text.encode(), data(), PLACEHOLDER_FUNCTIONS, budget)
+        output = render(TEMPLATE_NAME, text.encode(), get_data(), PLACEHOLDER_FUNCTIONS, budget)
         return output.decode(errors="replace")
 
     return replace(

@@ -9,8 +9,8 @@ import msgspec
 
 from api.errors import InvalidArgument
 
-_TRUE = frozenset({"1", "true", "True"})
-_FALSE = frozenset({"0", "false", "False"})
+_TRUE_VALUES = frozenset({"1", "true", "True"})
+_FALSE_VALUES = frozenset({"0", "false", "False"})
 
 
 class InvalidFilter(InvalidArgument):
@@ -60,8 +60,8 @@ class Filters(Mapping[str, tuple[str, ...]]):
         if not values:
             return None
         enabled = {value for value in values if (key, value) not in self._disabled}
-        if bool(enabled & _TRUE) != bool(enabled & _FALSE):
-            return bool(enabled & _TRUE)
+        if bool(enabled & _TRUE_VALUES) != bool(enabled & _FALSE_VALUES):
+            return bool(enabled & _TRUE_VALUES)
         raise InvalidFilter(f"{key}=[{' '.join(sorted(values))}]")
 
 

@@ -1,6 +1,7 @@
 """The format versions of this release's files and of the cluster's state.
 
 `docs/formats.md` describes them. Every release can read all earlier versions.
+`skep upgrade` of other releases reads `CLUSTER_SCHEMA` and `FILES` by name: do not rename them.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from typing import Final
 CLUSTER_SCHEMA: Final = 3
 """The newest schema of the replicated state that managers of this release read."""
 
-FIRST_READERS: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0"}
+MIN_RELEASE_BY_SCHEMA: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0"}
 """The first Skep release that can read each schema version of the replicated state."""
 
 FILES: Final = {

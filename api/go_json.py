@@ -38,7 +38,7 @@ from api.json_keys import DuplicateKey, check_value_count, fold_key
 
 Normalizer = Callable[[Any], Any]
 
-_ZEROS: dict[type[Type], Callable[[], Any]] = {
+_ZERO_FACTORIES: dict[type[Type], Callable[[], Any]] = {
     BoolType: bool,
     IntType: int,
     FloatType: float,
@@ -48,15 +48,15 @@ _ZEROS: dict[type[Type], Callable[[], Any]] = {
 }
 
 
-def build_normalizer(kind: Any) -> Normalizer:
-    """Return the function that normalizes decoded JSON for conversion to the type `kind`."""
-    return _NormalizerFactory().for_type(type_info(kind))
+def build_normalizer(target_type: Any) -> Normalizer:
+    """Return the function that normalizes decoded JSON for conversion to `target_type`."""
+    return _NormalizerFactory().for_type(type_info(target_type))
 
 
 _get_cached_normalizer = cache(build_normalizer)
 
 
-def decode_like_go(text: str, kind: Any) -> Any:
+def decode_like_go(text: str, target_type: Any) -> Any:
     """Decode JSON that is embedded in a string, such as a query parameter.
 
     Errors:  msgspec.MsgspecError; DuplicateKey, TooManyValues.
@@ -64,7 +64,9 @@ def decode_like_go(text: str, kind: Any) -> Any:
     raw = text.encode(errors="replace")
     check_value_count(raw)
     try:
-        return msgspec.convert(_get_cached_normalizer(kind)(msgspec.json.decode(raw)), kind)
+        return msgspec.convert(
+            _get_cached_normalizer(target_type)(msgspec.json.decode(raw)), target_type
+        )
     except RecursionError as error:
         raise msgspec.DecodeError("exceeded max depth") from error
 
@@ -73,27 +75,27 @@ class _NormalizerFactory:
     """Builds one normalizer per struct and reuses it, so that recursive types terminate."""
 
     def __init__(self) -> None:
-        self._structs: dict[type, Normalizer] = {}
+        self._struct_normalizers: dict[type, Normalizer] = {}
 
-    def for_type(self, kind: Type) -> Normalizer:
-        match kind:
+    def for_type(self, type_: Type) -> Normalizer:
+        match type_:
             case StructType():
-                return self._for_struct(kind)
+                return self._for_struct(type_)
             case DictType():
-                return self._for_map(kind.value_type)
+                return self._for_map(type_.value_type)
             case CollectionType():
-                return self._for_list(kind.item_type)
+                return self._for_list(type_.item_type)
             case Metadata(type=CollectionType() as plain, extra={"takes_string": True}):
                 return self._for_list(plain.item_type, takes_string=True)
             case UnionType():
-                return self._for_union(kind)
+                return self._for_union(type_)
         return _identity
 
-    def _for_struct(self, kind: StructType) -> Normalizer:
-        if kind.cls in self._structs:
-            return self._structs[kind.cls]
+    def _for_struct(self, type_: StructType) -> Normalizer:
+        if type_.cls in self._struct_normalizers:
+            return self._struct_normalizers[type_.cls]
         fields: dict[str, tuple[bool, Normalizer]] = {}
-        names: dict[str, str] = {}
+        names_by_folded_key: dict[str, str] = {}
 
         def normalize(value: Any) -> Any:
             if not isinstance(value, dict):
@@ -101,12 +103,12 @@ class _NormalizerFactory:
             result = {}
             seen: dict[str, Any] = {}
             for raw_key, item in value.items():
-                key = raw_key if raw_key in fields else names.get(fold_key(raw_key))
+                key = raw_key if raw_key in fields else names_by_folded_key.get(fold_key(raw_key))
                 if key is None:
                     result[raw_key] = item
                     continue
-                accepts_none, inner = fields[key]
-                normalized = None if item is None else inner(item)
+                accepts_none, normalize_field = fields[key]
+                normalized = None if item is None else normalize_field(item)
                 if key in seen and _canonical(seen[key]) != _canonical(normalized):
                     raise DuplicateKey(raw_key)
                 seen[key] = normalized
@@ -114,45 +116,46 @@ class _NormalizerFactory:
                     result[key] = normalized
             return result
 
-        self._structs[kind.cls] = normalize
-        for field in kind.fields:
+        self._struct_normalizers[type_.cls] = normalize
+        for field in type_.fields:
             fields[field.encode_name] = self._for_field(field)
-            names.setdefault(fold_key(field.encode_name), field.encode_name)
+            names_by_folded_key.setdefault(fold_key(field.encode_name), field.encode_name)
         return normalize
 
     def _for_field(self, field: Field) -> tuple[bool, Normalizer]:
         return _accepts_none(field.type), self.for_type(field.type)
 
-    def _for_map(self, item: Type) -> Normalizer:
-        inner, zero = self.for_type(item), _zero_factory(item)
+    def _for_map(self, value_type: Type) -> Normalizer:
+        normalize_value, zero = self.for_type(value_type), _zero_factory(value_type)
 
         def normalize(value: Any) -> Any:
             if not isinstance(value, dict):
                 return value
-            if inner is _identity and None not in value.values():
+            if normalize_value is _identity and None not in value.values():
                 return value
             return {
-                key: zero() if element is None else inner(element) for key, element in value.items()
+                key: zero() if element is None else normalize_value(element)
+                for key, element in value.items()
             }
 
         return normalize
 
-    def _for_list(self, item: Type, *, takes_string: bool = False) -> Normalizer:
-        inner, zero = self.for_type(item), _zero_factory(item)
+    def _for_list(self, item_type: Type, *, takes_string: bool = False) -> Normalizer:
+        normalize_item, zero = self.for_type(item_type), _zero_factory(item_type)
 
         def normalize(value: Any) -> Any:
             if takes_string and isinstance(value, str):
                 return [value]
             if not isinstance(value, list):
                 return value
-            return [zero() if element is None else inner(element) for element in value]
+            return [zero() if element is None else normalize_item(element) for element in value]
 
         return normalize
 
-    def _for_union(self, kind: UnionType) -> Normalizer:
+    def _for_union(self, type_: UnionType) -> Normalizer:
         normalizers = [
             normalizer
-            for part in kind.types
+            for part in type_.types
             if (normalizer := self.for_type(part)) is not _identity
         ]
 
@@ -173,21 +176,21 @@ def _identity(value: Any) -> Any:
     return value
 
 
-def _accepts_none(kind: Type) -> bool:
-    if isinstance(kind, UnionType):
-        return any(_accepts_none(part) for part in kind.types)
-    if isinstance(kind, Metadata):
-        return _accepts_none(kind.type)
-    return isinstance(kind, (NoneType, msgspec.inspect.AnyType, msgspec.inspect.RawType))
+def _accepts_none(type_: Type) -> bool:
+    if isinstance(type_, UnionType):
+        return any(_accepts_none(part) for part in type_.types)
+    if isinstance(type_, Metadata):
+        return _accepts_none(type_.type)
+    return isinstance(type_, (NoneType, msgspec.inspect.AnyType, msgspec.inspect.RawType))
 
 
-def _zero_factory(kind: Type) -> Callable[[], Any]:
-    if _accepts_none(kind) or isinstance(kind, CustomType):
+def _zero_factory(type_: Type) -> Callable[[], Any]:
+    if _accepts_none(type_) or isinstance(type_, CustomType):
         return lambda: None
-    if isinstance(kind, CollectionType):
+    if isinstance(type_, CollectionType):
         return list
-    if isinstance(kind, UnionType):
-        return _zero_factory(kind.types[0])
-    if isinstance(kind, Metadata):
-        return _zero_factory(kind.type)
-    return _ZEROS.get(type(kind), lambda: None)
+    if isinstance(type_, UnionType):
+        return _zero_factory(type_.types[0])
+    if isinstance(type_, Metadata):
+        return _zero_factory(type_.type)
+    return _ZERO_FACTORIES.get(type(type_), lambda: None)

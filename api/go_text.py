@@ -7,7 +7,7 @@ import re
 _BOOLEANS = dict.fromkeys(["1", "t", "T", "TRUE", "true", "True"], True)
 _BOOLEANS |= dict.fromkeys(["0", "f", "F", "FALSE", "false", "False"], False)
 _SIZE = re.compile(r"([0-9]{1,18}(?:\.[0-9]{1,18})?) ?([kmgtp]?)i?b?", re.IGNORECASE)
-_POWERS = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4, "p": 5}
+_UNIT_EXPONENTS = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4, "p": 5}
 
 
 def parse_bool(text: str) -> bool | None:
@@ -21,4 +21,4 @@ def parse_size(text: str, kilo: int = 1024) -> int | None:
     `kilo` is the base of the unit prefixes: 1024 for memory, 1000 for log files.
     """
     match = _SIZE.fullmatch(text)
-    return int(float(match[1]) * kilo ** _POWERS[match[2].lower()]) if match else None
+    return int(float(match[1]) * kilo ** _UNIT_EXPONENTS[match[2].lower()]) if match else None

@@ -69,7 +69,7 @@ class Cluster:
         self.log.keep = False
         self._task = asyncio.create_task(self.store.run(self.log))
         self._stack = ExitStack()
-        self._stack.enter_context(tuned_gc(lambda: self.store.changes))
+        self._stack.enter_context(tuned_gc(lambda: self.store.change_count))
 
     def stop(self) -> None:
         """Stop committing."""

@@ -153,7 +153,7 @@ def _wire(
     autolock = AutolockWatcher(state.keys, store, consensus, clock)
     status = RaftStatusView(node_id, consensus, client)
     leader = CurrentLeaderServices(_create_leader_env(node_id, store, status, issuer, clock))
-    env = ClusterEnv(
+    cluster_env = ClusterEnv(
         node_id=node_id,
         store=store,
         members=status,
@@ -176,7 +176,7 @@ def _wire(
         metrics=metrics,
         clock=clock,
     )
-    app = _create_app(env, manager_env, client)
+    app = _create_app(cluster_env, manager_env, client)
     return ManagerComponents(
         options=options,
         state=state,
@@ -193,7 +193,9 @@ def _wire(
         membership_client=MembershipClient(open_channel),
         open_channel=open_channel,
         app=app,
-        grpc_services=_create_grpc_services(env, consensus, status, leader, tls, app, clock),
+        grpc_services=_create_grpc_services(
+            cluster_env, consensus, status, leader, tls, app, clock
+        ),
         start_term=leader.start_term,
     )
 
@@ -215,9 +217,11 @@ def _create_leader_env(
     )
 
 
-def _create_app(env: ClusterEnv, manager_env: ManagerEnv, client: ManagerClient) -> ManagerHttpApi:
-    app = ManagerHttpApi(manager_env.leadership, client, env.store)
-    app.state.cluster_env = env
+def _create_app(
+    cluster_env: ClusterEnv, manager_env: ManagerEnv, client: ManagerClient
+) -> ManagerHttpApi:
+    app = ManagerHttpApi(manager_env.leadership, client, cluster_env.store)
+    app.state.cluster_env = cluster_env
     app.state.manager_env = manager_env
     for routes in _ROUTES:
         app.include_router(routes.router)

@@ -35,18 +35,18 @@ def derive_join_ca(token: JoinToken) -> x509.Certificate:
 
 def derive_join_credentials(token: JoinToken, root_pem: bytes) -> Credentials:
     """Return a joining node's credentials: a certificate from the token, and the root to trust."""
-    signer = _derive_key(token)
-    ca = _build_ca_certificate(signer)
+    ca_key = _derive_key(token)
+    ca = _build_ca_certificate(ca_key)
     key = new_key()
     certificate = (
         _new_certificate_builder(_build_subject("joining node"), ca.subject, key.public_key())
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
         .add_extension(
-            x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()),
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key()),
             critical=False,
         )
-        .sign(signer, hashes.SHA256())
+        .sign(ca_key, hashes.SHA256())
     )
     return Credentials(roots=root_pem, chain=to_pem(certificate), key=key_to_pem(key))
 

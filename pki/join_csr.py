@@ -9,14 +9,14 @@ from pki.keys import key_to_pem, new_key
 from process.atomic_files import replace_file
 
 _FILE = "joining.pem"
-_REQUEST_BEGIN = b"-----BEGIN CERTIFICATE REQUEST-----"
+_CSR_PEM_HEADER = b"-----BEGIN CERTIFICATE REQUEST-----"
 
 
 def load_or_create_join_csr(directory: Path) -> tuple[bytes, bytes]:
     """Return the key and the CSR in PEM; the first call creates them."""
     path = directory / _FILE
     try:
-        key, csr_header, csr_body = path.read_bytes().partition(_REQUEST_BEGIN)
+        key, csr_header, csr_body = path.read_bytes().partition(_CSR_PEM_HEADER)
     except FileNotFoundError:
         private_key = new_key()
         key, csr = key_to_pem(private_key), new_csr(private_key)

@@ -77,17 +77,17 @@ class Keyring:
     data: dict[int, bytes] = field(repr=False)
 
     @property
-    def newest(self) -> int:
+    def newest_number(self) -> int:
         """The number of the data key that is used for encryption."""
         return max(self.data)
 
     def with_new_key(self) -> Keyring:
         """Return the keyring with a new data key, which is used for encryption from now on."""
-        return Keyring(self.node_key, {**self.data, self.newest + 1: new_key()})
+        return Keyring(self.node_key, {**self.data, self.newest_number + 1: new_key()})
 
     def without_keys_before(self, number: int) -> Keyring:
         """Return the keyring without the data keys below `number`; the newest is always kept."""
-        remaining = {n: key for n, key in self.data.items() if n >= min(number, self.newest)}
+        remaining = {n: key for n, key in self.data.items() if n >= min(number, self.newest_number)}
         return Keyring(self.node_key, remaining)
 
 

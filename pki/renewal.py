@@ -16,8 +16,8 @@ def compute_renewal_time(not_before: datetime, not_after: datetime, jitter: floa
     `jitter` is a random number in [0, 1). The certificate is assumed to be backdated by one hour,
     or by a third of its validity period if that is shorter.
     """
-    lifetime = not_after - not_before
-    issued_at = not_before + min(_BACKDATE, lifetime / 3)
+    validity_period = not_after - not_before
+    issued_at = not_before + min(_BACKDATE, validity_period / 3)
     return issued_at + (not_after - issued_at) * (
         _MIN_LIFETIME_FRACTION + _JITTER_FRACTION * jitter
     )

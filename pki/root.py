@@ -49,7 +49,7 @@ async def _fetch(address: str, token: JoinToken) -> bytes:
     context = _create_unverified_context(derive_join_credentials(token, b""))
     reader, writer = await asyncio.open_connection(host.strip("[]"), int(port), ssl=context)
     try:
-        root = _find_pinned_root(_get_peer_chain(writer), token)
+        root = _get_pinned_root(_get_peer_chain(writer), token)
         try:
             first_byte = await reader.read(1)
         except (ssl.SSLError, ConnectionError):
@@ -96,7 +96,7 @@ def _get_peer_chain(writer: asyncio.StreamWriter) -> list[x509.Certificate]:
     return [x509.load_der_x509_certificate(der) for der in encoded]
 
 
-def _find_pinned_root(chain: list[x509.Certificate], token: JoinToken) -> x509.Certificate:
+def _get_pinned_root(chain: list[x509.Certificate], token: JoinToken) -> x509.Certificate:
     for certificate in chain:
         if root_digest(to_der(certificate)) == token.root_digest:
             return certificate

@@ -9,7 +9,7 @@ from pki.certificates import load_certificate
 
 
 def tls_info(root_pem: bytes) -> TLSInfo:
-    """Return the root as PEM, and its raw subject and public key (DER)."""
+    """Return a root's `TLSInfo`: its PEM, and its subject and public key in DER."""
     root = load_certificate(root_pem)
     return TLSInfo(
         TrustRoot=root_pem.decode(),

@@ -22,9 +22,9 @@ _BASE36_DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
 _DIGEST_LENGTH = 50  # 256 bits
 _SECRET_LENGTH = 25  # 128 bits
 _SECRET_BYTES = 16
-_KEY_BYTES = 32
+_UNLOCK_KEY_BYTES = 32
 _TOKEN = re.compile(r"SWMTKN-1-([0-9a-z]{50})-([0-9a-z]{25})")
-_KEY_PREFIX = "SWMKEY-1-"
+_UNLOCK_KEY_PREFIX = "SWMKEY-1-"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,25 +64,25 @@ def parse_join_token(text: str) -> JoinToken:
 
 def new_unlock_key() -> bytes:
     """Return a new key-encryption key."""
-    return secrets.token_bytes(_KEY_BYTES)
+    return secrets.token_bytes(_UNLOCK_KEY_BYTES)
 
 
 def format_unlock_key(key: bytes) -> str:
     """Return an unlock key in text form."""
-    return _KEY_PREFIX + base64.b64encode(key).decode().rstrip("=")
+    return _UNLOCK_KEY_PREFIX + base64.b64encode(key).decode().rstrip("=")
 
 
 def parse_unlock_key(text: str) -> bytes:
     """Parse an unlock key. Errors: InvalidUnlockKey."""
     text = text.strip()
-    body = text.removeprefix(_KEY_PREFIX)
+    body = text.removeprefix(_UNLOCK_KEY_PREFIX)
     if body == text:
         raise InvalidUnlockKey
     try:
         key = base64.b64decode(body + "=" * (-len(body) % 4), validate=True)
     except (binascii.Error, ValueError):
         raise InvalidUnlockKey from None
-    if len(key) != _KEY_BYTES or format_unlock_key(key) != text:
+    if len(key) != _UNLOCK_KEY_BYTES or format_unlock_key(key) != text:
         raise InvalidUnlockKey
     return key
 

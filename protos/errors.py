@@ -27,7 +27,7 @@ from api.errors import (
 )
 
 _METADATA_KEY = "skep-error"
-_MESSAGE_LIMIT = 2_000  # characters; a status travels in a header of at most 8 KiB
+_MESSAGE_LIMIT_CHARS = 2_000  # a status travels in a header of at most 8 KiB
 _ERROR_CLASS_BY_CODE: dict[grpc.StatusCode, type[SkepError]] = {
     grpc.StatusCode.INVALID_ARGUMENT: InvalidArgument,
     grpc.StatusCode.OUT_OF_RANGE: InvalidArgument,
@@ -74,9 +74,9 @@ def to_status_code(error: SkepError) -> grpc.StatusCode:
 
 def to_status_details(error: SkepError) -> str:
     """Return the error's message, truncated to fit in a header."""
-    if len(error.message) <= _MESSAGE_LIMIT:
+    if len(error.message) <= _MESSAGE_LIMIT_CHARS:
         return error.message
-    return error.message[: _MESSAGE_LIMIT - 1] + "…"
+    return error.message[: _MESSAGE_LIMIT_CHARS - 1] + "…"
 
 
 def to_trailing_metadata(error: SkepError) -> tuple[tuple[str, str], ...]:

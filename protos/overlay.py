@@ -37,7 +37,7 @@ def to_wire(update: OverlayUpdate) -> overlay_pb2.OverlayMessage:
 
 
 def from_wire(message: overlay_pb2.OverlayMessage) -> OverlayUpdate:
-    """Convert a message to an overlay update. Errors: Unsupported if its version is too new."""
+    """Convert a message to an overlay update. Errors: Unsupported for a newer network format."""
     return OverlayUpdate(
         is_complete=message.complete,
         networks=tuple(map(_change_from_wire, message.networks)),
@@ -54,7 +54,7 @@ def attachment_to_wire(attachment: AttachmentAddresses) -> overlay_pb2.AttachRes
 
 
 def attachment_from_wire(response: overlay_pb2.AttachResponse) -> AttachmentAddresses:
-    """Convert a message to an attachment. Errors: Unsupported if its version is too new."""
+    """Convert a message to an attachment. Errors: Unsupported for a newer network format."""
     return AttachmentAddresses(_network_from_wire(response.network), tuple(response.addresses))
 
 

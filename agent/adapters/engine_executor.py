@@ -37,7 +37,7 @@ _MAX_CONCURRENT_STARTS = 8
 # Closing a listener resets the connections in its accept queue, so wait up to 1 s for it to empty.
 # Accepted connections may stay open indefinitely, so they get only 0.2 s to finish short requests.
 _DRAIN_POLL_S = 0.02
-_MAX_DRAIN_POLLS, _MAX_ACCEPTED_POLLS = 50, 10
+_MAX_DRAIN_POLLS, _MAX_POLLS_FOR_ACCEPTED = 50, 10
 _PORT_POLL_S = 0.1
 
 
@@ -53,16 +53,15 @@ class EngineExecutor:
     async def ensure_image(self, reference: str, auth: str) -> None:
         """Pull the image if it is missing, or if its tag has changed in the registry.
 
-        Concurrent tasks share one pull.
-
-        If the registry fails, the local image with that name is used.
+        Concurrent tasks share one pull. If the registry fails, the local image with that name is
+        used.
         """
-        key = f"{reference} {auth}"
-        pull_task = self._pulls.get(key)
+        pull_key = f"{reference} {auth}"
+        pull_task = self._pulls.get(pull_key)
         if pull_task is None:
             pull_task = asyncio.ensure_future(self._pull_or_refresh(reference, auth))
-            self._pulls[key] = pull_task
-            pull_task.add_done_callback(lambda _: self._pulls.pop(key, None))
+            self._pulls[pull_key] = pull_task
+            pull_task.add_done_callback(lambda _: self._pulls.pop(pull_key, None))
         try:
             await asyncio.shield(pull_task)
         except SkepError as error:
@@ -164,7 +163,7 @@ class EngineExecutor:
                 inbound = count_inbound(*await asyncio.to_thread(_read_tcp_tables, pid))
             except OSError:
                 return
-            if not inbound.waiting and (not inbound.accepted or poll >= _MAX_ACCEPTED_POLLS):
+            if not inbound.waiting and (not inbound.accepted or poll >= _MAX_POLLS_FOR_ACCEPTED):
                 return
 
     async def stop(self, container_id: str) -> None:

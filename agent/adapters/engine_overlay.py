@@ -34,7 +34,7 @@ class EngineOverlay:
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
-        self._counting = CountingState()
+        self._counting_state = CountingState()
         self._lock = asyncio.Lock()
 
     def network_ids(self) -> set[str]:
@@ -84,7 +84,7 @@ class EngineOverlay:
         await reset_zero_weight_connections(self._env)
 
     async def age_flows(self) -> None:
-        """Delete flows to targets that have been retired or removed since before the last call."""
+        """Delete flows to targets that were already retired or removed at the previous call."""
         await age_flows(self._env)
 
     async def is_rekeying_due(self) -> bool:
@@ -97,7 +97,7 @@ class EngineOverlay:
 
     async def count_connections(self, services: Collection[str]) -> ConnectionCounts | None:
         """Count the connections opened on this node to tasks of these services."""
-        return await count_connections(self._env, self._counting, services)
+        return await count_connections(self._env, self._counting_state, services)
 
     async def apply(self, update: NetworkUpdate, node_id: str) -> None:
         """Apply an update to a known network."""

@@ -92,21 +92,21 @@ class _ManagerSubprocess:
         status = await self._read_status()
         if status.ready:
             return ManagerReady(status.node_id, status.locked)
-        code = await self._process.wait()
+        exit_code = await self._process.wait()
         raise ManagerFailed(
-            status.error or f"the manager ended with {code}: see its log for the reason",
+            status.error or f"the manager ended with {exit_code}: see its log for the reason",
             status.code,
         )
 
     async def wait_exit(self) -> ManagerExit:
         """Wait until the manager exits, and return its status."""
-        code = await self._process.wait()
+        exit_code = await self._process.wait()
         try:
             async with asyncio.timeout(_LAST_LINE_TIMEOUT_S):
                 status = await self._read_status()
         except (TimeoutError, ManagerFailed):
             status = _StatusLine()
-        return ManagerExit(code, status.error)
+        return ManagerExit(exit_code, status.error)
 
     async def _read_status(self) -> _StatusLine:
         """Return the next status line; an empty one if the manager exited without a message."""

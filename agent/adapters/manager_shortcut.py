@@ -37,7 +37,7 @@ class ManagerShortcut:
         self._manager = manager
         self._is_available = is_available
         paths = "|".join(prefixes).encode()
-        self._simple_request = re.compile(
+        self._simple_request_pattern = re.compile(
             rb"(?:GET|POST|DELETE) (?:/v1\.[0-9]{1,3})?/(?:%b)(?:[/?][!-~]*)? HTTP/1\.1\r\n"
             rb"(?:%b)*\r\n" % (paths, _HEADER_LINE)
         )
@@ -45,7 +45,7 @@ class ManagerShortcut:
     def body_length(self, head: bytes) -> int | None:
         """Return the body length if the request qualifies for the fast path, otherwise None."""
         if (
-            not self._simple_request.fullmatch(head)
+            not self._simple_request_pattern.fullmatch(head)
             or _UNSUPPORTED_HEADER.search(head)
             or b"/logs" in head
         ):

@@ -68,19 +68,19 @@ class DiskNodeFile:
         Errors:  Conflict if the directory contains files that Skep did not create.
         """
         await self._run_in_thread("clear", self._clear)
-        foreign = await self._run_in_thread("read", self._list_foreign_files)
-        if foreign:
+        unknown_files = await self._run_in_thread("read", self._list_unknown_files)
+        if unknown_files:
             raise Conflict(
-                f"{self.directory} holds files that are not Skep's ({', '.join(foreign)}): "
+                f"{self.directory} holds files that are not Skep's ({', '.join(unknown_files)}): "
                 "move them elsewhere and try again"
             )
 
     async def clear(self) -> None:
         """Delete the node's and the manager's files; keep unknown files, and log a warning."""
         await self._run_in_thread("clear", self._clear)
-        foreign = await self._run_in_thread("read", self._list_foreign_files)
-        if foreign:
-            log.warning("swarm.unknown_files_kept", path=str(self.directory), names=foreign)
+        unknown_files = await self._run_in_thread("read", self._list_unknown_files)
+        if unknown_files:
+            log.warning("swarm.unknown_files_kept", path=str(self.directory), names=unknown_files)
 
     async def clear_manager(self) -> None:
         """Delete the manager's files."""
@@ -126,7 +126,7 @@ class DiskNodeFile:
         for subdirectory, pattern in _SKEP_FILE_PATTERNS.items():
             _remove_matching(self.directory / subdirectory, pattern)
 
-    def _list_foreign_files(self) -> list[str]:
+    def _list_unknown_files(self) -> list[str]:
         if not self.directory.exists():
             return []
         return sorted({*os.listdir(self.directory)} - {_LOST_AND_FOUND})

@@ -54,7 +54,7 @@ class TaskDatabase:
     async def put(
         self, tasks: Sequence[TaskRecord], networks: Sequence[ClusterNetwork] = ()
     ) -> None:
-        """Store these records."""
+        """Insert or replace the records of tasks and networks."""
         await (await self._open()).apply(
             [
                 *(
@@ -73,7 +73,7 @@ class TaskDatabase:
         )
 
     async def remove(self, task_ids: Sequence[str], network_ids: Sequence[str] = ()) -> None:
-        """Delete these records."""
+        """Delete the records of tasks and networks."""
         await (await self._open()).apply(
             [
                 *(RecordChange("task", task_id, None) for task_id in task_ids),

@@ -42,7 +42,7 @@ class TmpfsTaskFiles:
 
     async def list_task_ids(self) -> set[str]:
         """Return the ids of the tasks that have a tmpfs."""
-        return await _run_in_thread(self._list_tasks)
+        return await _run_in_thread(self._list_task_ids)
 
     def _write_files(self, task_id: str, files: Sequence[TaskFile]) -> list[TaskFileMount]:
         self._remove(task_id)
@@ -71,7 +71,7 @@ class TmpfsTaskFiles:
         if directory.exists():
             directory.rmdir()
 
-    def _list_tasks(self) -> set[str]:
+    def _list_task_ids(self) -> set[str]:
         if not self._root.is_dir():
             return set()
         return {path.name for path in self._root.iterdir() if is_mounted(path)}

@@ -1,7 +1,7 @@
 """The checks of `skep upgrade --check`: predict the effects of starting another Skep version.
 
-A schema is the format version of the cluster's replicated state. `FIRST_READERS` maps each schema
-to the first release that can read it: 1 to 0.1.0, and 2 to 0.2.0.
+A schema is the format version of the cluster's replicated state. `MIN_RELEASE_BY_SCHEMA` maps
+each schema to the first release that can read it: 1 to 0.1.0, and 2 to 0.2.0.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct
 
-from api.formats import FIRST_READERS
+from api.formats import MIN_RELEASE_BY_SCHEMA
 from api.types.services import Service
 
 
@@ -111,7 +111,7 @@ def check_tls(
     running_version: str, *, had_tls: bool, is_verified_by_default: bool
 ) -> Iterator[UpgradeFinding]:
     """Yield the changes in TLS behaviour for TCP clients when upgrading from release 0.1.0."""
-    if running_version != FIRST_READERS[1]:
+    if running_version != MIN_RELEASE_BY_SCHEMA[1]:
         return
     if is_verified_by_default:
         yield UpgradeFinding(
@@ -128,7 +128,7 @@ def check_tls(
 
 def check_file_modes(running_version: str, services: Iterable[Service]) -> Iterator[UpgradeFinding]:
     """Warn about services with a secret or config of mode 0, which meant 0444 before 0.3.0."""
-    if running_version not in (FIRST_READERS[1], FIRST_READERS[2]):
+    if running_version not in (MIN_RELEASE_BY_SCHEMA[1], MIN_RELEASE_BY_SCHEMA[2]):
         return
     names = [service.Spec.Name for service in services if _has_file_of_mode_zero(service)]
     if names:
@@ -163,7 +163,7 @@ def check_unavailable_manager(*, is_locked: bool, is_downgrade: bool) -> Upgrade
 
 def max_schema_of_release(version: str) -> int:
     """Return the newest cluster schema that a release supports; 1 for an unknown release."""
-    return next((schema for schema, first in FIRST_READERS.items() if first == version), 1)
+    return next((schema for schema, first in MIN_RELEASE_BY_SCHEMA.items() if first == version), 1)
 
 
 def check_cluster(cluster: ClusterUpgradeInfo) -> Iterator[UpgradeFinding]:
@@ -230,7 +230,7 @@ def _check_schema(cluster: ClusterUpgradeInfo, others: Sequence[ManagerVersion])
 
 
 def _describe_release(schema: int) -> str:
-    return f"Skep {FIRST_READERS.get(schema, 'of this version')} or newer"
+    return f"Skep {MIN_RELEASE_BY_SCHEMA.get(schema, 'of this version')} or newer"
 
 
 def _format_managers(managers: Iterable[ManagerVersion]) -> str:

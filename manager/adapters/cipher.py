@@ -37,7 +37,7 @@ class RingCipher:
 
     def seal(self, plain: bytes, associated: bytes) -> bytes:
         """Return the bytes encrypted with the newest key."""
-        number = self._ring().newest
+        number = self._ring().newest_number
         nonce = (next(self._nonce_counter) % _NONCE_MODULUS).to_bytes(_NONCE_BYTES)
         header = _HEADER.pack(_VERSION, number)
         return header + nonce + self._get_cipher(number).encrypt(nonce, plain, header + associated)

@@ -94,7 +94,7 @@ async def run_process(
             if not is_locked:
                 await open_listeners(manager.node_id)
 
-        with tuned_gc(lambda: manager.store.changes):
+        with tuned_gc(lambda: manager.store.change_count):
             await manager.run(serve_api, stop)
 
 

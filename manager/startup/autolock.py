@@ -116,7 +116,7 @@ class AutolockWatcher:
     async def _delete_old_keys(self) -> None:
         """Re-encrypt all records with the newest data key, then delete the older keys."""
         if len(self._keys.ring.data) > 1:
-            newest = self._keys.ring.newest
+            newest = self._keys.ring.newest_number
             await self._consensus.reseal()
             await finish_in_thread(self._keys.delete_keys_before, newest)
 

@@ -34,7 +34,7 @@ from manager.core.store.transaction import Transaction
 from manager.ports.issuer import Issuer
 from manager.startup.join import fetch_unlock_key
 from manager.startup.options import InitConfig, ManagerOptions
-from manager.startup.state_directory import OpenLog, StateDirectory, StoreSnapshot
+from manager.startup.state_directory import OpenedRaftLog, StateDirectory, StoreSnapshot
 from pki.certificates import CertificateRole, Identity, new_csr
 from pki.channels import Credentials
 from pki.keys import key_to_pem, new_key
@@ -50,7 +50,7 @@ class BootstrapResult:
     """The opened state. `create_initial_objects` runs once this manager is the leader."""
 
     identity: Identity
-    log: OpenLog
+    log: OpenedRaftLog
     create_initial_objects: TransactionCallback | None = None
 
 
@@ -78,7 +78,7 @@ async def bootstrap(
         return BootstrapResult(identity, await state.create_member(local_member, unlock_key))
     if not state.keys.is_open:
         raise SwarmLocked
-    raft_log = await state.open(local_member, is_forced=options.force_new_cluster)
+    raft_log = await state.open(local_member, force=options.force_new_cluster)
     return BootstrapResult(identity, raft_log)
 
 

@@ -68,7 +68,7 @@ async def join_cluster(
             for member in members
             if member.address not in (*addresses, local_member.address)
         )
-        await client.join(_find_leader(members, address), raft_id, local_member.address)
+        await client.join(_get_leader_address(members, address), raft_id, local_member.address)
         log.info("manager.joined", through=address)
 
     await _retry_on_any_manager(addresses, attempt, clock, "manager.not_joined_yet")
@@ -81,18 +81,18 @@ async def _retry_on_any_manager(
 
     Some managers may be gone permanently. `attempt` may add managers to the list.
     """
-    attempts = 0
+    failed_rounds = 0
     while True:
         for address in managers:
             try:
                 return await attempt(address)
             except (Unavailable, Expired) as error:
                 log.info(log_event, through=address, reason=error.message)
-        attempts += 1
-        await clock.sleep(_BACKOFF.wait_s(attempts, _FIXED_JITTER))
+        failed_rounds += 1
+        await clock.sleep(_BACKOFF.wait_s(failed_rounds, _FIXED_JITTER))
 
 
-def _find_leader(members: Sequence[RaftMember], address: str) -> str:
+def _get_leader_address(members: Sequence[RaftMember], address: str) -> str:
     """Return the leader's address. Errors: Unavailable if there is none."""
     for member in members:
         if member.is_leader:

@@ -206,7 +206,7 @@ def _parse_tls_files(
 
 
 def parse_init_config(raw: bytes) -> InitConfig:
-    """Parse the JSON for an init; b"" gives the defaults. Errors: InvalidArgument."""
+    """Parse the JSON for `--init`; b"" gives the defaults. Errors: InvalidArgument."""
     try:
         return msgspec.json.decode(raw, type=InitConfig) if raw.strip() else InitConfig()
     except msgspec.MsgspecError as error:

@@ -48,7 +48,7 @@ class StoreSnapshot:
 
 
 @dataclass(frozen=True, slots=True)
-class OpenLog:
+class OpenedRaftLog:
     """The open Raft log and its content.
 
     `is_joining` is true if the member has not joined a cluster yet.
@@ -68,7 +68,7 @@ class StateDirectory:
         self.keys = keys
         self.certificates = CertificateFiles(directory)
         self.cipher = RingCipher(lambda: keys.ring)
-        self._unfinished = directory / _UNFINISHED_MARKER
+        self._unfinished_marker = directory / _UNFINISHED_MARKER
         self._is_uncommitted = False
 
     async def is_locked(self) -> bool:
@@ -108,7 +108,7 @@ class StateDirectory:
         credentials: Credentials,
         unlock_key: bytes | None,
         snapshot: StoreSnapshot | None,
-    ) -> OpenLog:
+    ) -> OpenedRaftLog:
         """Create the state of a new cluster's first manager.
 
         Errors:  Conflict if there is already a log.
@@ -132,12 +132,12 @@ class StateDirectory:
     def mark_unfinished(self) -> None:
         """Mark the state for removal at the next startup, unless `commit` is called first."""
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        replace_file(self._unfinished, b"")
+        replace_file(self._unfinished_marker, b"")
 
     def clear_unfinished(self) -> None:
         """Remove the state if it is marked as unfinished."""
-        if self._unfinished.exists():
-            self._remove()
+        if self._unfinished_marker.exists():
+            self._remove_state()
 
     def has_force_marker(self) -> bool:
         """Return whether an operator has requested a forced new cluster."""
@@ -150,16 +150,16 @@ class StateDirectory:
     def commit(self) -> None:
         """Make the new state permanent. Called just before the manager reports that it is ready."""
         self._is_uncommitted = False
-        if self._unfinished.exists():
-            self._unfinished.unlink()
+        if self._unfinished_marker.exists():
+            self._unfinished_marker.unlink()
             fsync_paths(self.directory)
 
     def roll_back(self) -> None:
         """Undo `create_cluster`, unless the state was committed."""
         if self._is_uncommitted:
-            self._remove()
+            self._remove_state()
 
-    def _remove(self) -> None:
+    def _remove_state(self) -> None:
         self.certificates.remove()
         for name in (
             RAFT_FILE,
@@ -171,38 +171,40 @@ class StateDirectory:
         ):
             self.directory.joinpath(name).unlink(missing_ok=True)
 
-    async def create_member(self, local_member: MemberAddress, unlock_key: bytes | None) -> OpenLog:
+    async def create_member(
+        self, local_member: MemberAddress, unlock_key: bytes | None
+    ) -> OpenedRaftLog:
         """Create keys and an empty log for a joining manager, unless they exist."""
-        if not await has_log(self._path):
+        if not await has_log(self._raft_path):
             with suppress(FileExistsError):
                 await finish_in_thread(self.keys.create, unlock_key)
             storage, stored = await self._create_log()
         else:
-            storage, stored = await open_log(self._path, self.cipher)
-        return OpenLog(storage, stored, local_member, is_joining=stored.is_empty)
+            storage, stored = await open_log(self._raft_path, self.cipher)
+        return OpenedRaftLog(storage, stored, local_member, is_joining=stored.is_empty)
 
-    async def open(self, local_member: MemberAddress, *, is_forced: bool = False) -> OpenLog:
-        """Open an existing member's log; `is_forced` forces a new cluster. Errors: LogDamaged."""
-        storage, stored = await open_log(self._path, self.cipher)
-        if is_forced:
+    async def open(self, local_member: MemberAddress, *, force: bool = False) -> OpenedRaftLog:
+        """Open an existing member's log; `force` forces a new cluster. Errors: LogDamaged."""
+        storage, stored = await open_log(self._raft_path, self.cipher)
+        if force:
             try:
                 await force_new_cluster(storage, stored, local_member)
             finally:
                 await storage.close()
             await asyncio.to_thread(self.remove_force_marker)
-            storage, stored = await open_log(self._path, self.cipher)
-        return OpenLog(storage, stored, local_member, is_joining=stored.is_empty)
+            storage, stored = await open_log(self._raft_path, self.cipher)
+        return OpenedRaftLog(storage, stored, local_member, is_joining=stored.is_empty)
 
     @property
-    def _path(self) -> Path:
+    def _raft_path(self) -> Path:
         return self.directory / RAFT_FILE
 
     async def _create_log(self) -> tuple[SqliteRaftStorage, StoredLog]:
         await create_log(
-            self._path, self.cipher, random.SystemRandom().randrange(1, _RAFT_ID_LIMIT)
+            self._raft_path, self.cipher, random.SystemRandom().randrange(1, _RAFT_ID_LIMIT)
         )
-        return await open_log(self._path, self.cipher)
+        return await open_log(self._raft_path, self.cipher)
 
     async def _check_unused(self) -> None:
-        if await has_log(self._path) or self.directory.joinpath(KEY_FILE).exists():
+        if await has_log(self._raft_path) or self.directory.joinpath(KEY_FILE).exists():
             raise Conflict(f"{self.directory} holds the state of a manager already")

@@ -32,7 +32,7 @@ from manager.ports.proposer import Proposer
 
 R = TypeVar("R")
 
-MAX_WAITING: Final = 10_000
+MAX_QUEUED_BATCHES: Final = 10_000
 MAX_ATTEMPTS: Final = 10
 _MAX_VOID_INDEXES: Final = 64
 
@@ -41,7 +41,9 @@ class TooManyWaiting(Unavailable):
     """The log cannot keep up with the writes."""
 
     def __init__(self) -> None:
-        super().__init__(f"{MAX_WAITING} changes are waiting to be committed: try again later")
+        super().__init__(
+            f"{MAX_QUEUED_BATCHES} changes are waiting to be committed: try again later"
+        )
 
 
 class _Stopped(NotDone):
@@ -67,12 +69,12 @@ class ReplicatedStore:
         self._state = empty_state()
         self._reader = FieldReader()
         self._watchers = Watchers(self._state.version)
-        self._queue = _Queue()
+        self._queue = _BatchQueue()
         # Indexes of recent entries that had no effect, because they were built on a stale state.
         self._void_indexes: deque[int] = deque(maxlen=_MAX_VOID_INDEXES)
-        self.changes = 0
+        self.change_count = 0
         """The number of object changes since startup."""
-        self._in_flight: EntryBuilder | None = None
+        self._in_flight_entry: EntryBuilder | None = None
         self._in_flight_batches: list[_Batch] = []
 
     def now_ns(self) -> int:
@@ -149,7 +151,7 @@ class ReplicatedStore:
         if not batches:
             return
         try:
-            is_valid = await self._propose_entry(proposer, builder, base)
+            took_effect = await self._propose_entry(proposer, builder, base)
         except SkepError as error:
             for batch in batches:
                 batch.fail(error)
@@ -159,7 +161,7 @@ class ReplicatedStore:
                 batch.fail(OutcomeUnknown())
             raise
         for batch in batches:
-            if is_valid:
+            if took_effect:
                 batch.mark_committed()
             else:
                 batch.retry()
@@ -173,18 +175,18 @@ class ReplicatedStore:
             await proposer.read_barrier()
             return self._state is base
         data = builder.encode()
-        self._in_flight = builder
+        self._in_flight_entry = builder
         try:
             index = await proposer.propose(data)
         finally:
-            self._in_flight = None
+            self._in_flight_entry = None
         return index not in self._void_indexes
 
     # Implementation of `StateMachine`
 
     def apply(self, index: int, data: bytes) -> None:
         """Apply a committed command. Errors: UnreadableState; the manager must then stop."""
-        in_flight = self._in_flight
+        in_flight = self._in_flight_entry
         # If this manager built the entry, reuse the builder's result instead of decoding it again.
         adopted = None if in_flight is None else in_flight.adopt(self._state, index, data)
         applied = adopted or self._apply(index, data)
@@ -196,7 +198,7 @@ class ReplicatedStore:
             for batch in self._in_flight_batches:
                 batch.mark_committed()
         self._watchers.publish(index, applied.events)
-        self.changes += len(applied.events)
+        self.change_count += len(applied.events)
 
     def _apply(self, index: int, data: bytes) -> ApplyResult:
         command = decode_command(data)
@@ -251,7 +253,7 @@ class StoreWatch:
 
     def __exit__(
         self,
-        kind: type[BaseException] | None,
+        exc_type: type[BaseException] | None,
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
@@ -283,8 +285,8 @@ class _Batch:
         self._changes = changes
         self._pending_changes: deque[Change[Any]] = deque()
         self._in_flight_changes: list[Change[Any]] = []
-        self._results: list[Any] = []
-        self._committed: list[Any] = []
+        self._in_flight_results: list[Any] = []
+        self._committed_results: list[Any] = []
         self._error: Exception | None = None
         self._attempts = 0
 
@@ -301,19 +303,19 @@ class _Batch:
             self._error = error
             return False
         self._in_flight_changes.append(self._pending_changes.popleft())
-        self._results.append(result)
+        self._in_flight_results.append(result)
         return self._peek() is not None
 
     def mark_committed(self) -> None:
         """Mark the entry's changes as committed; finish if none remain. Idempotent."""
-        self._committed += self._results
-        self._in_flight_changes, self._results, self._attempts = [], [], 0
+        self._committed_results += self._in_flight_results
+        self._in_flight_changes, self._in_flight_results, self._attempts = [], [], 0
         if self.future.done():
             return
         if self._error is not None:
             self.future.set_exception(self._error)
         elif not self._pending_changes:
-            self.future.set_result(self._committed)
+            self.future.set_result(self._committed_results)
 
     def retry(self) -> None:
         """Retry the changes on the current state."""
@@ -321,7 +323,7 @@ class _Batch:
         if self._attempts >= MAX_ATTEMPTS:
             self.fail(_TooManyConflicts())
         self._pending_changes.extendleft(reversed(self._in_flight_changes))
-        self._in_flight_changes, self._results, self._error = [], [], None
+        self._in_flight_changes, self._in_flight_results, self._error = [], [], None
 
     def fail(self, error: Exception) -> None:
         """Finish with an error."""
@@ -350,7 +352,7 @@ def _failing_change(error: Exception) -> Change[Any]:
     return change
 
 
-class _Queue:
+class _BatchQueue:
     """The FIFO queue of batches. A batch that does not fit into one entry is requeued."""
 
     def __init__(self) -> None:
@@ -361,7 +363,7 @@ class _Queue:
     def add(self, batch: _Batch) -> None:
         if self._is_closed:
             raise _Stopped
-        if len(self._waiting) >= MAX_WAITING:
+        if len(self._waiting) >= MAX_QUEUED_BATCHES:
             raise TooManyWaiting
         self._waiting.append(batch)
         self._wakeup.set()
