@@ -18,9 +18,9 @@ DOCKER_RELEASE = "29.8.0"
 # The name of the /version component that reports Skep's version.
 SKEP_COMPONENT = "Skep"
 
-_PREFIX = re.compile(r"/v([0-9]{1,4})(?:\.([0-9]{1,4}))?(?:\.[0-9]{1,4})*(?=/)")
+_VERSION_PREFIX = re.compile(r"/v([0-9]{1,4})(?:\.([0-9]{1,4}))?(?:\.[0-9]{1,4})*(?=/)")
 
-_COMPOSE = "docker-compose/1."
+_COMPOSE_V1_USER_AGENT = "docker-compose/1."
 _COMPOSE_MAX_VERSION = (1, 44)
 
 
@@ -55,7 +55,7 @@ def split_version(path: str) -> tuple[Version, str]:
 
     Errors:  VersionTooOld, VersionTooNew.
     """
-    match = _PREFIX.match(path)
+    match = _VERSION_PREFIX.match(path)
     if match is None:
         return CURRENT, path
     version = (int(match[1]), int(match[2] or 0))
@@ -78,4 +78,8 @@ def effective_version(version: Version, user_agent: str) -> Version:
     docker-compose 1 requests the server's newest version, but reads `ContainerConfig` of images,
     which 1.45 removed. With Docker itself, it therefore fails when it recreates a service.
     """
-    return min(version, _COMPOSE_MAX_VERSION) if user_agent.startswith(_COMPOSE) else version
+    return (
+        min(version, _COMPOSE_MAX_VERSION)
+        if user_agent.startswith(_COMPOSE_V1_USER_AGENT)
+        else version
+    )

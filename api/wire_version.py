@@ -17,7 +17,7 @@ from api.types.nodes import NodeDescription, PluginDescription
 
 VERSION: Final = 1
 
-ADDED: Final[dict[type[Struct], dict[str, int]]] = {}
+ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {}
 """The fields added after version 1, by Struct, with the version that introduced them."""
 
 _PLUGIN_TYPE: Final = "Skep"
@@ -26,7 +26,7 @@ _PLUGIN_NAME: Final = "tasks.v"
 
 def required_version(value: Any) -> int:
     """Return the oldest version that can represent a value."""
-    return compute_min_version(value, ADDED) if ADDED else 1
+    return compute_min_version(value, ADDED_FIELDS) if ADDED_FIELDS else 1
 
 
 def version_plugins(version: int = VERSION) -> list[PluginDescription]:

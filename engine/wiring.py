@@ -14,7 +14,7 @@ from engine.adapters.database import open_records
 from engine.adapters.host import LinuxHost
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.kernel import LinuxKernel
-from engine.adapters.logs.log_delivery import LogServers
+from engine.adapters.logs.log_delivery import RemoteLogDelivery
 from engine.adapters.logs.log_files import DiskLogFiles
 from engine.adapters.logs.log_rotator import DiskLogRotator
 from engine.adapters.network.dns_server import DnsServers
@@ -339,7 +339,7 @@ def _create_containers_env(
     resources.callback(logs.close)
     rotator = DiskLogRotator(rename_lock)
     resources.callback(rotator.close)
-    delivery = LogServers()
+    delivery = RemoteLogDelivery()
     resources.callback(delivery.close)
     return ContainersEnv(
         settings=settings,

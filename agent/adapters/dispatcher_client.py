@@ -35,7 +35,7 @@ from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability, NodeRole
-from api.types.overlay import AttachmentAddresses, OverlayUpdate, Settled
+from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
 from pki.channels import Credentials, open_channel
 from pki.handshake_errors import diagnose_handshake
@@ -159,7 +159,7 @@ class _GrpcDispatcher:
 
     async def wait_overlays_settled(
         self, session_id: str, timeout_s: float, task_id: str = ""
-    ) -> Settled:
+    ) -> PropagationStatus:
         """Wait until all nodes have applied the current overlay state ("settled").
 
         With `task_id`, also wait until the requests in flight to that task have finished.
@@ -169,7 +169,7 @@ class _GrpcDispatcher:
         )
         with _translate_unary_errors():
             response = await OverlayStub(self._channel).Settled(request, timeout=timeout_s + 1)
-        return Settled(response.settled, response.draining)
+        return PropagationStatus(response.settled, response.draining)
 
     async def attach(
         self,

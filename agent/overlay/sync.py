@@ -22,7 +22,13 @@ from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.overlay import OverlayDataPlane
 from api.errors import SkepError, Unavailable, Unsupported
 from api.types.cluster_networks import ClusterNetwork
-from api.types.overlay import AttachmentAddresses, NetworkUpdate, OverlayKey, OverlayUpdate, Settled
+from api.types.overlay import (
+    AttachmentAddresses,
+    NetworkUpdate,
+    OverlayKey,
+    OverlayUpdate,
+    PropagationStatus,
+)
 from process.backoff import Backoff
 from process.clock import Clock
 from process.notifier import Notifier
@@ -110,7 +116,7 @@ class OverlaySync:
             else:
                 return
 
-    async def _query_settled(self, task_id: str) -> Settled | None:
+    async def _query_settled(self, task_id: str) -> PropagationStatus | None:
         if self._session is None:
             return None
         dispatcher, session_id = self._session

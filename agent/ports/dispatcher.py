@@ -12,7 +12,7 @@ from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
 from api.types.logs import LogOptions, LogPosition
 from api.types.nodes import NodeAvailability, NodeDescription, NodeRole
-from api.types.overlay import AttachmentAddresses, OverlayUpdate, Settled
+from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
 
 if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
@@ -140,7 +140,7 @@ class DispatcherClient(Protocol):
 
     async def wait_overlays_settled(
         self, session_id: str, timeout_s: float, task_id: str = ""
-    ) -> Settled:
+    ) -> PropagationStatus:
         """Wait until all nodes have applied the current overlay state ("settled").
 
         With `task_id`, also wait until the requests in flight to that task have finished.

@@ -10,7 +10,7 @@ from enum import StrEnum
 from msgspec import Struct, field
 
 from api.types.networks import ConfigReference
-from api.types.objects import Annotations, ClusterObject, Driver, Natural
+from api.types.objects import Annotations, ClusterObject, Driver, Uint
 
 
 class PublishMode(StrEnum):
@@ -32,8 +32,8 @@ class PortConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     Name: str = ""
     Protocol: str = ""
-    TargetPort: Natural = 0
-    PublishedPort: Natural = 0
+    TargetPort: Uint = 0
+    PublishedPort: Uint = 0
     PublishMode: str = ""
 
 

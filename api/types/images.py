@@ -23,7 +23,7 @@ class UnpackedSize(Struct, frozen=True):
 
 
 class ImageManifestData(Struct, frozen=True):
-    """A manifest of an image: the platform, the ids of its containers, and its size."""
+    """An image manifest: its platform, the ids of its containers, and its size."""
 
     Platform: Any
     Containers: list[str]
@@ -31,7 +31,7 @@ class ImageManifestData(Struct, frozen=True):
 
 
 class AttestationManifestData(Struct, frozen=True):
-    """A manifest of attestations: the digest of the image manifest that they describe."""
+    """An attestation manifest: `For` is the digest of the image manifest that it describes."""
 
     For: str
 

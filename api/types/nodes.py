@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
-from api.types.objects import ClusterObject, no_labels
+from api.types.objects import ClusterObject, empty_labels
 from api.types.resources import ResourceObject
 
 
@@ -46,7 +46,7 @@ class NodeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The user-defined configuration of a node. Managers validate Role and Availability."""
 
     Name: str = ""
-    Labels: dict[str, str] = field(default_factory=no_labels)
+    Labels: dict[str, str] = field(default_factory=empty_labels)
     Role: str = ""
     Availability: str = ""
 

@@ -15,11 +15,11 @@ from msgspec import Meta, Struct, field
 
 from process.times import ZERO_TIME
 
-Natural = Annotated[int, Meta(ge=0)]
+Uint = Annotated[int, Meta(ge=0)]
 """Go's unsigned integers: a negative number is refused by the decoder."""
 
 
-def no_labels() -> dict[str, str]:
+def empty_labels() -> dict[str, str]:
     """Return empty labels. As a default factory, this makes the field appear as {}."""
     return {}
 
@@ -32,7 +32,7 @@ def always_null() -> None:
 class ObjectVersion(Struct, frozen=True, omit_defaults=True):
     """An object's version, which updates must specify for optimistic concurrency control."""
 
-    Index: Natural = 0
+    Index: Uint = 0
 
 
 class ClusterObject(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -48,7 +48,7 @@ class Annotations(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The user's name and labels for an object."""
 
     Name: str = ""
-    Labels: dict[str, str] = field(default_factory=no_labels)
+    Labels: dict[str, str] = field(default_factory=empty_labels)
 
 
 class Driver(Struct, frozen=True, omit_defaults=True):

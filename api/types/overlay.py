@@ -55,7 +55,7 @@ class TargetsChange(Struct, frozen=True, kw_only=True):
     targets: Mapping[str, int] = {}
     removed: tuple[str, ...] = ()
 
-    def applied(self, targets: Mapping[str, int]) -> dict[str, int]:
+    def apply_to(self, targets: Mapping[str, int]) -> dict[str, int]:
         """Return the targets after the change."""
         updated = {**targets, **self.targets}
         for member_id in self.removed:
@@ -106,7 +106,7 @@ class OverlayUpdate(Struct, frozen=True, kw_only=True):
     sequence: int = 0
 
 
-class Settled(Struct, frozen=True):
+class PropagationStatus(Struct, frozen=True):
     """The result of waiting for overlay updates to propagate.
 
     is_settled: all nodes have applied the current state.

@@ -8,7 +8,7 @@ from api.types.services import ServiceSpec
 
 
 class ServiceRevision(Struct, frozen=True, kw_only=True):
-    """An earlier or the current spec of a service. Author is "" if unknown."""
+    """A past or current spec of a service. Author is "" if unknown."""
 
     Number: int
     CreatedAt: str

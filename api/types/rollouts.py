@@ -19,10 +19,11 @@ class RolloutStep(Struct, frozen=True, kw_only=True):
 class RolloutSide(Struct, frozen=True, kw_only=True):
     """The traffic to the `stable` or the `canary` side. Shares are traffic weights in percent.
 
-    MeasuredShare covers the time since the weight last changed; the other metrics cover the whole
-    rollout. Services with an HTTP port report Requests and latencies, and other services report
-    Connections. Errors counts the failed requests or connections. ChosenRequests were routed by a
-    header, cookie or preview host, and do not count towards the share.
+    WantedShare is the configured weight. MeasuredShare covers the time since the weight last
+    changed; the other metrics cover the whole rollout. Services with an HTTP port report Requests
+    and latencies, and other services report Connections. Errors counts the failed requests or
+    connections. ChosenRequests matched a header, cookie or preview host, and do not count towards
+    the share.
     """
 
     Side: str

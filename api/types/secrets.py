@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from api.types.objects import Annotations, ClusterObject, Driver, Natural, always_null
+from api.types.objects import Annotations, ClusterObject, Driver, Uint, always_null
 
 _Driver = Driver
 
@@ -32,7 +32,7 @@ class FileTarget(Struct, frozen=True, kw_only=True):
     Name: str = ""
     UID: str = ""
     GID: str = ""
-    Mode: Natural = 0o444
+    Mode: Uint = 0o444
 
 
 class SecretReference(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -7,7 +7,7 @@ from enum import StrEnum
 from msgspec import Struct, field
 
 from api.types.cluster_networks import Endpoint, EndpointSpec, NetworkAttachmentConfig
-from api.types.objects import Annotations, ClusterObject, Natural, ObjectVersion
+from api.types.objects import Annotations, ClusterObject, ObjectVersion, Uint
 from api.types.tasks import TaskSpec
 from process.times import ZERO_TIME
 
@@ -41,7 +41,7 @@ class UpdateState(StrEnum):
 class ReplicatedService(Struct, frozen=True, omit_defaults=True):
     """The mode with a fixed number of replicas; None means 1."""
 
-    Replicas: Natural | None = None
+    Replicas: Uint | None = None
 
 
 class GlobalService(Struct, frozen=True):
@@ -54,8 +54,8 @@ class ReplicatedJob(Struct, frozen=True, kw_only=True, omit_defaults=True):
     MaxConcurrent None means 1; TotalCompletions None means as many as MaxConcurrent.
     """
 
-    MaxConcurrent: Natural | None = None
-    TotalCompletions: Natural | None = None
+    MaxConcurrent: Uint | None = None
+    TotalCompletions: Uint | None = None
 
 
 class GlobalJob(Struct, frozen=True):
@@ -74,7 +74,7 @@ class ServiceMode(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class UpdateConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The policy of updates or rollbacks; Parallelism 0 replaces all tasks at once."""
 
-    Parallelism: Natural = field(default_factory=int)
+    Parallelism: Uint = field(default_factory=int)
     Delay: int = 0
     FailureAction: str = ""
     Monitor: int = 0

@@ -7,7 +7,7 @@ from enum import StrEnum
 from msgspec import UNSET, Struct, UnsetType, field
 
 from api.types.nodes import TLSInfo
-from api.types.objects import Annotations, ClusterObject, Driver, Natural
+from api.types.objects import Annotations, ClusterObject, Driver, Uint
 
 
 class LocalNodeState(StrEnum):
@@ -29,9 +29,9 @@ class OrchestrationConfig(Struct, frozen=True, omit_defaults=True):
 class RaftConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Raft's snapshot, log retention and timing settings. One tick is one second."""
 
-    SnapshotInterval: Natural = 0
-    KeepOldSnapshots: Natural | None = None
-    LogEntriesForSlowFollowers: Natural = 0
+    SnapshotInterval: Uint = 0
+    KeepOldSnapshots: Uint | None = None
+    LogEntriesForSlowFollowers: Uint = 0
     ElectionTick: int = field(default_factory=int)
     HeartbeatTick: int = field(default_factory=int)
 
@@ -58,7 +58,7 @@ class CAConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ExternalCAs: list[ExternalCA] = field(default_factory=list)
     SigningCACert: str = ""
     SigningCAKey: str = ""
-    ForceRotate: Natural = 0
+    ForceRotate: Uint = 0
 
 
 class TaskDefaults(Struct, frozen=True, omit_defaults=True):
@@ -84,7 +84,7 @@ class SwarmSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
     EncryptionConfig: EncryptionConfig = field(default_factory=EncryptionConfig)
 
 
-def _no_pools() -> list[str]:
+def _empty_pools() -> list[str]:
     return []
 
 
@@ -94,9 +94,9 @@ class ClusterInfo(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
     Spec: SwarmSpec = field(default_factory=SwarmSpec)
     TLSInfo: TLSInfo = field(default_factory=TLSInfo)
     RootRotationInProgress: bool = field(default_factory=bool)
-    DefaultAddrPool: list[str] = field(default_factory=_no_pools)
-    SubnetSize: Natural = field(default_factory=int)
-    DataPathPort: Natural = field(default_factory=int)
+    DefaultAddrPool: list[str] = field(default_factory=_empty_pools)
+    SubnetSize: Uint = field(default_factory=int)
+    DataPathPort: Uint = field(default_factory=int)
 
 
 class JoinTokens(Struct, frozen=True, kw_only=True):
@@ -118,13 +118,13 @@ class SwarmInitRequest(Struct, frozen=True, kw_only=True):
     ListenAddr: str = ""
     AdvertiseAddr: str = ""
     DataPathAddr: str = ""
-    DataPathPort: Natural = 0
+    DataPathPort: Uint = 0
     ForceNewCluster: bool = False
     Spec: SwarmSpec = SwarmSpec()
     AutoLockManagers: bool = False
     Availability: str = ""
     DefaultAddrPool: list[str] = field(default_factory=list)
-    SubnetSize: Natural = 0
+    SubnetSize: Uint = 0
 
 
 class SwarmJoinRequest(Struct, frozen=True, kw_only=True):

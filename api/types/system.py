@@ -164,7 +164,7 @@ class SystemInfo(Struct, frozen=True, kw_only=True):
     Warnings: list[str] = field(default_factory=list)
 
 
-class UsageGroup(Struct, frozen=True, kw_only=True):
+class DiskUsageSummary(Struct, frozen=True, kw_only=True):
     """Disk usage of one kind of object, in bytes; a verbose response has the items."""
 
     ActiveCount: int = 0
@@ -191,10 +191,10 @@ class SystemDataUsage(LegacyDataUsage, frozen=True, kw_only=True):
     The legacy fields are included unless the response is verbose, since clients still read them.
     """
 
-    ImageUsage: UsageGroup | UnsetType = UNSET
-    ContainerUsage: UsageGroup | UnsetType = UNSET
-    VolumeUsage: UsageGroup | UnsetType = UNSET
-    BuildCacheUsage: UsageGroup | UnsetType = UNSET
+    ImageUsage: DiskUsageSummary | UnsetType = UNSET
+    ContainerUsage: DiskUsageSummary | UnsetType = UNSET
+    VolumeUsage: DiskUsageSummary | UnsetType = UNSET
+    BuildCacheUsage: DiskUsageSummary | UnsetType = UNSET
 
 
 class BuildCache(Struct, frozen=True, kw_only=True):

@@ -12,10 +12,10 @@ from api.types.nodes import Platform
 from api.types.objects import (
     ClusterObject,
     Driver,
-    Natural,
     ObjectVersion,
+    Uint,
     always_null,
-    no_labels,
+    empty_labels,
 )
 from api.types.resources import GenericResource, ResourceRequirements
 from process.times import ZERO_TIME
@@ -81,7 +81,7 @@ class RestartPolicy(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     Condition: str = ""
     Delay: int | None = None
-    MaxAttempts: Natural | None = None
+    MaxAttempts: Uint | None = None
     Window: int | None = None
 
 
@@ -98,11 +98,11 @@ class PlacementPreference(Struct, frozen=True):
 
 
 class Placement(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Where tasks may run; MaxReplicas is per node, 0 without limit."""
+    """Where tasks may run; MaxReplicas is per node, 0 for no limit."""
 
     Constraints: list[str] = field(default_factory=list)
     Preferences: list[PlacementPreference] = field(default_factory=list)
-    MaxReplicas: Natural = 0
+    MaxReplicas: Uint = 0
     Platforms: list[Platform] = field(default_factory=list)
 
 
@@ -142,7 +142,7 @@ class TaskSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Placement: Placement | None = None
     Networks: list[NetworkAttachmentConfig] = field(default_factory=list)
     LogDriver: Driver | None = None
-    ForceUpdate: Natural = field(default_factory=int)
+    ForceUpdate: Uint = field(default_factory=int)
     Runtime: str = ""
 
 
@@ -160,7 +160,7 @@ class PortStatus(Struct, frozen=True, omit_defaults=True, gc=False):
     Ports: list[PortConfig] = field(default_factory=list)
 
 
-def _new() -> TaskState:
+def _initial_state() -> TaskState:
     return TaskState.NEW
 
 
@@ -181,7 +181,7 @@ class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False
     """A task's last report; Err is the failed step's error, Message describes the last step."""
 
     Timestamp: str = field(default_factory=lambda: ZERO_TIME)
-    State: TaskState = field(default_factory=_new)
+    State: TaskState = field(default_factory=_initial_state)
     Message: str = ""
     Err: str = ""
     ContainerStatus: ContainerStatus | None = None
@@ -200,13 +200,13 @@ class Task(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
     """One attempt to run a service, in its slot or on its node."""
 
     Name: str = ""
-    Labels: dict[str, str] = field(default_factory=no_labels)
+    Labels: dict[str, str] = field(default_factory=empty_labels)
     Spec: TaskSpec = field(default_factory=TaskSpec)
     ServiceID: str = ""
     Slot: int = 0
     NodeID: str = ""
     Status: TaskStatus = field(default_factory=TaskStatus)
-    DesiredState: TaskState = field(default_factory=_new)
+    DesiredState: TaskState = field(default_factory=_initial_state)
     NetworksAttachments: list[NetworkAttachment] = field(default_factory=list)
     GenericResources: list[GenericResource] = field(default_factory=list)
     JobIteration: ObjectVersion | None = None

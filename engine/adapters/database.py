@@ -90,7 +90,7 @@ class DatabaseRecords:
         try:
             while self._pending_writes:
                 batch, self._pending_writes = self._pending_writes, []
-                changes = [change for part, _ in batch for change in part]
+                changes = [change for write_changes, _ in batch for change in write_changes]
                 failure: Internal | None = None
                 try:
                     await loop.run_in_executor(self._executor, self._write, changes)

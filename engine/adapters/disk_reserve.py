@@ -32,11 +32,11 @@ class DiskReserve:
                 and not self._path.exists()
             ):
                 return
-            descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            fd = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
             try:
-                os.posix_fallocate(descriptor, 0, _RESERVE_BYTES)
+                os.posix_fallocate(fd, 0, _RESERVE_BYTES)
             finally:
-                os.close(descriptor)
+                os.close(fd)
             self._is_allocated = True
 
     def release(self) -> bool:

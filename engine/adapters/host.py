@@ -36,7 +36,7 @@ _PLATFORMS = {
 _CGROUP = Path("/sys/fs/cgroup")
 _INIT_BINARIES = ("docker-init", "tini", "catatonit")
 # Docker reports ext2, ext3 and ext4 as "extfs".
-_FILESYSTEMS = {"ext2": "extfs", "ext3": "extfs", "ext4": "extfs"}
+_DOCKER_FILESYSTEM_NAMES = {"ext2": "extfs", "ext3": "extfs", "ext4": "extfs"}
 
 
 class LinuxHost:
@@ -156,9 +156,9 @@ def _detect_limits_v1() -> SupportedLimits:
 
 def _load_or_create_engine_id(path: Path) -> str:
     """Return the engine's id, which is generated at the first startup and kept in the data root."""
-    stored = _read(path)
-    if stored:
-        return stored
+    stored_id = _read(path)
+    if stored_id:
+        return stored_id
     new_id = str(uuid.uuid4())
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -184,7 +184,7 @@ def _detect_filesystem(path: Path) -> str:
         mount_point = mount_fields.split(" ")[4].rstrip("/") + "/"
         if resolved.startswith(mount_point) and len(mount_point) >= len(best_mount_point):
             best_mount_point, fstype = mount_point, filesystem_fields.split(" ")[0]
-    return _FILESYSTEMS.get(fstype, fstype)
+    return _DOCKER_FILESYSTEM_NAMES.get(fstype, fstype)
 
 
 def _read(path: Path) -> str:

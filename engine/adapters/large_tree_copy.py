@@ -11,7 +11,7 @@ from engine.adapters.worker_launcher import (
     worker_command,
 )
 
-_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 # Up to this many entries, copying in a thread is faster than starting a process.
 _MAX_THREAD_ENTRIES = 500
 _TIMEOUT_S = 3600.0
@@ -48,7 +48,7 @@ def _count_entries(directory_fd: int, limit: int) -> int:
         for entry in entries:
             count += 1
             if stat.S_ISDIR(entry.stat(follow_symlinks=False).st_mode):
-                child_fd = os.open(entry.name, _DIRECTORY, dir_fd=directory_fd)
+                child_fd = os.open(entry.name, _DIRECTORY_FLAGS, dir_fd=directory_fd)
                 try:
                     count += _count_entries(child_fd, limit - count)
                 finally:

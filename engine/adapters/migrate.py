@@ -46,8 +46,8 @@ def migrate(connection: Connection, steps: Sequence[Step] = STEPS) -> int:
 def _read_or_init_version(connection: Connection) -> int:
     if not inspect(connection).has_table(SCHEMA.name):
         METADATA.create_all(connection, tables=[SCHEMA])
-    stored: int | None = connection.execute(select(SCHEMA.c.version)).scalar_one_or_none()
-    if stored is None:
+    version: int | None = connection.execute(select(SCHEMA.c.version)).scalar_one_or_none()
+    if version is None:
         connection.execute(insert(SCHEMA).values(version=0))
         return 0
-    return stored
+    return version

@@ -180,7 +180,7 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
             removed_targets |= targets_by_address(service_with_removed, net_state.members)
             service_with_added = replace(service, targets=change.targets)
             new_targets |= targets_by_address(service_with_added, net_state.members)
-            updated_service = replace(service, targets=change.applied(service.targets))
+            updated_service = replace(service, targets=change.apply_to(service.targets))
             if not net_state.members.keys() >= set(change.removed):
                 full_targets |= targets_by_address(updated_service, net_state.members)
             net_state.services[change.service_id] = updated_service

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping
 from msgspec import UNSET, UnsetType, structs
 
 from api.errors import InvalidArgument
-from api.types.system import LegacyDataUsage, SystemDataUsage, UsageGroup
+from api.types.system import DiskUsageSummary, LegacyDataUsage, SystemDataUsage
 from engine.system.env import SystemEnv, Usage, UsageKind, Version
 
 _BUILDER_SIZE_REMOVED_IN = (1, 42)
@@ -27,11 +27,11 @@ async def disk_usage(
     """
     by_kind = await _gather_usages(env, kinds, version)
 
-    def to_usage_group(kind: UsageKind) -> UsageGroup | UnsetType:
+    def to_usage_group(kind: UsageKind) -> DiskUsageSummary | UnsetType:
         usage = by_kind.get(kind)
         if usage is None:
             return UNSET
-        return UsageGroup(
+        return DiskUsageSummary(
             ActiveCount=usage.active,
             TotalCount=len(usage.items),
             Reclaimable=usage.reclaimable,

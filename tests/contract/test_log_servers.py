@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from api.errors import Unavailable
-from engine.adapters.logs.log_delivery import LogServers
+from engine.adapters.logs.log_delivery import RemoteLogDelivery
 from engine.core.logs import journald
 from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions
@@ -37,9 +37,9 @@ exec {JOURNALD}
 
 
 @pytest.fixture
-async def servers() -> AsyncIterator[LogServers]:
+async def servers() -> AsyncIterator[RemoteLogDelivery]:
     """Yield the adapter."""
-    adapter = LogServers()
+    adapter = RemoteLogDelivery()
     yield adapter
     adapter.close()
 
@@ -62,7 +62,7 @@ def journal() -> Iterator[subprocess.Popen[bytes]]:
 
 
 async def test_the_journal_keeps_fields_and_long_messages(
-    servers: LogServers, journal: subprocess.Popen[bytes]
+    servers: RemoteLogDelivery, journal: subprocess.Popen[bytes]
 ) -> None:
     """A message too large for a datagram is sent as a sealed memfd."""
     path = f"/proc/{journal.pid}/root{journald.SOCKET}"
@@ -93,7 +93,7 @@ async def test_the_journal_keeps_fields_and_long_messages(
     assert {(entry["NOTE"], entry["BIG"]) for entry in entries()} == {("two\nlines", big)}
 
 
-async def test_datagrams_wait_for_a_slow_reader(servers: LogServers, tmp_path: Path) -> None:
+async def test_datagrams_wait_for_a_slow_reader(servers: RemoteLogDelivery, tmp_path: Path) -> None:
     """A full queue is no error, and loses nothing."""
     messages = [b"message %d" % number for number in range(2000)]
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
@@ -112,7 +112,7 @@ async def test_datagrams_wait_for_a_slow_reader(servers: LogServers, tmp_path: P
 
 
 async def test_tls_verifies_server_and_presents_client_certificate(
-    servers: LogServers, tmp_path: Path
+    servers: RemoteLogDelivery, tmp_path: Path
 ) -> None:
     """Without its CA the server is rejected, unless verification is off."""
     keys = make_certificates(tmp_path)
@@ -139,7 +139,7 @@ async def test_tls_verifies_server_and_presents_client_certificate(
     server.close()
 
 
-async def test_connection_closed_by_server_is_detected(servers: LogServers) -> None:
+async def test_connection_closed_by_server_is_detected(servers: RemoteLogDelivery) -> None:
     """The closure is detected before any message is lost."""
     closed = asyncio.Event()
 
@@ -162,7 +162,7 @@ async def test_connection_closed_by_server_is_detected(servers: LogServers) -> N
     server.close()
 
 
-async def test_send_waits_for_acknowledgements(servers: LogServers) -> None:
+async def test_send_waits_for_acknowledgements(servers: RemoteLogDelivery) -> None:
     """Messages without an acknowledgement stay queued."""
 
     async def acknowledge(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -186,7 +186,7 @@ async def test_send_waits_for_acknowledgements(servers: LogServers) -> None:
     server.close()
 
 
-async def test_first_reachable_server_is_used(servers: LogServers, tmp_path: Path) -> None:
+async def test_first_reachable_server_is_used(servers: RemoteLogDelivery, tmp_path: Path) -> None:
     """The local syslog is found this way. If all servers fail, the last error is raised."""
     missing = [
         LogServer(network=network, path=str(tmp_path / network)) for network in ("unixgram", "unix")
@@ -201,7 +201,9 @@ async def test_first_reachable_server_is_used(servers: LogServers, tmp_path: Pat
         (await servers.connect([*missing, available])).close()
 
 
-async def test_checkpoint_is_stored_beside_the_log(servers: LogServers, tmp_path: Path) -> None:
+async def test_checkpoint_is_stored_beside_the_log(
+    servers: RemoteLogDelivery, tmp_path: Path
+) -> None:
     """Saving a checkpoint does not recreate a removed container's directory."""
     path = tmp_path / "x.log"
 

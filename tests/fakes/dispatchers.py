@@ -20,7 +20,7 @@ from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability, NodeRole
-from api.types.overlay import AttachmentAddresses, OverlayUpdate, Settled
+from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
 from pki.channels import Credentials
 
@@ -66,7 +66,7 @@ class FakeManager:
     assignment_messages: asyncio.Queue[AssignmentsMessage] = field(default_factory=asyncio.Queue)
     overlay_streams: int = 0
     settled_tasks: list[str] = field(default_factory=list)
-    settle_responses: list[Settled | SkepError] = field(default_factory=list)
+    settle_responses: list[PropagationStatus | SkepError] = field(default_factory=list)
     confirmed: list[int] = field(default_factory=list)
     draining: list[set[str]] = field(default_factory=list)
     gateway_reports: list[GatewayReport] = field(default_factory=list)
@@ -139,12 +139,14 @@ class FakeManager:
 
     async def wait_overlays_settled(
         self, session_id: str, timeout_s: float, task_id: str = ""
-    ) -> Settled:
+    ) -> PropagationStatus:
         """Return the next prepared response; by default, the task may stop."""
         del session_id, timeout_s
         self.settled_tasks.append(task_id)
         response = (
-            self.settle_responses.pop(0) if self.settle_responses else Settled(is_settled=True)
+            self.settle_responses.pop(0)
+            if self.settle_responses
+            else PropagationStatus(is_settled=True)
         )
         if isinstance(response, SkepError):
             raise response

@@ -36,7 +36,7 @@ VERSIONS: Mapping[str, int] = {
     "node messages": wire_version.VERSION,
 }
 # Formats that mixed versions read register each added field with the version that added it.
-REGISTERED_FIELDS = {"cluster state": additions.FIELDS, "node messages": wire_version.ADDED}
+REGISTERED_FIELDS = {"cluster state": additions.FIELDS, "node messages": wire_version.ADDED_FIELDS}
 
 
 def read_shapes(release: Path) -> dict[str, Shape]:

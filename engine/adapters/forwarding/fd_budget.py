@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-_RESERVED = 64
+_RESERVED_FDS = 64
 
 
 class FdBudget:
     """Counts available descriptors. A quarter of the limit is kept for listening sockets."""
 
     def __init__(self, fd_limit: int) -> None:
-        self._available = (fd_limit - _RESERVED) * 3 // 4
+        self._available = (fd_limit - _RESERVED_FDS) * 3 // 4
 
     def acquire(self, count: int) -> bool:
         """Reserve descriptors; return False if too few are left."""

@@ -27,7 +27,7 @@ _BUFFER = memoryview(bytearray(128 << 10))
 _LINGER_RESET = struct.pack("ii", 1, 0)
 _ACCEPT_RETRY_S = 0.01
 # Keep-alive: idle seconds before the first probe, seconds between probes, number of probes.
-_OPTIONS = (
+_SOCKET_OPTIONS = (
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
     (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 60),
     (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 15),
@@ -119,7 +119,7 @@ class ProxiedConnection:
         self._is_eof = [False, False]
         try:
             client.settimeout(0)
-            for option in _OPTIONS:
+            for option in _SOCKET_OPTIONS:
                 client.setsockopt(*option)
                 server.setsockopt(*option)
             server.setsockopt(socket.IPPROTO_TCP, socket.TCP_SYNCNT, _SYN_RETRIES)

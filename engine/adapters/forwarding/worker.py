@@ -90,8 +90,8 @@ class UserlandProxy:
         self._has_daemon = False
         # Release the inherited stdio, so that readers of the daemon's output get EOF now.
         devnull = os.open(os.devnull, os.O_RDWR)
-        for number in range(3):
-            os.dup2(devnull, number)
+        for fd in range(3):
+            os.dup2(devnull, fd)
 
 
 def main(arguments: list[str]) -> None:

@@ -39,7 +39,7 @@ class _StagedFile:
     size: int
 
 
-class FileStaging:
+class DiskStagedArchive:
     """Implements `StagedArchive`: the members of one archive by their normalized names.
 
     `blobs` is the `blobs` directory of the OCI layout.
@@ -58,22 +58,22 @@ class FileStaging:
 
     def digest(self, name: str) -> str:
         """Return the digest of a member's content. Errors: NotFound."""
-        return self._find(name).digest
+        return self._get_file(name).digest
 
     def size(self, name: str) -> int:
         """Return a member's size. Errors: NotFound."""
-        return self._find(name).size
+        return self._get_file(name).size
 
     def read(self, name: str, limit: int) -> bytes:
         """Return a small member. Errors: NotFound, InvalidArgument when it exceeds the limit."""
-        file = self._find(name)
+        file = self._get_file(name)
         if file.size > limit:
             raise InvalidArgument(f"{name} in the archive is larger than {limit} bytes")
         return file.path.read_bytes()
 
     async def commit(self, name: str) -> str:
         """Turn a member into a blob; return its digest. Errors: NotFound."""
-        file = self._find(name)
+        file = self._get_file(name)
         target = self._blobs / algorithm_of(file.digest) / hex_of(file.digest)
         await finish_in_thread(_link_blob, file.path, target)
         return file.digest
@@ -82,7 +82,7 @@ class FileStaging:
         """Delete the members that were not committed."""
         await finish_in_thread(shutil.rmtree, self._directory, ignore_errors=True)
 
-    def _find(self, name: str) -> _StagedFile:
+    def _get_file(self, name: str) -> _StagedFile:
         key = posixpath.normpath(name).lstrip("/")
         for _ in range(_MAX_LINK_DEPTH):
             target = self._links.get(key)
@@ -145,12 +145,14 @@ def _hash_zeros(hasher: hashlib._Hash, count: int) -> None:
         count -= len(_ZEROS)
 
 
-async def stage_archive(chunks: AsyncIterator[bytes], directory: Path, blobs: Path) -> FileStaging:
+async def stage_archive(
+    chunks: AsyncIterator[bytes], directory: Path, blobs: Path
+) -> DiskStagedArchive:
     """Unpack a plain or compressed archive in a thread while it arrives.
 
     Errors:  InvalidArgument for a malformed tar, Internal; the staged files are deleted.
     """
-    staging = FileStaging(directory, blobs)
+    staging = DiskStagedArchive(directory, blobs)
     try:
         await read_in_thread(chunks, lambda read: staging.extract(StreamSource(decompressed(read))))
     except BaseException as error:

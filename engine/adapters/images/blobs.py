@@ -18,7 +18,7 @@ from pathlib import Path
 
 from api.errors import Internal, InvalidArgument, NotFound
 from api.references import DIGEST_HEX_LENGTHS, is_digest
-from engine.adapters.images.archive_staging import FileStaging, stage_archive
+from engine.adapters.images.archive_staging import DiskStagedArchive, stage_archive
 from engine.adapters.images.byte_queue import read_in_thread
 from engine.adapters.images.gzip_stream import GzipStream
 from engine.adapters.unpacking.source import decompressed
@@ -94,9 +94,9 @@ class FileBlobStore:
         except FileNotFoundError as error:
             raise NotFound(f"blob {digest} not found") from error
         with file:
-            plain = filter(None, decompressed(file.read))
+            decompressed_chunks = filter(None, decompressed(file.read))
             try:
-                while data := await finish_in_thread(lambda: next(plain, b"")):
+                while data := await finish_in_thread(lambda: next(decompressed_chunks, b"")):
                     yield data
             except TarError as error:
                 raise Internal(f"blob {digest} is damaged: {error}") from error
@@ -111,22 +111,22 @@ class FileBlobStore:
         """Store a stream; return (digest, size)."""
         temporary = self._incoming / secrets.token_hex(8)
         hasher = hashlib.new(algorithm_of(digest))
-        total = 0
+        actual_size = 0
         try:
             with await asyncio.to_thread(temporary.open, "xb", 0) as file:
                 async for data in _coalesce(chunks):
-                    total += len(data)
-                    if size is not None and total > size:
+                    actual_size += len(data)
+                    if size is not None and actual_size > size:
                         raise InvalidArgument(f"blob is larger than the expected {size} bytes")
                     await finish_in_thread(_hash_and_write, file.fileno(), hasher, data)
-            actual = f"{algorithm_of(digest)}:{hasher.hexdigest()}"
-            _verify(actual, total, digest, size)
-            await finish_in_thread(temporary.rename, self.path(actual))
+            actual_digest = f"{algorithm_of(digest)}:{hasher.hexdigest()}"
+            _verify(actual_digest, actual_size, digest, size)
+            await finish_in_thread(temporary.rename, self.path(actual_digest))
         except OSError as error:
             raise storage_error(error) from error
         finally:
             temporary.unlink(missing_ok=True)
-        return actual, total
+        return actual_digest, actual_size
 
     async def ingest_from_writer(self, write: Callable[[int], Awaitable[None]]) -> tuple[str, int]:
         """Call `write` with the descriptor of a new file, and store that file as a blob.
@@ -136,29 +136,31 @@ class FileBlobStore:
         temporary = self._incoming / secrets.token_hex(8)
         try:
             with await asyncio.to_thread(temporary.open, "xb+", 0) as file:
-                actual, total = await _hash_while_writing(file.fileno(), write(file.fileno()))
-            await finish_in_thread(temporary.rename, self.path(actual))
+                actual_digest, actual_size = await _hash_while_writing(
+                    file.fileno(), write(file.fileno())
+                )
+            await finish_in_thread(temporary.rename, self.path(actual_digest))
         except OSError as error:
             raise storage_error(error) from error
         finally:
             temporary.unlink(missing_ok=True)
-        return actual, total
+        return actual_digest, actual_size
 
     async def ingest_uncompressed(self, chunks: AsyncIterator[bytes]) -> tuple[str, int]:
         """Decompress a stream if necessary and store it; return (digest, size)."""
         temporary = self._incoming / secrets.token_hex(8)
         try:
-            actual, total = await read_in_thread(
+            actual_digest, actual_size = await read_in_thread(
                 chunks, lambda read: _write_decompressed(temporary, read)
             )
-            await finish_in_thread(temporary.rename, self.path(actual))
+            await finish_in_thread(temporary.rename, self.path(actual_digest))
         except TarError as error:
             raise InvalidArgument(f"invalid archive: {error}") from error
         except OSError as error:
             raise storage_error(error) from error
         finally:
             temporary.unlink(missing_ok=True)
-        return actual, total
+        return actual_digest, actual_size
 
     async def delete(self, digest: str) -> None:
         """Delete a blob and its partial download, if they exist.
@@ -183,16 +185,18 @@ class FileBlobStore:
         """Turn a complete partial download into the blob; return its size."""
         path, _ = self.partial(digest)
         try:
-            actual, total = await asyncio.to_thread(_hash_file, path, algorithm_of(digest))
-            _verify(actual, total, digest, size)
+            actual_digest, actual_size = await asyncio.to_thread(
+                _hash_file, path, algorithm_of(digest)
+            )
+            _verify(actual_digest, actual_size, digest, size)
             await finish_in_thread(path.rename, self.path(digest))
         except OSError as error:
             raise storage_error(error) from error
         finally:
             path.unlink(missing_ok=True)
-        return total
+        return actual_size
 
-    async def stage(self, chunks: AsyncIterator[bytes]) -> FileStaging:
+    async def stage(self, chunks: AsyncIterator[bytes]) -> DiskStagedArchive:
         """Unpack an image archive; see `archive_staging`."""
         directory = self._incoming / secrets.token_hex(8)
         return await stage_archive(chunks, directory, self._blobs)
@@ -259,12 +263,12 @@ def _hash_and_write(fd: int, hasher: hashlib._Hash, data: bytes) -> None:
 
 def _write_decompressed(path: Path, read: Callable[[int], bytes]) -> tuple[str, int]:
     hasher = hashlib.sha256()
-    total = 0
+    actual_size = 0
     with path.open("xb", 0) as file:
         for data in decompressed(read):
             _hash_and_write(file.fileno(), hasher, data)
-            total += len(data)
-    return f"sha256:{hasher.hexdigest()}", total
+            actual_size += len(data)
+    return f"sha256:{hasher.hexdigest()}", actual_size
 
 
 async def _hash_while_writing(fd: int, write_task: Awaitable[None]) -> tuple[str, int]:
@@ -296,10 +300,10 @@ def _hash_file(path: Path, algorithm: str) -> tuple[str, int]:
         return f"{algorithm}:{hasher.hexdigest()}", file.tell()
 
 
-def _verify(actual: str, total: int, digest: str | None, size: int | None) -> None:
-    if size is not None and total != size:
-        raise InvalidArgument(f"blob has {total} bytes and should have {size}")
-    if digest is not None and actual != digest:
+def _verify(actual_digest: str, actual_size: int, digest: str | None, size: int | None) -> None:
+    if size is not None and actual_size != size:
+        raise InvalidArgument(f"blob has {actual_size} bytes and should have {size}")
+    if digest is not None and actual_digest != digest:
         raise InvalidArgument(f"filesystem layer verification failed for digest {digest}")
 
 

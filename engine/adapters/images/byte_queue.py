@@ -31,27 +31,27 @@ class ByteQueue:
 
     async def feed(self, chunks: AsyncIterator[bytes]) -> None:
         """Queue all chunks; return when the last is queued, or when the reader has closed."""
-        complete = False
+        is_complete = False
         try:
             async for chunk in chunks:
                 if chunk and not await self._put(chunk):
                     break
-            complete = True
+            is_complete = True
         finally:
             with self._changed:
                 self._is_eof = True
-                self._is_aborted = not complete
+                self._is_aborted = not is_complete
                 self._changed.notify()
 
     async def _put(self, chunk: bytes) -> bool:
         with self._changed:
             self._chunks.append(chunk)
             self._buffered_bytes += len(chunk)
-            full = self._buffered_bytes > _LIMIT_BYTES
-            if full:
+            is_full = self._buffered_bytes > _LIMIT_BYTES
+            if is_full:
                 self._has_space.clear()
             self._changed.notify()
-        if full and not self._is_reader_closed:
+        if is_full and not self._is_reader_closed:
             await self._has_space.wait()
         return not self._is_reader_closed
 

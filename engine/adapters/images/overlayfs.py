@@ -41,7 +41,7 @@ from engine.adapters.images import docker_layout
 from engine.adapters.images.disk_usage import measure_usage
 from engine.adapters.images.rootfs_directory import allow_traversal, stage_rootfs
 from engine.adapters.images.unlisted import has_inherited_attributes, inherit_attributes
-from engine.adapters.images.unpack_process import UnpackProcesses
+from engine.adapters.images.unpack_process import UnpackPool
 from engine.adapters.mounts import detach, unshare_mounts, unshare_working_directory
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.trash import Trash
@@ -81,7 +81,7 @@ class OverlaySnapshotter:
             set_topdir_flag(directory)
         allow_traversal(self._roots, self._owner)
         self._trash = Trash(data_root / "trash")
-        self._processes = UnpackProcesses(ids)
+        self._unpack_pool = UnpackPool(ids)
         self._executor = ThreadPoolExecutor(_MAX_THREADS, "overlay", self._init_thread)
         self._options = "".join(
             f",{name}={value}"
@@ -94,7 +94,7 @@ class OverlaySnapshotter:
         self._pending_inherit: set[str] = set()
         self._link_by_chain = self._read_layers()
         self._rootfs_links = self._read_rootfs_links()
-        self._views = {
+        self._view_links = {
             container_id: _read_links(self._roots / container_id / "views")
             for container_id in self._rootfs_links
         }
@@ -119,7 +119,7 @@ class OverlaySnapshotter:
         staging = new_staging_path(self._layers)
         try:
             await self._run(_create_staging, staging, self._owner)
-            unpacked = await self._processes.unpack(
+            unpacked = await self._unpack_pool.unpack(
                 blob, staging / "diff", over_lower=parent is not None, progress=progress
             )
             _check_diff_id(diff_id, unpacked.diff_id)
@@ -135,7 +135,7 @@ class OverlaySnapshotter:
         link = self._link_by_chain.get(chain_id)
         if link is None or any(
             link in links
-            for by_container in (self._rootfs_links, self._views)
+            for by_container in (self._rootfs_links, self._view_links)
             for links in by_container.values()
         ):
             return False
@@ -163,7 +163,7 @@ class OverlaySnapshotter:
         The protection lasts until the container's rootfs is removed.
         """
         links = [self._get_link(chain) for chain in chain_ids]
-        self._views[container_id] = links
+        self._view_links[container_id] = links
         await self._run(self._write_views, container_id, links)
 
     async def mount_view(self, chain_ids: Sequence[str], target: Path) -> None:
@@ -183,7 +183,7 @@ class OverlaySnapshotter:
         """Unmount a container's rootfs and delete its writable layer, if it exists."""
         await self._run(self._delete_rootfs, container_id)
         self._rootfs_links.pop(container_id, None)
-        self._views.pop(container_id, None)
+        self._view_links.pop(container_id, None)
 
     def root(self, container_id: str) -> Path:
         """Return the path where `mount` mounts the rootfs."""
@@ -305,18 +305,18 @@ class OverlaySnapshotter:
         return links
 
     def _commit(self, staging: Path, chain: str) -> str:
-        final = self._layers / chain.removeprefix("sha256:")
+        layer_dir = self._layers / chain.removeprefix("sha256:")
         while True:
             link = secrets.token_hex(4)
             try:
-                (self._links / link).symlink_to(f"../{final.name}/diff")
+                (self._links / link).symlink_to(f"../{layer_dir.name}/diff")
                 break
             except FileExistsError:
                 continue
         (staging / "link").write_text(link)
-        self._trash.discard(final)
-        staging.rename(final)
-        if not has_inherited_attributes(final):
+        self._trash.discard(layer_dir)
+        staging.rename(layer_dir)
+        if not has_inherited_attributes(layer_dir):
             self._pending_inherit.add(link)
         return link
 

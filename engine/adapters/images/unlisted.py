@@ -19,7 +19,7 @@ from pathlib import Path
 from engine.adapters.openat2 import open_in_root
 from engine.adapters.tree_copy import copy_metadata
 
-_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY
+_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY
 _NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG})
 _IMPLICIT_DIRECTORY_MODE = 0o755
 _CHUNK_BYTES = 1 << 16
@@ -50,7 +50,7 @@ def inherit_attributes(layer: Path, lower_root: Path | None, owner: tuple[int, i
             )
             temporary.rename(list_file)
         layer_fd, lower_root_fd = (
-            os.open(path, _DIRECTORY | os.O_CLOEXEC) for path in (layer / "diff", lower_root)
+            os.open(path, _DIRECTORY_FLAGS | os.O_CLOEXEC) for path in (layer / "diff", lower_root)
         )
         try:
             for name in _read_names(list_file):
@@ -87,22 +87,22 @@ def _inherit(layer_fd: int, lower_root_fd: int, name: str) -> None:
         os.close(upper_fd)
 
 
-def _open_directory(root: int, name: str) -> int | None:
+def _open_directory(root_fd: int, name: str) -> int | None:
     try:
-        return open_in_root(root, name, _DIRECTORY)
+        return open_in_root(root_fd, name, _DIRECTORY_FLAGS)
     except OSError as error:
         if error.errno in _NOT_FOUND_ERRNOS:
             return None
         raise
 
 
-def _find_unlisted(tree: Path, owner: tuple[int, int]) -> Iterator[bytes]:
+def _find_unlisted(diff_dir: Path, owner: tuple[int, int]) -> Iterator[bytes]:
     """Detect the implicit directories of a layer that has no `unlisted` file.
 
     A listed directory has its mtime from the tar. In an implicit directory, mtime and ctime were
     both set when its last entry was created, so they are equal.
     """
-    top = os.fsencode(tree)
+    top = os.fsencode(diff_dir)
     pending = [top]
     while pending:
         for path, info in _list_subdirectories(pending.pop()):

@@ -44,14 +44,14 @@ class UnpackResult:
     size: int
 
 
-class UnpackProcesses:
+class UnpackPool:
     """Runs at most as many unpacking processes as there are CPUs (and at least two).
 
     With `ids` (`userns-remap`), the owners in a layer are mapped to host ids.
     """
 
     def __init__(self, ids: IdMaps | None = None) -> None:
-        self._ids = ids.to_text() if ids else ""
+        self._id_maps = ids.to_text() if ids else ""
         max_processes = max(2, os.cpu_count() or 1)
         self._executor = ThreadPoolExecutor(max_processes, thread_name_prefix="unpack")
         self._zstd_path = find_package_path("zstandard")
@@ -72,7 +72,7 @@ class UnpackProcesses:
         """
         loop = asyncio.get_running_loop()
         report = progress and partial(_report_in_loop, loop, progress)
-        arguments = [str(target), "1" if over_lower else "0", self._ids, self._zstd_path]
+        arguments = [str(target), "1" if over_lower else "0", self._id_maps, self._zstd_path]
         async with asyncio.timeout(_TIMEOUT_S):
             return await run_with_processes(
                 self._executor, partial(_unpack, blob, arguments, report)

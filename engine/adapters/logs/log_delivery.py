@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 from api.errors import Internal, Unavailable
 from api.trust import allow_partial_chain
 from engine.adapters.logs.datagram_connection import DatagramConnection
-from engine.adapters.logs.log_growth import LogGrowth
+from engine.adapters.logs.log_growth import LogWriteWatcher
 from engine.adapters.logs.stream_connection import StreamConnection
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.ports.log_delivery import LogConnection
@@ -25,11 +25,11 @@ _THREADS = 3
 T = TypeVar("T")
 
 
-class LogServers:
+class RemoteLogDelivery:
     """Implements `LogDelivery`."""
 
     def __init__(self) -> None:
-        self._growth = LogGrowth(includes_renames=True)
+        self._write_watcher = LogWriteWatcher(include_renames=True)
         self._executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="log-send")
 
     async def connect(self, servers: Sequence[LogServer]) -> LogConnection:
@@ -43,7 +43,7 @@ class LogServers:
 
     def watch_growth(self, log: Path) -> asyncio.Future[None]:
         """Return a future that completes at the log's next write or rotation."""
-        return self._growth.watch_next_write(log)
+        return self._write_watcher.watch_next_write(log)
 
     async def load_checkpoint(self, log: Path) -> bytes:
         """Return the log's saved checkpoint, or b"" if there is none."""
@@ -55,7 +55,7 @@ class LogServers:
 
     def close(self) -> None:
         """Close the inotify watches and stop the threads."""
-        self._growth.close()
+        self._write_watcher.close()
         self._executor.shutdown(wait=False, cancel_futures=True)
 
     async def _connect(self, server: LogServer) -> LogConnection:
@@ -89,9 +89,9 @@ def _create_tls_context(options: TlsOptions) -> ssl.SSLContext:
     return context
 
 
-def _checkpoint_path(log: Path) -> Path:
+def _checkpoint_path(log_path: Path) -> Path:
     # In a subdirectory, so that writing it does not wake readers that watch the log's directory.
-    return log.with_name(f"{log.name}.sent") / "mark"
+    return log_path.with_name(f"{log_path.name}.sent") / "mark"
 
 
 def _read_checkpoint(path: Path) -> bytes:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from engine.adapters.logs.log_segments import Segment, open_segments
-from engine.adapters.logs.log_watch import LogWatch
+from engine.adapters.logs.log_watch import LogDirectoryWatcher
 from engine.core.logs.log_tail import find_tail_offset
 from engine.ports.logs import FilePosition, LogCursor
 
@@ -33,7 +33,7 @@ class DiskLogFiles:
     def __init__(self, rename_lock: threading.Lock | None = None) -> None:
         self._rename_lock = rename_lock or threading.Lock()
         self._executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="logs")
-        self._watch = LogWatch()
+        self._watch = LogDirectoryWatcher()
 
     async def open(self, path: Path, *, follow: bool) -> LogCursor:
         """Open a log at its oldest record; see `LogFiles.open`."""
@@ -59,27 +59,27 @@ class DiskLogCursor:
         self,
         path: Path,
         executor: ThreadPoolExecutor,
-        watch: LogWatch | None,
+        watch: LogDirectoryWatcher | None,
         rename_lock: threading.Lock,
     ) -> None:
         self._path = path
         self._rename_lock = rename_lock
         self._executor = executor
         self._watch = watch
-        self._watched = False
-        self._event = asyncio.Event()
-        self._files: list[Segment] = []
+        self._is_watched = False
+        self._wakeup = asyncio.Event()
+        self._segments: list[Segment] = []
         self._offset = 0
         self._pending_call: Future[Any] | None = None
 
     async def open(self) -> None:
         """Start watching before opening the files, so that no write is missed."""
         if self._watch is not None:
-            self._watched = self._watch.add(self._path.parent, self.wake)
+            self._is_watched = self._watch.add(self._path.parent, self.wake)
         await self._run(self._open_files)
 
     async def seek_tail(self, lines: int) -> None:
-        """Seek to the first of the last `lines` lines."""
+        """Seek so that only the last `lines` lines remain to be read."""
         await self._run(lambda: self._seek_tail(lines))
 
     async def seek(self, position: FilePosition) -> None:
@@ -89,7 +89,7 @@ class DiskLogCursor:
     @property
     def position(self) -> FilePosition | None:
         """The position of the next read, or None if no file is open."""
-        return FilePosition(self._files[0].inode, self._offset) if self._files else None
+        return FilePosition(self._segments[0].inode, self._offset) if self._segments else None
 
     async def read(self, render: Callable[[bytes], bytes]) -> bytes | None:
         """Read the next block and return the result of `render`; return None at end of file."""
@@ -97,16 +97,16 @@ class DiskLogCursor:
 
     async def wait_for_change(self, timeout_s: float | None) -> None:
         """Return once there may be more to read."""
-        if not self._watched:
+        if not self._is_watched:
             timeout_s = min(_UNWATCHED_POLL_S, timeout_s or _UNWATCHED_POLL_S)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
-                await self._event.wait()
-        self._event.clear()
+                await self._wakeup.wait()
+        self._wakeup.clear()
 
     def wake(self) -> None:
         """Interrupt the current or the next wait."""
-        self._event.set()
+        self._wakeup.set()
 
     def close(self) -> None:
         """Close the files, after a read that is still in progress."""
@@ -124,16 +124,16 @@ class DiskLogCursor:
 
     def _open_files(self) -> None:
         with self._rename_lock:
-            self._files = open_segments(self._path)
+            self._segments = open_segments(self._path)
 
     def _close_files(self) -> None:
-        while self._files:
-            self._files.pop().close()
+        while self._segments:
+            self._segments.pop().close()
 
     def _seek_tail(self, lines: int) -> None:
         is_continued = False
-        for index in range(len(self._files) - 1, -1, -1):
-            segment = self._files[index]
+        for index in range(len(self._segments) - 1, -1, -1):
+            segment = self._segments[index]
             segment.decompress(self._path.parent)
             size = os.fstat(segment.fd).st_size
             read_at = _create_reader(segment.fd)
@@ -143,38 +143,38 @@ class DiskLogCursor:
             # The first line of a file may continue a line of the previous file.
             if self._offset > 0 or not (is_continued or lines > 0):
                 for _ in range(index):
-                    self._files.pop(0).close()
+                    self._segments.pop(0).close()
                 return
 
     def _seek(self, position: FilePosition) -> None:
-        if not any(segment.inode == position.inode for segment in self._files):
+        if not any(segment.inode == position.inode for segment in self._segments):
             return
-        while self._files[0].inode != position.inode:
-            self._files.pop(0).close()
+        while self._segments[0].inode != position.inode:
+            self._segments.pop(0).close()
         self._offset = position.offset
 
     def _read(self, render: Callable[[bytes], bytes]) -> bytes | None:
         while True:
-            if not self._files:
+            if not self._segments:
                 self._open_files()
-                if not self._files:
+                if not self._segments:
                     return None
-            self._files[0].decompress(self._path.parent)
-            data = os.pread(self._files[0].fd, READ_BYTES, self._offset)
+            self._segments[0].decompress(self._path.parent)
+            data = os.pread(self._segments[0].fd, READ_BYTES, self._offset)
             if data:
                 self._offset += len(data)
                 return render(data)
-            if len(self._files) > 1:
-                self._files.pop(0).close()
+            if len(self._segments) > 1:
+                self._segments.pop(0).close()
                 self._offset = 0
-            elif os.fstat(self._files[0].fd).st_size < self._offset:
+            elif os.fstat(self._segments[0].fd).st_size < self._offset:
                 self._offset = 0  # Truncated in place, as logrotate's copytruncate does.
             elif not self._open_newer():
                 return None
 
     def _open_newer(self) -> bool:
         """If the current file was rotated, open the newer files; return whether there are any."""
-        current = self._files[0]
+        current = self._segments[0]
         if _is_same_file(current, self._path):
             return False
         with self._rename_lock:
@@ -184,7 +184,7 @@ class DiskLogCursor:
         )
         for segment in segments[: current_index + 1]:
             segment.close()
-        self._files += segments[current_index + 1 :]
+        self._segments += segments[current_index + 1 :]
         return len(segments) > current_index + 1
 
 

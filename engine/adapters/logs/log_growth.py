@@ -21,14 +21,14 @@ from engine.adapters.logs.inotify import (
 _FALLBACK_POLL_S = 0.5
 
 
-class LogGrowth:
+class LogWriteWatcher:
     """Provides futures for the next write to a file; falls back to a timer if inotify fails."""
 
-    def __init__(self, *, includes_renames: bool = False) -> None:
-        """With `includes_renames`, renaming the file counts as a write."""
-        self._mask = IN_MODIFY | IN_ONESHOT | (IN_MOVE_SELF if includes_renames else 0)
+    def __init__(self, *, include_renames: bool = False) -> None:
+        """With `include_renames`, renaming the file counts as a write."""
+        self._mask = IN_MODIFY | IN_ONESHOT | (IN_MOVE_SELF if include_renames else 0)
         self._inotify = Inotify(self._on_events)
-        self._waiting: dict[int, asyncio.Future[None]] = {}
+        self._waiters: dict[int, asyncio.Future[None]] = {}
 
     def watch_next_write(self, path: Path) -> asyncio.Future[None]:
         """Return a future for the next write; each file can have only one waiter."""
@@ -40,27 +40,27 @@ class LogGrowth:
             timer = loop.call_later(_FALLBACK_POLL_S, _resolve, future)
             future.add_done_callback(lambda _: timer.cancel())
             return future
-        self._waiting[watch] = future
+        self._waiters[watch] = future
         future.add_done_callback(lambda completed: self._on_future_done(watch, completed))
         return future
 
     def close(self) -> None:
         """Close the inotify instance."""
         self._inotify.close()
-        self._waiting.clear()
+        self._waiters.clear()
 
     def _on_future_done(self, watch: int, future: asyncio.Future[None]) -> None:
-        if self._waiting.get(watch) is not future:
+        if self._waiters.get(watch) is not future:
             return  # another caller waits for the same file
-        del self._waiting[watch]
+        del self._waiters[watch]
         if future.cancelled():
             self._inotify.remove_watch(watch)
 
     def _on_events(self, events: list[tuple[int, int]]) -> None:
         for watch, mask in events:
-            for changed in list(self._waiting) if mask & IN_Q_OVERFLOW else [watch]:
-                if changed in self._waiting:
-                    _resolve(self._waiting[changed])
+            for changed in list(self._waiters) if mask & IN_Q_OVERFLOW else [watch]:
+                if changed in self._waiters:
+                    _resolve(self._waiters[changed])
 
 
 def _resolve(future: asyncio.Future[None]) -> None:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from api.errors import Internal
-from engine.adapters.logs.log_growth import LogGrowth
+from engine.adapters.logs.log_growth import LogWriteWatcher
 from engine.adapters.logs.log_segments import compress, list_rotated_files
 
 T = TypeVar("T")
@@ -31,13 +31,13 @@ class DiskLogRotator:
 
     def __init__(self, rename_lock: threading.Lock) -> None:
         self._rename_lock = rename_lock
-        self._growth = LogGrowth()
+        self._write_watcher = LogWriteWatcher()
         self._fast_executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="log-size")
         self._slow_executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="log-fold")
 
     def watch_growth(self, path: Path) -> asyncio.Future[None]:
         """Return a future that completes at the next write to the log."""
-        return self._growth.watch_next_write(path)
+        return self._write_watcher.watch_next_write(path)
 
     async def size(self, path: Path) -> int:
         """Return the size of the current log file in bytes, or 0 if it does not exist."""
@@ -63,7 +63,7 @@ class DiskLogRotator:
 
     def close(self) -> None:
         """Close the inotify watches and stop the threads."""
-        self._growth.close()
+        self._write_watcher.close()
         for executor in (self._fast_executor, self._slow_executor):
             executor.shutdown(wait=False, cancel_futures=True)
 
@@ -91,8 +91,8 @@ class DiskLogRotator:
             # Rename as the monitor would, unless the empty file would displace the only log file.
             if max_files > 1 and _is_reopen_pending(path):
                 _temporary_path(path).rename(path)
-        for unfinished in path.parent.glob(f"{path.name}*.tmp"):
-            unfinished.unlink(missing_ok=True)
+        for temporary in path.parent.glob(f"{path.name}*.tmp"):
+            temporary.unlink(missing_ok=True)
         self._delete_oldest(path, max_files - path.exists())
 
     def _delete_oldest(self, path: Path, keep: int) -> list[Path]:

@@ -27,31 +27,31 @@ log = structlog.get_logger(__name__)
 _MASK = IN_MODIFY | IN_CREATE | IN_MOVED_TO
 
 
-class LogWatch:
+class LogDirectoryWatcher:
     """Calls listeners when a file in a directory changes."""
 
     def __init__(self) -> None:
         self._inotify = Inotify(self._on_events)
         self._listeners: dict[int, set[Callable[[], None]]] = {}
-        self._directories: dict[Path, int] = {}
+        self._watch_by_directory: dict[Path, int] = {}
 
     def add(self, directory: Path, listener: Callable[[], None]) -> bool:
         """Call `listener` at every change; return False if inotify watches are exhausted."""
-        watch = self._directories.get(directory)
+        watch = self._watch_by_directory.get(directory)
         if watch is None:
             try:
                 watch = self._inotify.add_watch(directory, _MASK)
             except OSError as error:
-                path = {"path": str(directory)} if self._inotify.is_open else {}
-                log.warning("log.unwatched", **path, errno=error.errno)
+                log_fields = {"path": str(directory)} if self._inotify.is_open else {}
+                log.warning("log.unwatched", **log_fields, errno=error.errno)
                 return False
-            self._directories[directory] = watch
+            self._watch_by_directory[directory] = watch
         self._listeners.setdefault(watch, set()).add(listener)
         return True
 
     def remove(self, directory: Path, listener: Callable[[], None]) -> None:
         """Remove a listener, if it was added."""
-        watch = self._directories.get(directory)
+        watch = self._watch_by_directory.get(directory)
         if watch is None:
             return
         listeners = self._listeners.get(watch, set())
@@ -64,7 +64,7 @@ class LogWatch:
         """Close the inotify instance."""
         self._inotify.close()
         self._listeners.clear()
-        self._directories.clear()
+        self._watch_by_directory.clear()
 
     def _on_events(self, events: list[tuple[int, int]]) -> None:
         changed: set[int] = set()
@@ -82,6 +82,6 @@ class LogWatch:
         """Drop a removed watch, and notify its listeners one last time."""
         for listener in self._listeners.pop(watch, ()):
             listener()
-        self._directories = {
-            path: number for path, number in self._directories.items() if number != watch
+        self._watch_by_directory = {
+            path: number for path, number in self._watch_by_directory.items() if number != watch
         }

@@ -24,7 +24,7 @@ class BridgeRoutes:
         """Drop the cached routes of a bridge."""
         self._routes_by_bridge.pop(spec, None)
 
-    def narrow(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
+    def set_container_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Replace the subnet routes to the bridge with a /32 route for each address.
 
         If `addresses` is empty, the subnet routes are restored. Errors: OSError.
@@ -57,7 +57,9 @@ class BridgeRoutes:
         if not any((link.index, link.mac) == (index, spec.mac) for link in links):
             return None
         routes = (
-            ip_network(route) for link, route in netlink.list_routes(self._host) if link == index
+            ip_network(route)
+            for link_index, route in netlink.list_routes(self._host)
+            if link_index == index
         )
         return {
             str(route)

@@ -23,7 +23,11 @@ class NotABridge(InvalidArgument):
 
 
 class HostBridges:
-    """Manages the host's bridges. All methods block, and raise NetworkFailed on kernel errors."""
+    """Manages the host's bridges. All methods block, and raise NetworkFailed on kernel errors.
+
+    `filters_loopback` means that the firewall keeps containers from reaching the host's loopback
+    addresses, so `route_localnet` can be enabled safely.
+    """
 
     def __init__(self, host: NetlinkSocket, *, filters_loopback: bool) -> None:
         self._host = host
@@ -34,7 +38,7 @@ class HostBridges:
         """Route only these addresses to the bridge, or its subnets if `addresses` is empty."""
         with translate_errors(f"set the routes to the bridge {spec.name}"):
             if link_exists(spec.name):
-                self._routes.narrow(spec, addresses)
+                self._routes.set_container_routes(spec, addresses)
 
     def ensure(self, spec: BridgeSpec) -> None:
         """Create the bridge, or configure the existing one. Errors: NotABridge."""
@@ -71,12 +75,12 @@ class HostBridges:
 
     def _use_foreign_bridge(self, index: int, spec: BridgeSpec) -> None:
         """Use a bridge that we did not create. It may be the host's uplink, so remove nothing."""
-        present = {
+        current = {
             address
             for link_index, address in netlink.list_addresses(self._host)
             if link_index == index
         }
-        missing = set(spec.addresses) - present
+        missing = set(spec.addresses) - current
         self._host.send(
             netlink.set_up(index), *(netlink.add_address(index, address) for address in missing)
         )
@@ -92,14 +96,14 @@ class HostBridges:
             delete_link(self._host, spec.name)
 
     def _set_addresses(self, index: int, spec: BridgeSpec) -> None:
-        present = {
+        current = {
             address
             for link_index, address in netlink.list_addresses(self._host)
             if link_index == index and not ip_interface(address).is_link_local
         }
         desired = set(spec.addresses)
-        if present != desired:
+        if current != desired:
             self._host.send(
-                *(netlink.delete_address(index, address) for address in present - desired),
-                *(netlink.add_address(index, address) for address in desired - present),
+                *(netlink.delete_address(index, address) for address in current - desired),
+                *(netlink.add_address(index, address) for address in desired - current),
             )

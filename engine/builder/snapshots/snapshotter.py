@@ -133,8 +133,8 @@ class StepSnapshotter(OverlaySnapshotter):
         """
         links, view_id = [self._get_link(layer) for layer in layers], secrets.token_hex(8)
         with ExitStack() as stack:
-            self._views[view_id] = links
-            stack.callback(self._views.pop, view_id)
+            self._view_links[view_id] = links
+            stack.callback(self._view_links.pop, view_id)
             if view is not None:
                 await self.mount_view(layers, view)
             yield await self._run(self._open_all, links, stack)

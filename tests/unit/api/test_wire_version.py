@@ -33,7 +33,7 @@ PLAIN, NEWER = TaskSpec(), TaskSpec(ForceUpdate=1)
 @pytest.fixture(autouse=True)
 def second_version(monkeypatch: pytest.MonkeyPatch) -> None:
     """Declare `ForceUpdate` as a field that wire version 2 added."""
-    monkeypatch.setitem(wire_version.ADDED, TaskSpec, {"ForceUpdate": 2})
+    monkeypatch.setitem(wire_version.ADDED_FIELDS, TaskSpec, {"ForceUpdate": 2})
 
 
 def test_node_advertises_wire_version_in_description() -> None:

@@ -12,7 +12,13 @@ from agent.overlay.sync import NoManagerReachable, OverlaySync
 from agent.ports.dispatcher import SessionClosed
 from api.errors import Unavailable
 from api.types.cluster_networks import ClusterNetwork, NetworkSpec
-from api.types.overlay import AttachmentAddresses, NetworkUpdate, OverlayKey, OverlayUpdate, Settled
+from api.types.overlay import (
+    AttachmentAddresses,
+    NetworkUpdate,
+    OverlayKey,
+    OverlayUpdate,
+    PropagationStatus,
+)
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import FakeOverlayPlane
@@ -266,7 +272,11 @@ async def test_held_network_is_dropped_only_after_its_release() -> None:
         ([Unavailable("no leader")], False, 1),
         ([Unavailable("no leader")] * 3, True, 4),
         ([Unavailable("no leader")] * 100, True, 30),
-        ([Settled(is_settled=True, is_draining=True), Unavailable("no leader")], False, 3),
+        (
+            [PropagationStatus(is_settled=True, is_draining=True), Unavailable("no leader")],
+            False,
+            3,
+        ),
     ],
 )
 async def test_settle_retries_while_draining_and_across_leader_change(

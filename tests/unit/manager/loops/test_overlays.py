@@ -71,7 +71,7 @@ class NodeView:
         for part in change.targets:
             before = services[part.service_id].targets
             assert set(part.removed) <= {*before, *part.targets}
-            targets = part.applied(before)
+            targets = part.apply_to(before)
             services[part.service_id] = replace(services[part.service_id], targets=targets)
         self.messages.append(change)
 
