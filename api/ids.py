@@ -25,15 +25,15 @@ def short_id(full_id: str) -> str:
     return full_id.rpartition(":")[2][:12]
 
 
-_OBJECT_DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
-_OBJECT_LENGTH = 25
+_BASE36_DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
+_OBJECT_ID_LENGTH = 25
 
 
 def new_object_id() -> str:
     """Return a new random identifier for a cluster object: 25 lower-case letters and digits."""
     number = secrets.randbits(128)
     digits = []
-    for _ in range(_OBJECT_LENGTH):
-        number, digit = divmod(number, len(_OBJECT_DIGITS))
-        digits.append(_OBJECT_DIGITS[digit])
+    for _ in range(_OBJECT_ID_LENGTH):
+        number, digit = divmod(number, len(_BASE36_DIGITS))
+        digits.append(_BASE36_DIGITS[digit])
     return "".join(digits)

@@ -28,9 +28,9 @@ from api.errors import InvalidArgument
 # higher than that of array elements and objects, which are each validated later.
 VALUE_LIMIT = 25_000
 MEMBER_LIMIT = 110_000
-_TOO_DEEP = b"[" * 1000
+_EXCESSIVE_NESTING = b"[" * 1000
 _MAX_FIELDS = 1000
-_FIELD_NAME_LIMIT = 100
+_MAX_FIELD_NAME_LENGTH = 100
 
 
 class TooManyValues(InvalidArgument):
@@ -56,13 +56,13 @@ def check_value_count(raw: bytes) -> None:
     """Reject JSON with too many values, without decoding it. Errors: InvalidArgument."""
     if len(raw) <= VALUE_LIMIT:
         return
-    # Count the punctuation outside of strings. A member has at most two strings: key and value.
+    # Count the punctuation outside strings. A member has at most two strings: key and value.
     max_quotes = 4 * MEMBER_LIMIT + 2 * VALUE_LIMIT
     unescaped = raw.replace(b"\\\\", b"..").replace(b'\\"', b"..") if b'\\"' in raw else raw
     if unescaped.count(b'"') > max_quotes:
         raise TooManyValues
     punctuation = b"".join(unescaped.split(b'"')[::2])
-    if _TOO_DEEP in punctuation:
+    if _EXCESSIVE_NESTING in punctuation:
         raise InvalidArgument("invalid JSON: exceeded max depth")
     members, objects = punctuation.count(b":"), punctuation.count(b"{")
     # A member or an element follows each comma and each opening bracket.
@@ -79,7 +79,7 @@ def check_value_count(raw: bytes) -> None:
 
 def fold_key(key: str) -> str:
     """Case-fold a key as Go's decoder does when it matches field names."""
-    if len(key) > _FIELD_NAME_LIMIT:
+    if len(key) > _MAX_FIELD_NAME_LENGTH:
         return key
     return (
         key.lower() if key.isascii() else key.lower().replace("\N{LATIN SMALL LETTER LONG S}", "s")

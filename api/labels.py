@@ -98,12 +98,14 @@ LABELS: Final[Mapping[str, Label]] = {
 
 # An unknown label under one of these prefixes is always rejected.
 _RESERVED_PREFIXES: Final = ("skep.acme.", "skep.http.", "skep.rollout.", "skep.schedule.")
-_OFF: Final = frozenset({"off", "false", "no", "0", "never", "none", "manual", "disabled", ""})
+_OFF_VALUES: Final = frozenset(
+    {"off", "false", "no", "0", "never", "none", "manual", "disabled", ""}
+)
 _PREFIX: Final = re.compile(r"""[\s"']{0,8}skep(?P<separator>[._-])""", re.IGNORECASE)
 _SEPARATORS: Final = re.compile(r"""[\s"'._-]+""")
 # Managers index all labels of an object without yielding to the event loop, so limit their number.
 COUNT_LIMIT: Final = 5000
-_UNINDEXED: Final = (LabelScope.CONTAINER, LabelScope.VOLUME, LabelScope.NETWORK_OPTIONS)
+_UNINDEXED_SCOPES: Final = (LabelScope.CONTAINER, LabelScope.VOLUME, LabelScope.NETWORK_OPTIONS)
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_COMPARED_LENGTH: Final = 48
 _MAX_WARNINGS: Final = 20
@@ -123,7 +125,7 @@ def check_labels(
     stored: the object's current and earlier labels. These are never rejected, to allow updates.
     Errors:  MistypedLabel, for a new label that is clearly a mistake; InvalidArgument for too many.
     """
-    if scope not in _UNINDEXED and len(labels) > max([COUNT_LIMIT, *map(len, stored)]):
+    if scope not in _UNINDEXED_SCOPES and len(labels) > max([COUNT_LIMIT, *map(len, stored)]):
         raise InvalidArgument(f"{len(labels)} labels are too many: the limit is {COUNT_LIMIT}")
     suspects = [
         key for key in labels if _PREFIX.match(key) and not _has_effect(key, labels[key], scope)
@@ -159,7 +161,7 @@ def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
     label = LABELS.get(_to_registry_key(key))
     if label is None or scope not in label.scopes:
         return False
-    return not label.is_switch or value == "auto" or value.lower() in _OFF
+    return not label.is_switch or value == "auto" or value.lower() in _OFF_VALUES
 
 
 def _diagnose(key: str, scope: LabelScope) -> tuple[str, bool]:
@@ -179,8 +181,8 @@ def _diagnose_unknown(key: str, scope: LabelScope) -> tuple[str, bool]:
         return f"write {name}{scope_hint}", True
     for reserved_prefix in _RESERVED_PREFIXES:
         if key.lower().startswith(reserved_prefix):
-            members = ", ".join(member for member in LABELS if member.startswith(reserved_prefix))
-            return f"the labels of this kind are {members}", True
+            valid_labels = ", ".join(label for label in LABELS if label.startswith(reserved_prefix))
+            return f"the labels of this kind are {valid_labels}", True
     prefix = _PREFIX.match(key)
     if prefix is None or prefix["separator"] != ".":
         return "", False  # a label such as `skep-demo` is not meant for Skep

@@ -14,14 +14,14 @@ _UNITS = ("B", "kB", "MB", "GB", "TB", "PB")
 _encoder = msgspec.json.Encoder()
 
 
-class _Detail(Struct, omit_defaults=True):
+class _ProgressDetail(Struct, omit_defaults=True):
     current: int = 0
     total: int = 0
 
 
-class _Line(Struct):
+class _StatusMessage(Struct):
     status: str
-    progressDetail: _Detail | UnsetType = UNSET  # noqa: N815  the API's spelling
+    progressDetail: _ProgressDetail | UnsetType = UNSET  # noqa: N815  the API's spelling
     progress: str | UnsetType = UNSET
     id: str | UnsetType = UNSET
 
@@ -31,24 +31,26 @@ class _ErrorDetail(Struct, omit_defaults=True):
     message: str = ""
 
 
-class _ErrorLine(Struct):
+class _ErrorMessage(Struct):
     errorDetail: _ErrorDetail  # noqa: N815  the API's spelling
     error: str
 
 
 def status_line(status: str, item_id: str = "") -> bytes:
     """Return a plain status message; `item_id` is the id that it refers to, if any."""
-    return _encode_line(_Line(status, id=item_id or UNSET))
+    return _encode_line(_StatusMessage(status, id=item_id or UNSET))
 
 
 def layer_status_line(status: str, item_id: str) -> bytes:
     """Return a message with the current status of a layer."""
-    return _encode_line(_Line(status, _Detail(), id=item_id))
+    return _encode_line(_StatusMessage(status, _ProgressDetail(), id=item_id))
 
 
 def progress_line(status: str, item_id: str, current: int, total: int) -> bytes:
     """Return a message that updates a layer's bar; sizes in bytes, `total` 0 when unknown."""
-    return _encode_line(_Line(status, _Detail(current, total), render_bar(current, total), item_id))
+    return _encode_line(
+        _StatusMessage(status, _ProgressDetail(current, total), render_bar(current, total), item_id)
+    )
 
 
 def stream_line(text: str) -> bytes:
@@ -61,7 +63,7 @@ def aux_line(value: object) -> bytes:
     return _encoder.encode({"progressDetail": {}, "aux": value}) + b"\r\n"
 
 
-def build_aux_line(value: object, item_id: str = "") -> bytes:
+def builder_aux_line(value: object, item_id: str = "") -> bytes:
     """Return a build's `aux` message; `item_id` is the id that names the kind of data."""
     id_field = {"id": item_id} if item_id else {}
     return _encoder.encode({**id_field, "aux": value}) + b"\r\n"
@@ -72,10 +74,10 @@ def error_line(message: str, code: int = 0) -> bytes:
 
     `code` is the exit code of the failed command.
     """
-    return _encoder.encode(_ErrorLine(_ErrorDetail(code, message), message)) + b"\r\n"
+    return _encoder.encode(_ErrorMessage(_ErrorDetail(code, message), message)) + b"\r\n"
 
 
-def _encode_line(line: _Line) -> bytes:
+def _encode_line(line: _StatusMessage) -> bytes:
     return _encoder.encode(line) + b"\r\n"
 
 

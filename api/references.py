@@ -22,17 +22,17 @@ _MAX_PATH_LENGTH = 255
 _MAX_REFERENCE_LENGTH = 4096
 
 _COMPONENT = r"[a-z0-9]+(?:(?:__|[._]|-+)[a-z0-9]+)*"
-_LABEL = r"[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?"
-_DOMAIN = rf"(?:{_LABEL}(?:\.{_LABEL})*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?"
+_DOMAIN_LABEL = r"[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?"
+_DOMAIN = rf"(?:{_DOMAIN_LABEL}(?:\.{_DOMAIN_LABEL})*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?"
 _TAG = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}"
 _DIGEST = r"[A-Za-z][A-Za-z0-9]*(?:[-_+.][A-Za-z][A-Za-z0-9]*)*:[0-9a-fA-F]{32,}"
 _REFERENCE = re.compile(
     rf"(?P<domain>{_DOMAIN})/(?P<path>{_COMPONENT}(?:/{_COMPONENT})*)"
     rf"(?::(?P<tag>{_TAG}))?(?:@(?P<digest>{_DIGEST}))?"
 )
-_WHOLE_DOMAIN = re.compile(_DOMAIN)
-_WHOLE_TAG = re.compile(_TAG)
-_WHOLE_DIGEST = re.compile(_DIGEST)
+_ANCHORED_DOMAIN = re.compile(_DOMAIN)
+_ANCHORED_TAG = re.compile(_TAG)
+_ANCHORED_DIGEST = re.compile(_DIGEST)
 _IDENTIFIER = re.compile(r"[a-f0-9]{64}")
 _LOWER_HEX = re.compile(r"[a-f0-9]+")
 DIGEST_HEX_LENGTHS = {"sha256": 64, "sha384": 96, "sha512": 128}
@@ -87,7 +87,7 @@ class Reference(Struct, frozen=True, order=True):
 
     def with_tag(self, tag: str) -> Self:
         """Return the name with this tag. Errors: InvalidReference ("invalid tag format")."""
-        if not _WHOLE_TAG.fullmatch(tag):
+        if not _ANCHORED_TAG.fullmatch(tag):
             raise InvalidReference("invalid tag format")
         return replace(self, tag=tag)
 
@@ -146,7 +146,7 @@ def check_digest(text: str) -> str:
 
     Errors:  InvalidReference, with the Docker CLI's message.
     """
-    if not _WHOLE_DIGEST.fullmatch(text):
+    if not _ANCHORED_DIGEST.fullmatch(text):
         raise InvalidReference("invalid checksum digest format")
     algorithm, _, digits = text.partition(":")
     length = DIGEST_HEX_LENGTHS.get(algorithm)
@@ -161,7 +161,7 @@ def check_digest(text: str) -> str:
 
 def is_domain(text: str) -> bool:
     """Return whether a string is a valid registry domain, with an optional port."""
-    return _WHOLE_DOMAIN.fullmatch(text) is not None
+    return _ANCHORED_DOMAIN.fullmatch(text) is not None
 
 
 def is_digest(text: str) -> bool:

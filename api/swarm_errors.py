@@ -38,7 +38,7 @@ class NotManager(Unavailable):
         )
 
 
-class WorkerNode(Unavailable):
+class ManagerRequired(Unavailable):
     """The node is a worker, and the request needs a manager."""
 
     def __init__(self) -> None:
@@ -69,7 +69,7 @@ class SwarmLocked(Unavailable):
         )
 
 
-class LeaveLocked(Unavailable):
+class CannotLeaveWhileLocked(Unavailable):
     """A locked manager cannot leave, because it cannot inform the other managers."""
 
     def __init__(self) -> None:
@@ -114,7 +114,10 @@ class JoinTimedOut(Unavailable):
 
 
 class ManagerLeaves(Unavailable):
-    """A manager can leave the swarm only with `--force`; `warning` explains why."""
+    """A manager's request to leave without `--force` is refused; `warning` explains why.
+
+    The names of this class and its subclasses are sent over gRPC, so they must not change.
+    """
 
     warning: ClassVar[str] = (
         "The only way to restore a swarm that has lost consensus is to reinitialize it with "
@@ -138,17 +141,17 @@ class LastManagerLeaves(ManagerLeaves):
 
 
 class QuorumLeaves(ManagerLeaves):
-    """The remaining managers would have no quorum."""
+    """The manager cannot leave, because the remaining managers would lose quorum."""
 
-    def __init__(self, left: int, total: int) -> None:
+    def __init__(self, remaining: int, total: int) -> None:
         super().__init__(
-            f"Removing this node leaves {left} managers out of {total}. Without a Raft quorum "
+            f"Removing this node leaves {remaining} managers out of {total}. Without a Raft quorum "
             "your swarm will be inaccessible. "
         )
 
 
 class CutOffManagerLeaves(ManagerLeaves):
-    """The leaving manager cannot determine whether the others would keep their quorum."""
+    """The manager cannot leave, because it cannot tell whether the others would keep quorum."""
 
     def __init__(self) -> None:
         super().__init__("Doing so may lose the consensus of your cluster. ")

@@ -9,9 +9,9 @@ from api.errors import SkepError
 from api.swarm_errors import (
     CertificatesExpired,
     ManagerNotReady,
+    ManagerRequired,
     NotManager,
     SwarmLocked,
-    WorkerNode,
 )
 from api.types.nodes import NodeRole
 from api.types.swarm import LocalNodeState
@@ -85,4 +85,4 @@ def get_manager_unavailable_error(status: SwarmStatus) -> SkepError | None:
         case SwarmStatus(manager=ManagerPhase.STARTING) | SwarmStatus(role=NodeRole.MANAGER):
             return ManagerNotReady()
         case _:
-            return WorkerNode()
+            return ManagerRequired()

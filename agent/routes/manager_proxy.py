@@ -58,8 +58,8 @@ router = APIRouter()
 async def relay(request: Request, env: Annotated[ManagerProxyEnv, Depends(_from_app)]) -> Response:
     """Forward a request to the local manager.
 
-    Errors:  NotManager, WorkerNode, SwarmLocked, ManagerNotReady and others if the local manager is
-             unavailable.
+    Errors:  NotManager, ManagerRequired, SwarmLocked, ManagerNotReady and others if the local
+             manager is unavailable.
     """
     return await relay_to_manager(env, request)
 

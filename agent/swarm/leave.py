@@ -12,7 +12,7 @@ from agent.ports.manager_api import ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
 from agent.swarm.node import SwarmNode
 from api.errors import Internal, SkepError
-from api.swarm_errors import CutOffManagerLeaves, LeaveLocked, NotInSwarm
+from api.swarm_errors import CannotLeaveWhileLocked, CutOffManagerLeaves, NotInSwarm
 
 log = structlog.get_logger(__name__)
 
@@ -23,7 +23,7 @@ _REMOVAL_TIMEOUT_S = 10.0
 async def leave(env: SwarmEnv, *, force: bool) -> None:
     """Leave the swarm; return once the node and manager have stopped and their state is deleted.
 
-    Errors:  NotInSwarm. Without `force`: LeaveLocked, or the manager's error if it may not leave.
+    Errors:  NotInSwarm. Without `force`: CannotLeaveWhileLocked, or the manager's refusal.
     """
     async with env.membership.lock:
         node = env.membership.node
@@ -58,7 +58,7 @@ async def _check_may_leave(env: SwarmEnv, node: SwarmNode) -> None:
     """Raise an error if leaving requires `--force`. The local manager checks the quorum."""
     status = node.status
     if status.manager is ManagerPhase.LOCKED:
-        raise LeaveLocked
+        raise CannotLeaveWhileLocked
     if not status.is_manager:
         return
     if status.manager is not ManagerPhase.SERVING:

@@ -20,7 +20,7 @@ from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from api.errors import Forbidden, NoSuchNetwork, SkepError
 from api.filters import Filters, passes_label_filters
 from api.labels import check_network_labels
-from api.node_networks import NODE_NETWORKS
+from api.node_networks import PREDEFINED_NETWORK_IDS
 from api.types.networks import (
     Network,
     NetworkCreateRequest,
@@ -107,7 +107,9 @@ async def inspect_node_network(
     Errors:  NoSuchNetwork, AmbiguousPrefix, AmbiguousRef.
     """
     local_record = _find_local(env, ref)
-    if local_record is not None and (scope in {"", LOCAL} or local_record.name in NODE_NETWORKS):
+    if local_record is not None and (
+        scope in {"", LOCAL} or local_record.name in PREDEFINED_NETWORK_IDS
+    ):
         return await inspect(env.engine, local_record.id)
     if scope == LOCAL:
         raise NoSuchNetwork(ref)

@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 _ENCODER = msgspec.json.Encoder()
 _JSON_TYPE = re.compile(r"\s*application/json\s*(;.*)?", re.IGNORECASE)
-_EMPTY_BODY = "invalid JSON: got EOF while reading request body"
+_EMPTY_BODY_MESSAGE = "invalid JSON: got EOF while reading request body"
 
 
 class BodyTooLarge(SkepError):
@@ -62,7 +62,7 @@ def body(kind: type[Any], *, optional: bool = False) -> Any:
             return decode(raw)
         if optional:
             return kind()
-        raise InvalidArgument(_EMPTY_BODY)
+        raise InvalidArgument(_EMPTY_BODY_MESSAGE)
 
     return Depends(read)
 
@@ -77,9 +77,9 @@ def build_json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
 
     def decode(raw: bytes) -> Any:
         check_value_count(raw)
-        decoder, normalize, keys = build_decoders()
+        decoder, normalize, scanner = build_decoders()
         try:
-            if _has_exact_keys(keys, raw) and b"null" not in raw:
+            if _has_exact_keys(scanner, raw) and b"null" not in raw:
                 return _decode_exact(decoder, normalize, raw)
             return msgspec.convert(normalize(msgspec.json.decode(raw) or {}), kind)
         except RecursionError as error:
@@ -102,9 +102,9 @@ def _decode_exact(
         raise error from None
 
 
-def _has_exact_keys(keys: KeyScanner, raw: bytes) -> bool:
+def _has_exact_keys(scanner: KeyScanner, raw: bytes) -> bool:
     try:
-        return keys.has_exact_keys(raw.decode())
+        return scanner.has_exact_keys(raw.decode())
     except json.JSONDecodeError:
         msgspec.json.decode(raw)  # so that all syntax errors have msgspec's message
         raise

@@ -21,7 +21,7 @@ from starlette.responses import Response
 from starlette.routing import compile_path
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-Resolve = Callable[[Request], Awaitable[Any]]
+DependencyResolver = Callable[[Request], Awaitable[Any]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,8 +31,8 @@ class Route:
     path: str
     pattern: Pattern[str]
     endpoint: Callable[..., Awaitable[Response]]
-    request_name: str | None
-    resolvers: tuple[tuple[str, Resolve], ...]
+    request_param_name: str | None
+    resolvers: tuple[tuple[str, DependencyResolver], ...]
 
     async def serve(
         self, arguments: dict[str, Any], scope: Scope, receive: Receive, send: Send
@@ -41,8 +41,8 @@ class Route:
         request = Request(scope, receive, send)
         for name, resolve in self.resolvers:
             arguments[name] = await resolve(request)
-        if self.request_name is not None:
-            arguments[self.request_name] = request
+        if self.request_param_name is not None:
+            arguments[self.request_param_name] = request
         response = await self.endpoint(**arguments)
         await response(scope, receive, send)
 
@@ -119,7 +119,11 @@ def _to_simple_route(context: RouteContext) -> Route | None:
         for parameter in dependant.path_params
         if parameter.field_info.annotation is str
     }
-    if not _is_simple(dependant) or names != {*convertors} or len(supported) < len(resolvers):
+    if (
+        not _has_only_supported_params(dependant)
+        or names != {*convertors}
+        or len(supported) < len(resolvers)
+    ):
         return None
     return Route(path, pattern, endpoint, dependant.request_param_name, supported)
 
@@ -132,12 +136,12 @@ def _returns_response(endpoint: Callable[..., Any]) -> bool:
     return isinstance(return_type, type) and issubclass(return_type, Response)
 
 
-def _to_resolver(dependant: Dependant) -> Resolve | None:
+def _to_resolver(dependant: Dependant) -> DependencyResolver | None:
     """Return the dependency's coroutine function if its only parameter is the request."""
     call = dependant.call
     is_plain = not (dependant.dependencies or dependant.path_params)
     if (
-        not (is_plain and _is_simple(dependant))
+        not (is_plain and _has_only_supported_params(dependant))
         or dependant.request_param_name != "request"
         or not iscoroutinefunction(call)
     ):
@@ -145,7 +149,7 @@ def _to_resolver(dependant: Dependant) -> Resolve | None:
     return call
 
 
-def _is_simple(dependant: Dependant) -> bool:
+def _has_only_supported_params(dependant: Dependant) -> bool:
     return not (
         dependant.query_params
         or dependant.header_params

@@ -11,7 +11,7 @@ from starlette.types import Receive, Scope, Send
 
 from api.errors import Internal
 
-EXTENSION = "skep.connection"
+CONNECTION_EXTENSION = "skep.connection"
 
 
 class Duplex(Protocol):
@@ -80,7 +80,7 @@ class Connection(Protocol):
 
 def get_connection(scope: Scope) -> Connection | None:
     """Return a request's connection; None if it is served by another ASGI server."""
-    connection: Connection | None = scope.get("extensions", {}).get(EXTENSION)
+    connection: Connection | None = scope.get("extensions", {}).get(CONNECTION_EXTENSION)
     return connection
 
 
@@ -108,7 +108,7 @@ class UpgradeResponse(Response):
         connection = get_connection(scope)
         if connection is None:
             raise Internal("the connection to this client cannot be hijacked")
-        duplex = await connection.hijack(self._head(upgrade=connection.wants_upgrade))
+        duplex = await connection.hijack(self._build_head(upgrade=connection.wants_upgrade))
         try:
             await self._serve(duplex)
         except ConnectionError:
@@ -116,7 +116,7 @@ class UpgradeResponse(Response):
         finally:
             duplex.close()
 
-    def _head(self, *, upgrade: bool) -> bytes:
+    def _build_head(self, *, upgrade: bool) -> bytes:
         media_type = f"Content-Type: {self._media_type}\r\n".encode() if self._media_type else b""
         if upgrade:
             return (

@@ -22,7 +22,7 @@ from api.trust import allow_partial_chain
 
 log = structlog.get_logger(__name__)
 
-_TCP = re.compile(r"tcp://(\[[0-9a-fA-F:.]+\]|[^:/\[\]]*)(?::([0-9]{1,5}))?/?")
+_TCP_ADDRESS = re.compile(r"tcp://(\[[0-9a-fA-F:.]+\]|[^:/\[\]]*)(?::([0-9]{1,5}))?/?")
 _SOCKET_MODE = 0o660
 _FIRST_INHERITED_FD = 3
 PLAIN_PORT = 2375
@@ -119,7 +119,7 @@ def parse_address(text: str) -> Address:
         return UnixAddress(Path(path))
     if text.startswith("fd://"):
         return InheritedAddress(text.removeprefix("fd://"))
-    match = _TCP.fullmatch(text)
+    match = _TCP_ADDRESS.fullmatch(text)
     if match is None or int(match[2] or 0) > 65535:
         raise InvalidArgument(
             f"invalid host {text}: expected unix:///path, tcp://host:port or fd://"
@@ -174,7 +174,7 @@ def check_access(addresses: Sequence[Address], access: ListenerAccess) -> None:
 def _listen_unix(path: Path, group: str) -> Listener:
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        _remove_stale(path)
+        _remove_stale_socket(path)
         sock = socket.socket(socket.AF_UNIX)
         old_umask = os.umask(0o777 & ~_SOCKET_MODE)
         try:
@@ -187,7 +187,7 @@ def _listen_unix(path: Path, group: str) -> Listener:
     return Listener(sock, path=path)
 
 
-def _remove_stale(path: Path) -> None:
+def _remove_stale_socket(path: Path) -> None:
     """Remove an unused socket file. Errors: CannotListen if a process listens on it."""
     try:
         if not stat.S_ISSOCK(path.lstat().st_mode):
@@ -235,7 +235,7 @@ def _resolve_tcp(
 
     Errors:  CannotListen.
     """
-    context = None if access.tls is None else tls_context(access.tls)
+    context = None if access.tls is None else build_tls_context(access.tls)
     port = address.port
     if port is None:
         port = PLAIN_PORT if context is None else TLS_PORT
@@ -315,7 +315,7 @@ def _inherit_by_name(name: str, access: ListenerAccess) -> list[Listener]:
         inherited = socket.socket(fileno=fd)
         inherited.set_inheritable(False)
         is_tcp = inherited.family != socket.AF_UNIX
-        context = tls_context(access.tls) if is_tcp and access.tls else None
+        context = build_tls_context(access.tls) if is_tcp and access.tls else None
         if is_tcp and context is None:
             host, port = inherited.getsockname()[:2]
             _check_plain_tcp(str(host), f"fd://{name} ({host}:{port})", access)
@@ -325,7 +325,7 @@ def _inherit_by_name(name: str, access: ListenerAccess) -> list[Listener]:
     return listeners
 
 
-def tls_context(files: TlsFiles) -> ssl.SSLContext:
+def build_tls_context(files: TlsFiles) -> ssl.SSLContext:
     """Return the server's context for TLS 1.2 or newer. Errors: CannotListen naming the files."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2

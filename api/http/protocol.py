@@ -22,7 +22,7 @@ from uvicorn.server import ServerState
 from api.http.author import peer_identity, peer_process_name
 from api.http.hangup import HangupWatch
 from api.http.header_case import CanonicalHeaderTransport
-from api.http.hijack import EXTENSION
+from api.http.hijack import CONNECTION_EXTENSION
 from api.http.raw_stream import RawStream
 
 HEAD_LIMIT_BYTES = 64 << 10
@@ -31,7 +31,7 @@ READ_AHEAD_LIMIT_BYTES = 256 << 10
 DRAIN_LIMIT_BYTES = 1 << 20
 # How much input is discarded on a closing connection. A client that reads the response stops
 # sending well before this limit.
-DROP_LIMIT_BYTES = 32 << 20
+DISCARD_LIMIT_BYTES = 32 << 20
 HEAD_TIMEOUT_S = 300.0
 
 _END_OF_HEAD = b"\r\n\r\n"
@@ -39,12 +39,12 @@ _LAST_CHUNK = b"0\r\n\r\n"
 # Since API 1.53, gRPC clients may open a connection directly with the HTTP/2 preface.
 _HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\n"
 _GRPC_UPGRADE_REQUEST = b"POST /grpc HTTP/1.1\r\nConnection: Upgrade\r\n\r\n"
-_UPGRADE = re.compile(rb"\r\nupgrade:[ \t]*([^\r\n]*)", re.IGNORECASE)
+_UPGRADE_HEADER = re.compile(rb"\r\nupgrade:[ \t]*([^\r\n]*)", re.IGNORECASE)
 _CONNECTION_UPGRADE = re.compile(rb"\r\nconnection:[^\r\n]*\bupgrade\b", re.IGNORECASE)
 
 
 @lru_cache(maxsize=8)
-def header_lines(headers: tuple[tuple[bytes, bytes], ...]) -> bytes:
+def encode_header_lines(headers: tuple[tuple[bytes, bytes], ...]) -> bytes:
     """Encode headers as CRLF-terminated lines."""
     return b"".join(name + b": " + value + b"\r\n" for name, value in headers)
 
@@ -76,13 +76,13 @@ class HijackProtocol(HttpToolsProtocol):
         self.wants_upgrade = False
         self.phase = RequestPhase.HEAD
         self.partial_request = b""
-        self._body_bytes_left = 0
+        self._remaining_body_bytes = 0
         self._drained_bytes = 0
         self._is_chunked = False
         self._is_request_complete = False
         self._read_ahead = bytearray()
         self._eof = False
-        self._has_http2 = False
+        self._has_http2_preface = False
         self._is_closing = False
         self._hangup_watch: HangupWatch | None = None
         self._head_timer: asyncio.TimerHandle | None = None
@@ -132,7 +132,7 @@ class HijackProtocol(HttpToolsProtocol):
 
     def on_headers_complete(self) -> None:
         """Start the request, with this connection in its scope."""
-        self.scope["extensions"] = {EXTENSION: self}  # type: ignore[dict-item] # an extension of ours
+        self.scope["extensions"] = {CONNECTION_EXTENSION: self}  # type: ignore[dict-item] # an extension of ours
         super().on_headers_complete()
         self.cycle.transport = CanonicalHeaderTransport(self.transport)  # type: ignore[assignment] # it has the methods that uvicorn calls
         if self.wants_upgrade:
@@ -141,7 +141,7 @@ class HijackProtocol(HttpToolsProtocol):
             self.cycle.keep_alive = False
         for name, value in self.headers:
             if name == b"content-length":
-                self._body_bytes_left = int(value)
+                self._remaining_body_bytes = int(value)
             elif name == b"transfer-encoding":
                 self._is_chunked = True
 
@@ -159,7 +159,7 @@ class HijackProtocol(HttpToolsProtocol):
         """Reset the per-request state."""
         super().on_message_begin()
         self._is_request_complete = self._is_chunked = False
-        self._body_bytes_left = self._drained_bytes = 0
+        self._remaining_body_bytes = self._drained_bytes = 0
 
     def on_message_complete(self) -> None:
         """Record that the parser has reached the end of the request."""
@@ -173,8 +173,8 @@ class HijackProtocol(HttpToolsProtocol):
             return
         self.phase = RequestPhase.HEAD
         if self._read_ahead:
-            ahead, self._read_ahead = bytes(self._read_ahead), bytearray()
-            self.data_received(ahead)
+            buffered, self._read_ahead = bytes(self._read_ahead), bytearray()
+            self.data_received(buffered)
         elif self._eof:
             self.transport.close()
 
@@ -202,13 +202,13 @@ class HijackProtocol(HttpToolsProtocol):
         self._stop_watch_and_timer()
         self._unset_keepalive_if_required()
         stream = RawStream(self.transport, self.disconnected)
-        if not self._has_http2:
+        if not self._has_http2_preface:
             self.transport.write(head + self.default_header_lines() + b"\r\n")
         self.cycle.response_started = self.cycle.response_complete = True
         self.cycle.message_event.set()
         self.connections.discard(self)
         self.transport.set_protocol(stream)
-        if self._has_http2:
+        if self._has_http2_preface:
             stream.data_received(_HTTP2_PREFACE)
         if self._read_ahead:
             stream.data_received(bytes(self._read_ahead))
@@ -224,7 +224,7 @@ class HijackProtocol(HttpToolsProtocol):
 
     def default_header_lines(self) -> bytes:
         """Return the headers of every response, as lines."""
-        return header_lines(tuple(self.server_state.default_headers))
+        return encode_header_lines(tuple(self.server_state.default_headers))
 
     def consume_head(self, data: bytes) -> bytes:
         """Process a request's head once it is complete; return the bytes after it."""
@@ -241,9 +241,9 @@ class HijackProtocol(HttpToolsProtocol):
         end += len(_END_OF_HEAD)
         head, rest = buffered[:end], buffered[end:]
         if head == _HTTP2_PREFACE and self.cycle is None:
-            head, self._has_http2 = _GRPC_UPGRADE_REQUEST, True
+            head, self._has_http2_preface = _GRPC_UPGRADE_REQUEST, True
         self.wants_upgrade = _CONNECTION_UPGRADE.search(head) is not None
-        self._feed(_UPGRADE.sub(b"", head))
+        self._feed(_UPGRADE_HEADER.sub(b"", head))
         self._start_body()
         return rest
 
@@ -261,15 +261,17 @@ class HijackProtocol(HttpToolsProtocol):
             self._finish_request()
         elif self._is_chunked:
             self.phase = RequestPhase.CHUNKED_BODY
-        elif self._body_bytes_left:
+        elif self._remaining_body_bytes:
             self.phase = RequestPhase.SIZED_BODY
         else:
             # The parser would wait forever on input of another protocol, such as an HTTP/2 preface.
             self._reject("400 Bad Request")
 
     def _consume_sized(self, data: bytes) -> bytes:
-        body = data[: self._body_bytes_left] if len(data) > self._body_bytes_left else data
-        self._body_bytes_left -= len(body)
+        body = (
+            data[: self._remaining_body_bytes] if len(data) > self._remaining_body_bytes else data
+        )
+        self._remaining_body_bytes -= len(body)
         self._feed(body)
         if self._is_request_complete:
             self._finish_request()
@@ -324,7 +326,7 @@ class HijackProtocol(HttpToolsProtocol):
         self.transport.set_protocol(stream)
         if self._eof:
             stream.eof_received()
-        stream.close(DROP_LIMIT_BYTES)
+        stream.close(DISCARD_LIMIT_BYTES)
 
     def _stop_watch_and_timer(self) -> None:
         if self._hangup_watch is not None:

@@ -14,14 +14,14 @@ from api.filters import Filters, parse_filters
 from api.http.bodies import read_body
 from api.versions import Version
 
-_FALSY = frozenset({"", "0", "no", "false", "none"})
-_TRUE = frozenset({"1", "t", "T", "true", "True", "TRUE"})
-_FALSE = frozenset({"0", "f", "F", "false", "False", "FALSE"})
+_LENIENT_FALSE = frozenset({"", "0", "no", "false", "none"})
+_STRICT_TRUE = frozenset({"1", "t", "T", "true", "True", "TRUE"})
+_STRICT_FALSE = frozenset({"0", "f", "F", "false", "False", "FALSE"})
 _INTEGER = re.compile(r"[+-]?[0-9]{1,19}")
-_TIME = re.compile(r"([+-]?[0-9]{1,12})(?:\.([0-9]{1,9})[0-9]*)?")
+_UNIX_TIME = re.compile(r"([+-]?[0-9]{1,12})(?:\.([0-9]{1,9})[0-9]*)?")
 _FORM_TYPE = "application/x-www-form-urlencoded"
 _FORM_LIMIT_BYTES = 64 << 10
-_INT64 = 1 << 63
+_INT64_LIMIT = 1 << 63
 
 
 class Arguments:
@@ -36,7 +36,7 @@ class Arguments:
     def __contains__(self, name: str) -> bool:
         return name in self._params
 
-    def in_version(self, version: Version, added: Mapping[str, Version]) -> Arguments:
+    def without_newer_than(self, version: Version, added: Mapping[str, Version]) -> Arguments:
         """Drop the arguments that are newer than `version`; `added` maps names to versions."""
         newer = {
             name for name, since in added.items() if version < since and name in self._first_values
@@ -58,7 +58,7 @@ class Arguments:
     def boolean(self, name: str, default: bool = False) -> bool:
         """Return False for "", 0, no, false and none, else True; `default` if it is absent."""
         value = self._first_values.get(name)
-        return default if value is None else value.strip().lower() not in _FALSY
+        return default if value is None else value.strip().lower() not in _LENIENT_FALSE
 
     def strict_boolean(self, name: str) -> bool:
         """Return a boolean as Go's ParseBool reads it; false if it is absent or empty.
@@ -66,9 +66,9 @@ class Arguments:
         Errors:  InvalidArgument for any other value.
         """
         value = self._first_values.get(name, "")
-        if value and value not in _TRUE | _FALSE:
+        if value and value not in _STRICT_TRUE | _STRICT_FALSE:
             raise InvalidArgument(f"invalid value for {name}: {value[:64]}")
-        return value in _TRUE
+        return value in _STRICT_TRUE
 
     def integer(self, name: str, default: int = 0) -> int:
         """Parse a signed 64-bit integer; return `default` if it is absent or empty.
@@ -81,7 +81,7 @@ class Arguments:
         if not _INTEGER.fullmatch(value):
             raise InvalidArgument(f'invalid value for {name}: "{value[:64]}" is not a number')
         number = int(value)
-        if not -_INT64 <= number < _INT64:
+        if not -_INT64_LIMIT <= number < _INT64_LIMIT:
             raise InvalidArgument(f"invalid value for {name}: {value} is out of range")
         return number
 
@@ -93,7 +93,7 @@ class Arguments:
         value = self._first_values.get(name)
         if not value:
             return None
-        match = _TIME.fullmatch(value)
+        match = _UNIX_TIME.fullmatch(value)
         if match is None:
             raise InvalidArgument(f'invalid value for "{name}": "{value[:64]}" is not a Unix time')
         seconds, fraction = match.groups()

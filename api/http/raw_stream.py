@@ -9,7 +9,7 @@ from collections import deque
 from api.http.hangup import HangupWatch
 
 READ_AHEAD_BYTES = 512 << 10
-WRITE_AHEAD_BYTES = 512 << 10
+WRITE_BUFFER_BYTES = 512 << 10
 # How long a client may take to close its side after it has received everything.
 LINGER_S = 60.0
 # The linger time for a client that keeps sending beyond the discard limit.
@@ -33,14 +33,14 @@ class RawStream(asyncio.Protocol):
         self._writable = asyncio.Event()
         self._writable.set()
         self._is_closing = False
-        self._drop_budget_bytes = math.inf
+        self._discard_budget_bytes = math.inf
         self._linger_timer: asyncio.TimerHandle | None = None
-        transport.set_write_buffer_limits(high=WRITE_AHEAD_BYTES)
+        transport.set_write_buffer_limits(high=WRITE_BUFFER_BYTES)
 
     def data_received(self, data: bytes) -> None:
         """Buffer received data; pause reading if the buffer exceeds its limit."""
         if self._is_closing:
-            self._drop(len(data))
+            self._discard(len(data))
             return
         self._chunks.append(data)
         self._unread_bytes += len(data)
@@ -118,7 +118,7 @@ class RawStream(asyncio.Protocol):
         if self._transport.get_write_buffer_size():
             await self._writable.wait()
         if not self._transport.is_closing():
-            self._transport.set_write_buffer_limits(high=WRITE_AHEAD_BYTES)
+            self._transport.set_write_buffer_limits(high=WRITE_BUFFER_BYTES)
 
     def write_eof(self) -> None:
         """Half-close the connection; the client may still send."""
@@ -131,19 +131,19 @@ class RawStream(asyncio.Protocol):
             self._hangup_watch = HangupWatch(self._transport, self._transport.abort)
         await self._disconnected.wait()
 
-    def close(self, drop_bytes: float = math.inf) -> None:
+    def close(self, discard_limit_bytes: float = math.inf) -> None:
         """Half-close once all data is sent, and close when the client closes its side.
 
         Data that the client still sends is discarded. Otherwise, the kernel would respond with a
         reset, and the client would lose unread output. A slow client may take any time to receive
         the output, and then has LINGER_S to close.
 
-        drop_bytes: the most input to discard; a client that sends more is disconnected.
+        discard_limit_bytes: the most input to discard; a client that sends more is disconnected.
         """
         if self._is_closing or self._disconnected.is_set():
             return
         self._is_closing = True
-        self._drop_budget_bytes = drop_bytes
+        self._discard_budget_bytes = discard_limit_bytes
         self._stop_watch_and_timer()
         if self._eof or self._transport.is_closing() or not self._transport.can_write_eof():
             self._transport.close()
@@ -155,9 +155,9 @@ class RawStream(asyncio.Protocol):
         if not self._transport.get_write_buffer_size():
             self.resume_writing()
 
-    def _drop(self, size: int) -> None:
-        self._drop_budget_bytes -= size
-        if self._drop_budget_bytes < 0:
+    def _discard(self, size: int) -> None:
+        self._discard_budget_bytes -= size
+        if self._discard_budget_bytes < 0:
             self._stop_watch_and_timer()
             self._transport.pause_reading()
             self._linger_timer = self._loop.call_later(OVERFLOW_LINGER_S, self._transport.close)

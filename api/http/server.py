@@ -58,9 +58,13 @@ class ApiServer:
         """Start accepting connections on every listener."""
         loop = asyncio.get_running_loop()
         for listener in self._listeners:
-            is_local = listener.socket.family == socket.AF_UNIX
-            protocol = self._local_protocol if is_local else partial(self._protocol, listener.tls)
-            server = await loop.create_server(protocol, sock=listener.socket, backlog=BACKLOG)
+            is_unix = listener.socket.family == socket.AF_UNIX
+            factory = (
+                self._create_unix_protocol
+                if is_unix
+                else partial(self._create_protocol, listener.tls)
+            )
+            server = await loop.create_server(factory, sock=listener.socket, backlog=BACKLOG)
             self._servers.append(server)
 
     async def stop(self, grace_s: float = 5.0) -> None:
@@ -84,11 +88,11 @@ class ApiServer:
         for connection in list(self._state.connections):
             connection.transport.close()
 
-    def _local_protocol(self) -> asyncio.Protocol:
+    def _create_unix_protocol(self) -> asyncio.Protocol:
         if self._shortcut is None:
-            return self._protocol(None)
+            return self._create_protocol(None)
         return ShortcutProtocol(self._config, self._state, {}, self._shortcut)
 
-    def _protocol(self, tls: ssl.SSLContext | None) -> asyncio.Protocol:
+    def _create_protocol(self, tls: ssl.SSLContext | None) -> asyncio.Protocol:
         http = HijackProtocol(config=self._config, server_state=self._state, app_state={})
         return http if tls is None else TlsProtocol(tls, http)

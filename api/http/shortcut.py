@@ -131,9 +131,9 @@ class ShortcutProtocol(HijackProtocol):
             self.transport.abort()
             return
         content = msgspec.json.encode({"message": error.message}) + b"\n"
-        lines = b"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n" % len(content)
+        headers = b"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n" % len(content)
         self.transport.write(
-            STATUS_LINE[error.http] + self.default_header_lines() + lines + content
+            STATUS_LINE[error.http] + self.default_header_lines() + headers + content
         )
         self.end_relay(keep_alive=True)
 

@@ -27,30 +27,30 @@ class TlsProtocol(asyncio.Protocol):
         self._context = context
         self.app: asyncio.BaseProtocol = app
         self._transport: asyncio.Transport | None = None
-        self._timer: asyncio.TimerHandle | None = None
+        self._handshake_timer: asyncio.TimerHandle | None = None
         self._handshake_done = False
         self._received_close_notify = False
         self._sent_close_notify = False
-        self._ignores_input = False
+        self._is_discarding_input = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Start the handshake timeout."""
         self._transport = cast("asyncio.Transport", transport)
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(HANDSHAKE_TIMEOUT_S, transport.abort)  # type: ignore[attr-defined] # it is a Transport
+        self._handshake_timer = loop.call_later(HANDSHAKE_TIMEOUT_S, transport.abort)  # type: ignore[attr-defined] # it is a Transport
 
     def data_received(self, data: bytes) -> None:
         """Decrypt data, and deliver it to the application protocol."""
-        if self._ignores_input:
+        if self._is_discarding_input:
             return
         self._incoming.write(data)
         try:
             if not self._handshake_done:
                 self._handshake()
             while not self._received_close_notify and not self.tcp.is_closing():
-                plain = self._tls.read(_READ_BYTES)
-                if plain:
-                    cast("asyncio.Protocol", self.app).data_received(plain)
+                plaintext = self._tls.read(_READ_BYTES)
+                if plaintext:
+                    cast("asyncio.Protocol", self.app).data_received(plaintext)
                 else:
                     self._on_close_notify()
         except ssl.SSLWantReadError:
@@ -61,7 +61,7 @@ class TlsProtocol(asyncio.Protocol):
             if self._sent_close_notify:
                 # The client may send after our close_notify, and must still get the rest of our
                 # output. But OpenSSL decrypts no more input.
-                self._ignores_input = True
+                self._is_discarding_input = True
             else:
                 self.tcp.close()
 
@@ -135,9 +135,9 @@ class TlsProtocol(asyncio.Protocol):
             self.tcp.write(self._outgoing.read())
 
     def _stop_timer(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        if self._handshake_timer is not None:
+            self._handshake_timer.cancel()
+            self._handshake_timer = None
 
 
 class TlsTransport(asyncio.Transport):

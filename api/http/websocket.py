@@ -46,7 +46,7 @@ class WebSocketResponse(Response):
             stream.close()
 
 
-def handshake_key(request: Request) -> str:
+def check_handshake(request: Request) -> str:
     """Validate a WebSocket handshake, and return its Sec-WebSocket-Key.
 
     Cross-origin requests over TCP are rejected: the same-origin policy does not cover WebSockets.

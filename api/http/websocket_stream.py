@@ -55,8 +55,8 @@ class WebSocketStream:
         self._raw = raw
         self._opcode = Opcode.TEXT if is_text else Opcode.BINARY
         self._encoder = FrameProtocol(client=False, extensions=[])
-        self._frames = FrameDecoder(client=False, extensions=[_FrameSizeLimit()])
-        self._messages = MessageDecoder()
+        self._frame_decoder = FrameDecoder(client=False, extensions=[_FrameSizeLimit()])
+        self._message_decoder = MessageDecoder()
         self._chunks: deque[bytes] = deque()
         self._closed = asyncio.Event()
 
@@ -96,9 +96,9 @@ class WebSocketStream:
         if not data:
             self._closed.set()
             return
-        self._frames.receive_bytes(data)
+        self._frame_decoder.receive_bytes(data)
         try:
-            while not self._closed.is_set() and (frame := self._frames.process_buffer()):
+            while not self._closed.is_set() and (frame := self._frame_decoder.process_buffer()):
                 await self._handle_frame(frame)
         except ParseFailed as error:
             await self._close_with(error.code)
@@ -112,7 +112,9 @@ class WebSocketStream:
             await self._raw.write(bytes(self._encoder.pong(payload)))
         elif frame.opcode is not Opcode.PONG:
             opcode = Opcode.BINARY if frame.opcode is Opcode.TEXT else frame.opcode
-            self._messages.process_frame(frame._replace(opcode=opcode))  # checks fragment order
+            self._message_decoder.process_frame(
+                frame._replace(opcode=opcode)
+            )  # checks fragment order
             if payload:
                 self._chunks.append(payload)
 

@@ -110,11 +110,11 @@ class _Execution:
     def _run_body(self, body: list[Node], dot: Value) -> Jump | None:
         self._depth += 1
         check_depth(self._depth)
-        declared, jump = len(self._scope.declared), None
+        variable_count, jump = len(self._scope.declared), None
         for node in body:
             if jump := self._run_node(node, dot):
                 break
-        self._scope.pop_to(declared)
+        self._scope.pop_to(variable_count)
         self._depth -= 1
         return jump
 
@@ -133,12 +133,12 @@ class _Execution:
             case Jump():
                 return node
             case _:
-                declared = len(self._scope.declared)
+                variable_count = len(self._scope.declared)
                 if isinstance(node, Range):
                     jump = self._run_range(node, dot)
                 else:
                     jump = self._run_conditional(node, dot)
-                self._scope.pop_to(declared)
+                self._scope.pop_to(variable_count)
                 return jump
         return None
 

@@ -14,7 +14,7 @@ from api.templates.limits import Budget
 from api.templates.values import Byte, Record, Value, from_runes, to_runes, type_name
 
 _INTEGER_FORMATS = {"v": "d", "d": "d", "b": "b", "o": "o", "O": "o", "x": "x", "X": "X"}
-_NOT_RAW = re.compile("[\0-\x08\n-\x1f`\x7f\ufeff\udc80-\udcff]")
+_CANNOT_BACKQUOTE = re.compile("[\0-\x08\n-\x1f`\x7f\ufeff\udc80-\udcff]")
 _DIGITS_PER_STEP = 16
 
 
@@ -32,15 +32,15 @@ class Verb(Struct, frozen=True):
         return self.letter == "v" and "#" in self.flags
 
 
-PLAIN = Verb()
+DEFAULT_VERB = Verb()
 
 
-def format_value(budget: Budget, value: Value, verb: Verb = PLAIN) -> bytes:
+def format_value(budget: Budget, value: Value, verb: Verb = DEFAULT_VERB) -> bytes:
     """Format a value for `verb`; a mismatch gives `%!d(string=a)`. Errors: LimitError."""
-    if verb is PLAIN and type(value) is int:
+    if verb is DEFAULT_VERB and type(value) is int:
         budget.spend_steps(1)
         value = b"%d" % value
-    if verb is PLAIN and isinstance(value, bytes):
+    if verb is DEFAULT_VERB and isinstance(value, bytes):
         budget.spend_text(len(value))
         return value
     budget.spend_steps(2)
@@ -81,10 +81,10 @@ def _format(budget: Budget, value: Value, verb: Verb) -> bytes | None:  # noqa: 
 def _pad(text: bytes, verb: Verb) -> bytes:
     if not verb.width:
         return text
-    missing = verb.width - len(to_runes(text))
+    padding = verb.width - len(to_runes(text))
     if "-" in verb.flags:
-        return text + b" " * missing
-    return (b"0" if "0" in verb.flags else b" ") * missing + text
+        return text + b" " * padding
+    return (b"0" if "0" in verb.flags else b" ") * padding + text
 
 
 def _pad_with_spaces(text: bytes, verb: Verb) -> bytes:
@@ -112,7 +112,7 @@ def _format_string(budget: Budget, text: bytes, verb: Verb) -> bytes | None:
     if verb.letter in "xX":
         return _pad(_format_hex(budget, text[: verb.precision], verb), verb)
     text = _truncate(text, verb)
-    if verb.letter == "q" and "#" in verb.flags and not _NOT_RAW.search(to_runes(text)):
+    if verb.letter == "q" and "#" in verb.flags and not _CANNOT_BACKQUOTE.search(to_runes(text)):
         return _pad(b"`%b`" % text, verb)
     if verb.letter == "q" or verb.is_go_syntax:
         ascii_only = verb.letter == "q" and "+" in verb.flags

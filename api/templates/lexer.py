@@ -53,11 +53,11 @@ class Lexer:
         self.position = 0
 
     def __iter__(self) -> Iterator[Token]:
-        source, trims_left = self._source, False
+        source, trim_left = self._source, False
         while True:
             opening = _LEFT_DELIM.search(source, self.position)
             text = source[self.position : opening.start() if opening else None]
-            if trims_left:
+            if trim_left:
                 text = text.lstrip(_SPACE)
             if opening and opening["trim"]:
                 text = text.rstrip(_SPACE)
@@ -70,7 +70,7 @@ class Lexer:
                 self._skip_comment()
             else:
                 yield from self._read_action()
-            trims_left = source.endswith(b"-}}", 0, self.position)
+            trim_left = source.endswith(b"-}}", 0, self.position)
         while True:
             yield Token("eof", b"EOF", len(source))
 

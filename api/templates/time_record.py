@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from api.templates.limits import Budget
 from api.templates.values import Function, Record, Value
 
-_NS = 10**9
+_NS_PER_S = 10**9
 # Maps the elements of Go's reference time layout to strftime. Longer keys precede their prefixes.
 _STRFTIME: Mapping[bytes, str] = {
     b"January": "%B", b"Jan": "%b", b"Monday": "%A", b"Mon": "%a", b"MST": "UTC", b"2006": "%Y",
@@ -18,24 +18,26 @@ _STRFTIME: Mapping[bytes, str] = {
     b"5": "%-S", b"PM": "%p", b"pm": "%P", b"Z07:00": "Z", b"Z0700": "Z", b"Z07": "Z",
     b"-07:00": "+00:00", b"-0700": "+0000", b"-07": "+00",
 }  # fmt: skip
-_PART = re.compile(rb"[.,](?:0{1,9}|9{1,9})(?![0-9])|" + b"|".join(map(re.escape, _STRFTIME)))
+_LAYOUT_ELEMENT = re.compile(
+    rb"[.,](?:0{1,9}|9{1,9})(?![0-9])|" + b"|".join(map(re.escape, _STRFTIME))
+)
 
 
 def build_time_record(time_ns: int) -> Record:
     """Return a Unix time in nanoseconds as a `time.Time` value for templates."""
-    seconds, nanoseconds = divmod(time_ns, _NS)
+    seconds, nanoseconds = divmod(time_ns, _NS_PER_S)
     utc_time = datetime.fromtimestamp(seconds, UTC)
 
     def format_time(budget: Budget, layout: bytes) -> bytes:
-        def format_part(part: re.Match[bytes]) -> bytes:
+        def format_element(element: re.Match[bytes]) -> bytes:
             budget.spend_steps(2)
-            if part[0] in _STRFTIME:
-                return utc_time.strftime(_STRFTIME[part[0]]).encode()
-            fraction = part[0][:1] + (b"%09d" % nanoseconds)[: len(part[0]) - 1]
-            return fraction.rstrip(b"0").rstrip(b".,") if part[0].endswith(b"9") else fraction
+            if element[0] in _STRFTIME:
+                return utc_time.strftime(_STRFTIME[element[0]]).encode()
+            fraction = element[0][:1] + (b"%09d" % nanoseconds)[: len(element[0]) - 1]
+            return fraction.rstrip(b"0").rstrip(b".,") if element[0].endswith(b"9") else fraction
 
         budget.spend_text(16 * len(layout))
-        return _PART.sub(format_part, layout)
+        return _LAYOUT_ELEMENT.sub(format_element, layout)
 
     text = format_time(Budget(), b"2006-01-02 15:04:05.999999999 -0700 MST")
     getters: dict[bytes, Callable[[Budget], Value]] = {

@@ -22,7 +22,7 @@ class AssignedNetwork(Struct, frozen=True, kw_only=True, omit_defaults=True):
     DriverOpts: dict[str, str] = field(default_factory=dict)
 
 
-def _running() -> TaskState:
+def _default_desired_state() -> TaskState:
     return TaskState.RUNNING
 
 
@@ -41,7 +41,7 @@ class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Slot: int = 0
     NodeID: str = ""
     Spec: TaskSpec = field(default_factory=TaskSpec)
-    DesiredState: TaskState = field(default_factory=_running)
+    DesiredState: TaskState = field(default_factory=_default_desired_state)
     Status: TaskStatus = field(default_factory=TaskStatus)
     Networks: list[AssignedNetwork] = field(default_factory=list)
     Ports: list[PortConfig] = field(default_factory=list)

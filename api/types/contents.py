@@ -6,7 +6,7 @@ from msgspec import Struct
 
 
 class ContentVersion(Struct, frozen=True, kw_only=True):
-    """The data of a new version of a secret or config; base64-encoded in JSON."""
+    """The body of a rotate request: the new version's data, base64-encoded in JSON."""
 
     Data: bytes
 

@@ -137,7 +137,7 @@ class RequestCount(Struct, frozen=True, gc=False):
         )
 
 
-class SideCount(Struct, frozen=True, kw_only=True):
+class SideRequestCount(Struct, frozen=True, kw_only=True):
     """The requests to one side in one period, since the node's proxy started.
 
     is_chosen: the requests were routed by a header, cookie or preview host, not by weight.
@@ -151,11 +151,12 @@ class SideCount(Struct, frozen=True, kw_only=True):
 
 
 class GatewayReport(Struct, frozen=True, kw_only=True):
-    """A node's request counts for active rollouts, and its gateway's error ("" if healthy).
+    """A node's request counts for active rollouts, and the health of its gateway.
 
     instance: changes whenever the counters are reset.
+    problem:  the gateway's error message; "" if it is healthy.
     """
 
     instance: str = ""
-    counts: tuple[SideCount, ...] = ()
+    counts: tuple[SideRequestCount, ...] = ()
     problem: str = ""

@@ -8,14 +8,14 @@ import msgspec
 
 from api.addresses import find_free_subnet, first_address, overlaps
 from api.errors import InvalidArgument
-from api.node_networks import NODE_NETWORKS
+from api.node_networks import PREDEFINED_NETWORK_IDS
 from engine.networks.bridge import build_bridge_spec
 from engine.networks.env import NetworksEnv
 from engine.networks.record import GATEWAY_AUX_NAMES, NetworkRecord, SubnetRecord
 from engine.networks.subnets import allocate_subnet
 from engine.settings import NO_BRIDGE, Settings
 
-PREDEFINED_NAMES = frozenset(NODE_NETWORKS)
+PREDEFINED_NAMES = frozenset(PREDEFINED_NETWORK_IDS)
 _DRIVERS = {"host": "host", "none": "null"}
 
 
@@ -29,7 +29,7 @@ async def ensure_predefined(env: NetworksEnv) -> None:
     for name, driver in _DRIVERS.items():
         if env.store.find(name) is None:
             now_ns = env.events.now_ns()
-            network_id = NODE_NETWORKS[name]
+            network_id = PREDEFINED_NETWORK_IDS[name]
             await env.store.put(
                 NetworkRecord(id=network_id, name=name, driver=driver, created_ns=now_ns)
             )
@@ -51,7 +51,7 @@ async def _remove_default_bridge(env: NetworksEnv, stored: NetworkRecord) -> Non
 async def _build_default_bridge(env: NetworksEnv, stored: NetworkRecord | None) -> NetworkRecord:
     settings = env.settings.current
     base = stored or NetworkRecord(
-        id=NODE_NETWORKS["bridge"],
+        id=PREDEFINED_NETWORK_IDS["bridge"],
         name="bridge",
         driver="bridge",
         created_ns=env.events.now_ns(),

@@ -12,7 +12,7 @@ from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
 from api.http.hijack import UpgradeResponse
 from api.http.query import Arguments, Form, Query
 from api.http.stream_type import stream_media_type
-from api.http.websocket import WebSocketResponse, handshake_key
+from api.http.websocket import WebSocketResponse, check_handshake
 from api.types.containers import ContainerTopResponse
 from api.versions import get_api_version
 from engine.containers.attach import AttachQuery, attach
@@ -94,7 +94,7 @@ async def attach_websocket(request: Request, ref: str, query: Query, env: Contai
         detach_keys=query.text("detachKeys"),
         framed=False,
     )
-    key = handshake_key(request)
+    key = check_handshake(request)
     is_text = get_api_version(request) < _BINARY_FRAMES_SINCE
     return WebSocketResponse((await attach(env, ref, attach_query)).serve, key, is_text=is_text)
 

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from api.errors import SkepError
 from api.progress import (
     aux_line,
-    build_aux_line,
+    builder_aux_line,
     error_line,
     layer_status_line,
     progress_line,
@@ -70,7 +70,7 @@ class ProgressFeed:
 
     def report_build_aux(self, value: object, item: str = "") -> None:
         """Send a build's machine-readable value in the `aux` field, with an `id`."""
-        self._append(build_aux_line(value, item))
+        self._append(builder_aux_line(value, item))
 
     def report_output(self, text: str) -> None:
         """Send output that clients display unchanged."""

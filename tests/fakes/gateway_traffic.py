@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from math import log, sqrt
 from random import Random
 
-from api.types.gateway import LATENCY_BOUNDS_MS, GatewayReport, RequestCount, Side, SideCount
+from api.types.gateway import LATENCY_BOUNDS_MS, GatewayReport, RequestCount, Side, SideRequestCount
 from manager.core.objects.rollout import Rollout
 from manager.gateway.core.split import current_period
 
@@ -92,7 +92,7 @@ class FakeGateway:
     def report(self) -> GatewayReport:
         """Return the node's report."""
         counts = [
-            SideCount(
+            SideRequestCount(
                 service_id=service_id, period=period, side=side, is_chosen=chosen, count=count
             )
             for (service_id, period, side, chosen), count in self.counts.items()

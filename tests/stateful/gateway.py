@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from api.types.gateway import GatewayReport, RequestCount, Side, SideCount, gateway_id
+from api.types.gateway import GatewayReport, RequestCount, Side, SideRequestCount, gateway_id
 from api.types.tasks import TaskState
 from tests.stateful.agent import Agent
 from tests.stateful.cluster import Cluster
@@ -40,7 +40,7 @@ def send_requests(cluster: Cluster, failing_images: set[str], sent: Counter) -> 
                 sent[*key, "requests"] += bool(images) * share * REQUESTS // 100
                 sent[*key, "errors"] += bool(images & failing_images) * share * REQUESTS // 100
         counts = tuple(
-            SideCount(
+            SideRequestCount(
                 service_id=key[1],
                 period=key[2],
                 side=key[3],

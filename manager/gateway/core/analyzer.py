@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from api.types.gateway import SideCount
+from api.types.gateway import SideRequestCount
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import Verdict
 from manager.core.rollout.results import CheckResult, CheckState
@@ -55,7 +55,9 @@ class RequestAnalyzer:
         if current_period(rollout) != current_period(previous) or is_resumed:
             self._start_period()
 
-    def add(self, node_id: str, instance: str, counts: Iterable[SideCount], now_ns: int) -> None:
+    def add(
+        self, node_id: str, instance: str, counts: Iterable[SideRequestCount], now_ns: int
+    ) -> None:
         """Record the cumulative counts that a node reported for the service.
 
         `instance` identifies one run of the node's proxy, whose counters start at zero.

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import NamedTuple
 
-from api.types.gateway import GatewayReport, SideCount
+from api.types.gateway import GatewayReport, SideRequestCount
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import Verdict, has_step_elapsed
 from manager.core.store.query import View
@@ -25,7 +25,7 @@ class NodeCounts(NamedTuple):
 
     node_id: str
     instance: str
-    counts: list[SideCount]
+    counts: list[SideRequestCount]
 
 
 class GatewayReports:

@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.gateway import RequestCount, Side, SideCount
+from api.types.gateway import RequestCount, Side, SideRequestCount
 from manager.gateway.core.histogram import compute_increase
 
 _ZERO_COUNT: Final = RequestCount()
@@ -53,7 +53,7 @@ class RequestCounter:
         self._reported: defaultdict[str, dict[str, _ReportedCounts]] = defaultdict(dict)
 
     def add(
-        self, node_id: str, instance: str, counts: Iterable[SideCount]
+        self, node_id: str, instance: str, counts: Iterable[SideRequestCount]
     ) -> dict[str, RolloutRequestCounts]:
         """Record a node's counts; return the increase since its last report, by period."""
         instances = self._reported[node_id]

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from api.node_networks import NODE_NETWORKS
+from api.node_networks import PREDEFINED_NETWORK_IDS
 from engine.core.networks.link_names import mac_from_ipv4
 from engine.overlay.doctor import diagnose
 from engine.overlay.networks import remove_overlay
@@ -36,8 +36,8 @@ def nodes() -> Iterator[list[OverlayNode]]:
             node.put_network()
         first.start("a", _A)
         first.set_members({"a": member(None, "a", _A), "c": member(third, "c", _C)})
-        second.start("stranger", net=NODE_NETWORKS["bridge"])
-        first.start("neighbour", net=NODE_NETWORKS["bridge"])
+        second.start("stranger", net=PREDEFINED_NETWORK_IDS["bridge"])
+        first.start("neighbour", net=PREDEFINED_NETWORK_IDS["bridge"])
         yield nodes
 
 

@@ -23,7 +23,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.gateway import RequestCount, Side, SideCount
+from api.types.gateway import RequestCount, Side, SideRequestCount
 
 TABLES: Final = ("requests", "answers")
 SHOW_TABLES: Final = tuple(f"show table {table}" for table in TABLES)
@@ -32,7 +32,7 @@ _ROW = re.compile(r" key=(\S+) (.*)")
 
 def parse_counts(
     requests_table: str, responses_table: str, services: Container[str]
-) -> tuple[SideCount, ...]:
+) -> tuple[SideRequestCount, ...]:
     """Return the counts of these services, from the responses to `SHOW_TABLES`."""
     counts: defaultdict[tuple[str, ...], RequestCount] = defaultdict(RequestCount)
     for key, counters in _parse_rows(requests_table, services):
@@ -46,7 +46,7 @@ def parse_counts(
             counters["conn_cnt"], counters["gpc0"], latencies, -counters["gpc1"]
         )
     return tuple(
-        SideCount(
+        SideRequestCount(
             service_id=service_id,
             period=period,
             side=Side.STABLE if side == "stable" else Side.CANARY,

@@ -13,7 +13,7 @@ from agent.cli.main import main
 from agent.startup import tls
 from agent.startup.config import DaemonConfig, read_config
 from agent.startup.origin import write_origin
-from api.http.listeners import check_access, tls_context
+from api.http.listeners import build_tls_context, check_access
 from engine.adapters.registry.registry_hosts import RegistryHosts
 from engine.settings import LiveSettings
 from tests.certificates import make_certificates
@@ -58,7 +58,7 @@ def _start(directory: Path, keys: dict[str, Any], release: str = "new") -> Daemo
 
 
 def _needs_certificate(config: DaemonConfig) -> bool:
-    return tls_context(config.access.tls).verify_mode == ssl.CERT_REQUIRED
+    return build_tls_context(config.access.tls).verify_mode == ssl.CERT_REQUIRED
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,7 @@ def test_lost_ca_file_does_not_open_port_again(tmp_path, tls_without_ca, certifi
 
     assert (_needs_certificate(verified), verified.warnings) == (True, ())
     assert _needs_certificate(lost)
-    assert tls_context(lost.access.tls).get_ca_certs() == []
+    assert build_tls_context(lost.access.tls).get_ca_certs() == []
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.init import init
 from agent.swarm.leave import ManagerErrorResponse, leave
 from agent.swarm.unlock import unlock
-from api.swarm_errors import LeaveLocked, NotManager, SwarmNotLocked
+from api.swarm_errors import CannotLeaveWhileLocked, NotManager, SwarmNotLocked
 from api.types.swarm import SwarmInitRequest, SwarmUnlockRequest
 from tests.fakes.manager_api import FakeManagerResponse
 from tests.unit.agent.swarm.harness import SELF, SwarmHarness
@@ -33,7 +33,7 @@ async def start_locked(harness: SwarmHarness) -> None:
 
 async def test_a_locked_manager_is_unlocked_by_its_key(harness: SwarmHarness) -> None:
     await start_locked(harness)
-    with pytest.raises(LeaveLocked):
+    with pytest.raises(CannotLeaveWhileLocked):
         await leave(harness.env, force=False)
 
     await unlock(harness.env, SwarmUnlockRequest("right"))

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from api.types.gateway import RequestCount, Side, SideCount
+from api.types.gateway import RequestCount, Side, SideRequestCount
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.machine import Verdict
 from manager.gateway.core.analyzer import RequestAnalyzer
@@ -259,7 +259,7 @@ def test_an_error_count_that_rises_and_falls_is_not_added_up() -> None:
     canary = Canary(50)
     for number in range(1, 20):
         count = RequestCount(10 * number, number % 2)
-        entry = SideCount(
+        entry = SideRequestCount(
             service_id="web", period=current_period(canary.rollout), side=Side.CANARY, count=count
         )
         canary.analyzer.add("0", "first", [entry], 0)
@@ -298,7 +298,7 @@ def test_version_that_hangs_fails_unless_clients_abandon_both_sides(
             Side.STABLE: RequestCount(abandoned=rest) if stable_abandons else RequestCount(rest),
         }
         counts = [
-            SideCount(service_id="web", period=period, side=side, count=count)
+            SideRequestCount(service_id="web", period=period, side=side, count=count)
             for side, count in sides.items()
         ]
         canary.analyzer.add("node", "first", counts, report * 10**9)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.types.gateway import RequestCount, Side, SideCount
+from api.types.gateway import RequestCount, Side, SideRequestCount
 from engine.gateway.core.haproxy.counts import build_clear_commands, parse_counts
 
 REQUESTS = """# table: requests, type: string, size:102400, used:2
@@ -20,7 +20,9 @@ def test_errors_include_5xx_from_tasks_and_haproxy_and_dropped_requests() -> Non
     count = RequestCount(requests=13 + 1 + 4, errors=2 + 1 + 4, latencies=(10, 0, 3), abandoned=3)
 
     assert parse_counts(REQUESTS, ANSWERS, {"web"}) == (
-        SideCount(service_id="web", period="p", side=Side.CANARY, is_chosen=True, count=count),
+        SideRequestCount(
+            service_id="web", period="p", side=Side.CANARY, is_chosen=True, count=count
+        ),
     )
 
 
