@@ -30,9 +30,9 @@ from engine.settings import LiveSettings, Settings
 from engine.system.env import SystemEnv
 from engine.system.reload import publish_reload
 from engine.wiring import Engine, start
-from process.logs import set_up_logs
+from process.logs import configure_logging
 from process.malloc import limit_malloc_arenas
-from process.version import own_version
+from process.version import installed_version
 
 log = structlog.get_logger(__name__)
 
@@ -108,7 +108,7 @@ async def _serve(
     swarm_env = swarm_wiring.install(swarm, app, engine)
     await resume(swarm_env)
     app.prepare()
-    headers = build_default_headers(own_version())
+    headers = build_default_headers(installed_version())
     server = ApiServer(app, listeners, headers, swarm_wiring.create_shortcut(swarm))
     metrics_server = swarm_wiring.create_metrics_server(swarm, engine, metrics_listeners)
     # Objects created at startup live until exit, so the garbage collector can skip them.
@@ -158,6 +158,6 @@ async def _reload(live_settings: LiveSettings, read_config: ConfigReader, env: S
 
 def _set_up_logs(config: DaemonConfig) -> None:
     """Set up logging, and log the warnings about the configuration."""
-    set_up_logs("debug" if config.settings.debug else config.log_level, config.log_format)
+    configure_logging("debug" if config.settings.debug else config.log_level, config.log_format)
     for warning in config.warnings:
         log.warning("daemon.odd_configuration", reason=warning)

@@ -93,7 +93,7 @@ from engine.volumes.env import VolumesEnv
 from engine.volumes.restore import restore as restore_volumes
 from engine.volumes.store import VolumeStore
 from process.clock import Clock, SystemClock
-from process.version import own_version
+from process.version import installed_version
 
 log = structlog.get_logger(__name__)
 
@@ -197,7 +197,7 @@ async def _create_engine(
         events=events,
         clock=clock,
         host=host,
-        version=own_version(),
+        version=installed_version(),
         counts=lambda: _count_objects(containers_env),
         usages=create_usage_providers(containers_env, build_env),
         cluster=cluster,

@@ -23,8 +23,8 @@ from api.errors import SkepError
 from manager.startup.options import InitConfig, parse_init_config, parse_options
 from process.error_groups import unwrap_group
 from process.gc_tuning import freeze_imports
-from process.logs import set_up_logs
-from process.manager_exit import REMOVED_CODE
+from process.logs import configure_logging
+from process.manager_exit import EXIT_CODE_REMOVED
 
 if TYPE_CHECKING:
     from manager.lifecycle.process import ReadyNotice
@@ -39,7 +39,7 @@ _SWITCH_INTERVAL_S = 0.0005
 def main() -> int:
     """Run a manager until it exits; return the exit code."""
     options = parse_options(sys.argv[1:])
-    set_up_logs(options.log_level, options.log_format)
+    configure_logging(options.log_level, options.log_format)
     os.umask(0o077)
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
     # These imports are slow, and --help does not need them.
@@ -59,7 +59,7 @@ def main() -> int:
             cause = SkepError(f"internal error: {type(cause).__name__}: {cause}")
         log.critical("manager.ended", error=cause.message)
         _print_json({"error": cause.message, "code": cause.http})
-        return REMOVED_CODE if isinstance(cause, RemovedFromCluster) else 1
+        return EXIT_CODE_REMOVED if isinstance(cause, RemovedFromCluster) else 1
     return 0
 
 

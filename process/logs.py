@@ -22,23 +22,23 @@ _LEVELS = {
 _SYSLOG_PRIORITIES = {"debug": 7, "info": 6, "warning": 4, "error": 3, "critical": 2}
 
 
-def set_up_logs(level: str, log_format: str) -> None:
+def configure_logging(level: str, log_format: str) -> None:
     """Configure logging at this level and above; may be called again to reconfigure.
 
     Libraries that use the standard `logging` module log only warnings and errors.
     """
     threshold = _LEVELS[level]
-    render: structlog.typing.Processor
+    renderer: structlog.typing.Processor
     if log_format == "json":
         processors: list[structlog.typing.Processor] = [structlog.processors.format_exc_info]
-        render = structlog.processors.JSONRenderer()
+        renderer = structlog.processors.JSONRenderer()
     elif _is_journal():
         processors = [_escape_values]
-        render = _render_for_journal
+        renderer = _render_for_journal
     else:
         # The console renderer lays out tracebacks itself.
         processors = [_escape_values]
-        render = structlog.dev.ConsoleRenderer(
+        renderer = structlog.dev.ConsoleRenderer(
             colors=sys.stderr.isatty(), exception_formatter=structlog.dev.plain_traceback
         )
     structlog.configure(
@@ -46,7 +46,7 @@ def set_up_logs(level: str, log_format: str) -> None:
             structlog.processors.add_log_level,
             structlog.processors.TimeStamper(fmt="iso", utc=True),
             *processors,
-            render,
+            renderer,
         ],
         wrapper_class=structlog.make_filtering_bound_logger(threshold),
         logger_factory=structlog.PrintLoggerFactory(sys.stderr),

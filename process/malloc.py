@@ -6,9 +6,9 @@ from process import linux
 
 # From <malloc.h>.
 _M_ARENA_MAX = -8
-_ARENAS = 2
+_MAX_ARENAS = 2
 
 
 def limit_malloc_arenas() -> None:
     """Make all threads share two arenas, if the C library supports it."""
-    linux.mallopt(_M_ARENA_MAX, _ARENAS)
+    linux.mallopt(_M_ARENA_MAX, _MAX_ARENAS)

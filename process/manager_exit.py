@@ -2,5 +2,5 @@
 
 from __future__ import annotations
 
-REMOVED_CODE = 3
+EXIT_CODE_REMOVED = 3
 """The manager was removed from the cluster, and must not be restarted."""

@@ -8,7 +8,7 @@ import os
 
 
 async def send(writer: asyncio.StreamWriter, *chunks: bytes) -> None:
-    """Write the chunks and drain the writer. Errors: OSError, also if the stream is closed."""
+    """Write the chunks and drain the writer. Errors: OSError, including on a closed stream."""
     if writer.is_closing():  # uvloop would raise RuntimeError, unlike asyncio's own loop.
         raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE))
     writer.writelines(chunks)

@@ -13,7 +13,7 @@ _REVISION_FILE = Path(__file__).with_name("revision")  # written by distribution
 DISTRIBUTION = "skep-engine"
 
 
-def own_version() -> str:
+def installed_version() -> str:
     """Return the installed version, "unknown" if Skep is not installed as a package."""
     try:
         return version(DISTRIBUTION)
@@ -21,16 +21,16 @@ def own_version() -> str:
         return "unknown"
 
 
-def revision(git: Path = _GIT_DIR) -> str:
+def revision(git_dir: Path = _GIT_DIR) -> str:
     """Return the short hash of the running commit, "" if it is not recorded.
 
-    `git` is a repository's directory, or the `.git` file of a linked worktree.
+    `git_dir` is a repository's directory, or the `.git` file of a linked worktree.
     """
-    if gitdir_line := _read(git):
-        git = git.parent / gitdir_line.removeprefix("gitdir: ")
-    head = _read(git / "HEAD") or _read(_REVISION_FILE) or _read_installed_commit()
+    if gitdir_line := _read(git_dir):
+        git_dir = git_dir.parent / gitdir_line.removeprefix("gitdir: ")
+    head = _read(git_dir / "HEAD") or _read(_REVISION_FILE) or _read_installed_commit()
     if head.startswith("ref: "):
-        common_dir = git / (_read(git / "commondir") or ".")
+        common_dir = git_dir / (_read(git_dir / "commondir") or ".")
         head = _resolve_ref(common_dir, head.removeprefix("ref: "))
     return head[:7]
 
@@ -44,10 +44,10 @@ def _read_installed_commit() -> str:
         return ""
 
 
-def _resolve_ref(git: Path, ref: str) -> str:
+def _resolve_ref(git_dir: Path, ref: str) -> str:
     """Return a branch's commit, from its loose ref or from packed-refs."""
-    packed = (line.split(" ", 1) for line in _read(git / "packed-refs").splitlines())
-    return _read(git / ref) or next((pair[0] for pair in packed if pair[1:] == [ref]), "")
+    packed_refs = (line.split(" ", 1) for line in _read(git_dir / "packed-refs").splitlines())
+    return _read(git_dir / ref) or next((pair[0] for pair in packed_refs if pair[1:] == [ref]), "")
 
 
 def _read(path: Path) -> str:

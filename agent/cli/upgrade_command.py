@@ -46,7 +46,7 @@ from api.formats import CLUSTER_SCHEMA, FILES
 from api.types.services import Service
 from api.versions import SKEP_COMPONENT
 from engine.settings import Settings
-from process.version import own_version
+from process.version import installed_version
 
 _FIRST_VERSION = 1
 
@@ -112,7 +112,7 @@ def run(parsed: argparse.Namespace) -> int:
 def _read_release(directory: Path | None) -> _Release:
     """Return the release in a directory, or the installed one for None. Errors: InvalidArgument."""
     if directory is None:
-        return _Release(INSTALLED_SOURCE_DIR, own_version(), CLUSTER_SCHEMA, FILES)
+        return _Release(INSTALLED_SOURCE_DIR, installed_version(), CLUSTER_SCHEMA, FILES)
     try:
         version = tomllib.loads((directory / "pyproject.toml").read_text())["project"]["version"]
     except (OSError, ValueError, KeyError) as error:

@@ -6,7 +6,7 @@ import argparse
 import sys
 
 from api.versions import CURRENT, MINIMUM, format_version
-from process.version import own_version, revision
+from process.version import installed_version, revision
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -16,13 +16,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def format_version_line() -> str:
     """Return the version and build in the format of `docker --version`."""
-    return f"Skep version {own_version()}, build {revision() or 'unknown'}"
+    return f"Skep version {installed_version()}, build {revision() or 'unknown'}"
 
 
 def run(parsed: argparse.Namespace) -> int:
     """Print the versions of Skep and of its API."""
     del parsed
     sys.stdout.write(
-        f"skep {own_version()}, API {format_version(MINIMUM)} to {format_version(CURRENT)}\n"
+        f"skep {installed_version()}, API {format_version(MINIMUM)} to {format_version(CURRENT)}\n"
     )
     return 0

@@ -36,7 +36,7 @@ from process.notifier import Notifier
 log = structlog.get_logger(__name__)
 
 _DROP_INTERVAL_S = 2.0
-_RESYNC_BACKOFF = Backoff(first_s=2.0, longest_s=60.0)
+_RESYNC_BACKOFF = Backoff(initial_s=2.0, max_s=60.0)
 _RELEASE_INTERVAL_S = 0.5
 # A retired target is a task that no longer gets new connections. Its unanswered TCP flows
 # (conntrack entries) are deleted at the next poll; its UDP flows are moved to another target after
@@ -255,7 +255,7 @@ class OverlaySync:
         failures = 0
         try:
             while not await self._apply_stream(
-                dispatcher, session_id, _RESYNC_BACKOFF.wait_s(failures, 0)
+                dispatcher, session_id, _RESYNC_BACKOFF.delay_s(failures, 0)
             ):
                 failures += 1
         except Unsupported as error:

@@ -51,7 +51,7 @@ T = TypeVar("T")
 
 _ROLES = {CertificateRole.MANAGER: NodeRole.MANAGER, CertificateRole.WORKER: NodeRole.WORKER}
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_BACKOFF = Backoff(first_s=0.5, longest_s=30.0)
+_BACKOFF = Backoff(initial_s=0.5, max_s=30.0)
 # The wall clock may jump, so poll it instead of sleeping until the renewal time.
 _POLL_S = 30.0
 # How often to check whether the manager has created the keys that encrypt the node's key.
@@ -233,7 +233,7 @@ class NodeCertificates:
                 await self._renew(managers)
             except SkepError as error:
                 failures += 1
-                wait_s = _BACKOFF.wait_s(failures, self._random())
+                wait_s = _BACKOFF.delay_s(failures, self._random())
                 log.warning("certificate.not_renewed", error=error.message, again_in_s=wait_s)
                 await self._clock.sleep(wait_s)
                 self._renewal_requested.set()

@@ -51,7 +51,7 @@ log = structlog.get_logger(__name__)
 _EVENTS_RETRY_S = 1.0
 # How long requests wait for the local manager after a daemon start, as with Docker.
 _STATUS_TIMEOUT_S = 20.0
-_JOIN_BACKOFF = Backoff(first_s=0.5, longest_s=30.0)
+_JOIN_BACKOFF = Backoff(initial_s=0.5, max_s=30.0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -241,7 +241,7 @@ class SwarmNode:
                 failures += 1
                 self._membership_error = error.message
                 self._changed.notify()
-                wait_s = _JOIN_BACKOFF.wait_s(failures, self._env.random())
+                wait_s = _JOIN_BACKOFF.delay_s(failures, self._env.random())
                 log.warning("swarm.join_failed", error=error.message, again_in_s=round(wait_s, 1))
                 await self._env.clock.sleep(wait_s)
         self._membership_error = ""

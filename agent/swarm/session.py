@@ -33,7 +33,7 @@ if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a
 
 log = structlog.get_logger(__name__)
 
-_BACKOFF = Backoff(first_s=0.1, longest_s=8.0)
+_BACKOFF = Backoff(initial_s=0.1, max_s=8.0)
 # How many times in a row managers may redirect an agent before it backs off.
 _MAX_REDIRECTS = 3
 # The fraction of the interval by which heartbeats may be early, so that nodes do not synchronize.
@@ -223,4 +223,4 @@ class ManagerSession:
         self._env.on_session_lost(RemovedFromSwarm(error.message) if is_refusal else error)
 
     async def _back_off(self) -> None:
-        await self._env.clock.sleep(_BACKOFF.wait_s(self._failures, self._env.random()))
+        await self._env.clock.sleep(_BACKOFF.delay_s(self._failures, self._env.random()))

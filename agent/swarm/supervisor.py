@@ -20,11 +20,11 @@ from agent.ports.manager_process import (
 from agent.ports.random_source import RandomSource
 from process.backoff import Backoff
 from process.clock import Clock
-from process.manager_exit import REMOVED_CODE
+from process.manager_exit import EXIT_CODE_REMOVED
 
 log = structlog.get_logger(__name__)
 
-_BACKOFF = Backoff(first_s=0.1, longest_s=30.0)
+_BACKOFF = Backoff(initial_s=0.1, max_s=30.0)
 # The back-off starts over after a manager has run for this long.
 _BACKOFF_RESET_NS = 10_000_000_000
 _REMOVED_MESSAGE = (
@@ -100,7 +100,7 @@ class Supervisor:
                 if self._clock.now_ns() - started_ns > _BACKOFF_RESET_NS:
                     failures = 0
             failures += 1
-            wait_s = _BACKOFF.wait_s(failures, self._random())
+            wait_s = _BACKOFF.delay_s(failures, self._random())
             log.warning("manager.ended", error=error, again_in_s=round(wait_s, 1))
             self._set_status(ManagerPhase.STARTING, error)
             await self._clock.sleep(wait_s)
@@ -143,7 +143,7 @@ class Supervisor:
 
 def _describe_exit(manager_exit: ManagerExit) -> str:
     """Return why the manager exited. Errors: _ManagerRemoved if it must not be restarted."""
-    if manager_exit.code == REMOVED_CODE:
+    if manager_exit.code == EXIT_CODE_REMOVED:
         raise _ManagerRemoved
     return (
         f"the manager ended: {manager_exit.reason}"

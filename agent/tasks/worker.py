@@ -50,7 +50,7 @@ log = structlog.get_logger(__name__)
 
 # How long stopping a task waits for the managers to acknowledge its last status.
 _REPORT_TIMEOUT_S = 3.0
-_REMOVE_BACKOFF = Backoff(first_s=0.5, longest_s=60.0)
+_REMOVE_BACKOFF = Backoff(initial_s=0.5, max_s=60.0)
 # States that need no write to disk: after a crash, the step is simply repeated.
 _TRANSIENT_STATES = frozenset({TaskState.ACCEPTED, TaskState.PREPARING, TaskState.STARTING})
 
@@ -307,7 +307,7 @@ class TaskWorker:
             except SkepError as error:
                 failures += 1
                 log.warning("task.not_removed", task_id=runner.task.ID, error=error.message)
-                await self._env.clock.sleep(_REMOVE_BACKOFF.wait_s(failures, self._env.random()))
+                await self._env.clock.sleep(_REMOVE_BACKOFF.delay_s(failures, self._env.random()))
             else:
                 return
 

@@ -18,7 +18,7 @@ from engine.builder.sources.disk_provider import DiskSourceProvider
 from engine.builder.sources.uploaded_contexts import UploadedContexts
 from engine.containers.env import ContainersEnv
 from engine.ports.records import Records
-from process.version import own_version
+from process.version import installed_version
 
 
 def create_build_env(
@@ -40,7 +40,7 @@ def create_build_env(
     resources.callback(uploads.close)
     return BuildEnv(
         settings=containers.settings,
-        version=own_version(),
+        version=installed_version(),
         clock=clock,
         events=containers.events,
         live=containers.live,

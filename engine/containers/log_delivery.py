@@ -32,7 +32,7 @@ log = structlog.get_logger(__name__)
 
 # Delay before reading again, so that a burst of lines is sent as one batch.
 _BATCH_DELAY_S = 0.05
-_RETRY_BACKOFF = Backoff(first_s=0.5, longest_s=15.0, jitter=0.0)
+_RETRY_BACKOFF = Backoff(initial_s=0.5, max_s=15.0, jitter=0.0)
 _FINISH_TIMEOUT_S = 10.0
 
 
@@ -215,7 +215,7 @@ class LogForwarder:
                 if failures == 1:
                     log.warning("log.not_sent", reason=error.message, **self._log_fields())
                 self._unreachable.set()
-                await self._env.clock.sleep(_RETRY_BACKOFF.wait_s(failures, 0.0))
+                await self._env.clock.sleep(_RETRY_BACKOFF.delay_s(failures, 0.0))
         if failures:
             self._unreachable.clear()
             log.info("log.sent_again", **self._log_fields())

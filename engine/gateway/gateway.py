@@ -35,7 +35,7 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_RETRY_BACKOFF = Backoff(first_s=2.0, longest_s=30.0)
+_RETRY_BACKOFF = Backoff(initial_s=2.0, max_s=30.0)
 _FALLBACK_NOTE = "this node balances by connection, and serves no host names"
 
 
@@ -126,7 +126,7 @@ class Gateway:
                 self._retries = 0
             elif self._clock.now_s() >= self._retry_at_s:
                 await self._sync()
-                self._retry_at_s = self._clock.now_s() + _RETRY_BACKOFF.wait_s(self._retries, 0)
+                self._retry_at_s = self._clock.now_s() + _RETRY_BACKOFF.delay_s(self._retries, 0)
                 self._retries += 1
 
     async def steer(self, container_id: str) -> None:

@@ -24,7 +24,7 @@ from protos.skep.v1.logs_pb2_grpc import LogsStub
 _LEADER_TIMEOUT_S = 20.0
 # A connection that lasted this long resets the failure count, even if it carried no output.
 _STABLE_AFTER_S = 5.0
-_BACKOFF = Backoff(first_s=0.1, longest_s=1.0)
+_BACKOFF = Backoff(initial_s=0.1, max_s=1.0)
 
 
 class LeaderLogs:
@@ -72,7 +72,7 @@ class LeaderLogs:
                     yield pack_frame(Stream.SYSTEM, text.encode())
                     return
             failures += 1
-            await asyncio.sleep(_BACKOFF.wait_s(failures, 0.0))
+            await asyncio.sleep(_BACKOFF.delay_s(failures, 0.0))
 
     async def _read_from_leader(
         self, selector: LogSelector, options: LogOptions, positions: Mapping[str, LogPosition]

@@ -23,7 +23,7 @@ log = structlog.get_logger(__name__)
 
 OpenChannel = Callable[[str], grpc.aio.Channel]
 
-_BACKOFF = Backoff(first_s=0.05, longest_s=1.0)
+_BACKOFF = Backoff(initial_s=0.05, max_s=1.0)
 _STABLE_AFTER_S = 2.0
 _CHUNK_TIMEOUT_S = 15.0
 _STORE_TIMEOUT_S = 60.0
@@ -124,7 +124,7 @@ class GrpcRaftTransport:
                 self._on_stream_lost(outbox, address, error, failures)
             finally:
                 await channel.close(None)
-            await asyncio.sleep(_BACKOFF.wait_s(failures, random.random()))  # noqa: S311 - only jitter
+            await asyncio.sleep(_BACKOFF.delay_s(failures, random.random()))  # noqa: S311 - only jitter
 
     def _on_stream_lost(
         self, outbox: Outbox, address: str, error: Exception, failures: int

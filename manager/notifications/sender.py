@@ -22,7 +22,7 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 MAX_ATTEMPTS: Final = 8
-_BACKOFF: Final = Backoff(first_s=1.0, longest_s=60.0)
+_BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
 _METRICS_POLLS: Final = 10
 _METRICS_POLL_S: Final = 0.1
 
@@ -80,7 +80,7 @@ class NotificationSender:
                 if not isinstance(error, Unavailable) or attempt == MAX_ATTEMPTS:
                     break
                 event_log.info("rollout.notification_delayed", attempt=attempt, reason=reason)
-                await self._clock.sleep(_BACKOFF.wait_s(attempt, random=0))
+                await self._clock.sleep(_BACKOFF.delay_s(attempt, random=0))
             except Exception as error:  # one notification must not block the queue
                 reason = f"internal error: {type(error).__name__}"
                 break

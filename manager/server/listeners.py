@@ -29,7 +29,7 @@ from manager.rpc.overlay import OverlayRpcService
 from manager.rpc.raft import RaftService
 from manager.server.tls_identity import TlsState
 from pki.channels import SERVER_OPTIONS
-from process.version import own_version
+from process.version import installed_version
 from protos.skep.v1.ca_pb2_grpc import add_CAServicer_to_server
 from protos.skep.v1.control_pb2_grpc import add_ControlServicer_to_server
 from protos.skep.v1.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
@@ -57,7 +57,7 @@ class SwitchableApp:
 @asynccontextmanager
 async def serve_http(app: ASGIApp, listeners: Sequence[Listener]) -> AsyncIterator[None]:
     """Serve the application while the block runs."""
-    server = ApiServer(app, listeners, build_default_headers(own_version()))
+    server = ApiServer(app, listeners, build_default_headers(installed_version()))
     await server.start()
     try:
         yield

@@ -11,7 +11,7 @@ from manager.core.dispatcher.session_info import FOLLOWER_WEIGHT, WeightedPeer
 from manager.core.member import RaftMember
 from manager.core.store.migrate import SCHEMA
 from manager.ports.manager_status import RaftMemberStatus
-from process.version import own_version
+from process.version import installed_version
 
 
 class RaftStatusView:
@@ -58,7 +58,7 @@ class RaftStatusView:
             leader=status.leader_state.leader,
             commit_index=status.commit_index,
             applied_index=status.applied_index,
-            version=own_version(),
+            version=installed_version(),
             schema=SCHEMA,
         )
 

@@ -40,7 +40,7 @@ from api.versions import (
 )
 from manager.ports.leadership import ApiRequest
 from manager.routes.local_call import serve_local
-from process.version import own_version, revision
+from process.version import installed_version, revision
 
 _HTTP_OK = 200
 _ENGINE_RESOURCES = {
@@ -162,7 +162,9 @@ def _first_segment(path: str) -> str:
 def _build_version() -> SystemVersion:
     return SystemVersion(
         Platform=PlatformName("Skep"),
-        Components=[ComponentVersion(name, own_version()) for name in ("Manager", SKEP_COMPONENT)],
+        Components=[
+            ComponentVersion(name, installed_version()) for name in ("Manager", SKEP_COMPONENT)
+        ],
         Version=DOCKER_RELEASE,
         ApiVersion=format_version(CURRENT),
         MinAPIVersion=format_version(MINIMUM),

@@ -28,7 +28,7 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_BACKOFF = Backoff(first_s=0.2, longest_s=5.0)
+_BACKOFF = Backoff(initial_s=0.2, max_s=5.0)
 _FIXED_JITTER = 0.5
 
 
@@ -71,7 +71,7 @@ async def choose_start_mode(
         elif await _try_join(state, other_peers, token):
             return replace(options, join=other_peers)
         attempts += 1
-        await clock.sleep(_BACKOFF.wait_s(attempts, _FIXED_JITTER))
+        await clock.sleep(_BACKOFF.delay_s(attempts, _FIXED_JITTER))
 
 
 async def load_init_config(options: ManagerOptions) -> InitConfig:

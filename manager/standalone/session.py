@@ -20,7 +20,7 @@ from api.wire_version import version_plugins
 from process.backoff import Backoff
 from process.clock import Clock
 from process.tasks import wait_first
-from process.version import own_version
+from process.version import installed_version
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,
@@ -32,7 +32,7 @@ from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
 
 log = structlog.get_logger(__name__)
 
-_BACKOFF = Backoff(first_s=0.2, longest_s=5.0)
+_BACKOFF = Backoff(initial_s=0.2, max_s=5.0)
 _FIXED_JITTER = 0.5
 # Heartbeats are sent after this fraction of the heartbeat period, so that they are never late.
 _HEARTBEAT_FRACTION = 0.8
@@ -68,7 +68,7 @@ class NodeSession:
                 log.debug("session.ended", address=address, reason=error.message)
                 address = self._own_address
             failures = 0 if address != self._own_address else failures + 1
-            await self._clock.sleep(_BACKOFF.wait_s(failures, _FIXED_JITTER) if failures else 0)
+            await self._clock.sleep(_BACKOFF.delay_s(failures, _FIXED_JITTER) if failures else 0)
 
     async def _run_session(self, address: str) -> str:
         """Run one session until it ends; return the address to connect to next.
@@ -116,7 +116,7 @@ def _describe_node() -> ApiValue:
         Hostname=socket.gethostname(),
         Platform=Platform(platform.machine(), "linux"),
         Engine=EngineDescription(
-            EngineVersion=own_version(), Plugins=[*version_plugins(), NO_ENGINE]
+            EngineVersion=installed_version(), Plugins=[*version_plugins(), NO_ENGINE]
         ),
     )
     return ApiValue(version=1, msgpack=msgspec.msgpack.encode(description))

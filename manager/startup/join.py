@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 log = structlog.get_logger(__name__)
 
-_BACKOFF = Backoff(first_s=0.1, longest_s=2.0)
+_BACKOFF = Backoff(initial_s=0.1, max_s=2.0)
 _FIXED_JITTER = 0.5
 _TIMEOUT_S = 3.0
 
@@ -89,7 +89,7 @@ async def _retry_on_any_manager(
             except (Unavailable, Expired) as error:
                 log.info(log_event, through=address, reason=error.message)
         failed_rounds += 1
-        await clock.sleep(_BACKOFF.wait_s(failed_rounds, _FIXED_JITTER))
+        await clock.sleep(_BACKOFF.delay_s(failed_rounds, _FIXED_JITTER))
 
 
 def _get_leader_address(members: Sequence[RaftMember], address: str) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from process.version import own_version
+from process.version import installed_version
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan, start_all
 from tests.integration.cluster.services import load_busybox
@@ -105,4 +105,4 @@ def test_backup_is_restored_on_another_machine(hosts: Cluster) -> None:
 
 
 def test_version_command_prints_skeps_own_version(hosts: Cluster) -> None:
-    assert shell.run(hosts[2], example("compatibility.md", "version")) == f"{own_version()}\n"
+    assert shell.run(hosts[2], example("compatibility.md", "version")) == f"{installed_version()}\n"

@@ -57,10 +57,10 @@ def snapshots_raise_the_commit_index_unchecked(patch: pytest.MonkeyPatch, plan: 
 def concurrent_conf_changes(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
     """Accept a configuration change while another one is in progress."""
 
-    def check_change(state: RaftState, change: ConfChange) -> None:
+    def check_conf_change(state: RaftState, change: ConfChange) -> None:
         del state, change
 
-    patch.setattr(proposing, "check_change", check_change)
+    patch.setattr(proposing, "check_conf_change", check_conf_change)
     return plan
 
 

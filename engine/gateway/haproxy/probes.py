@@ -83,7 +83,7 @@ class Prober:
             except (OSError, SkepError) as error:
                 log.debug("gateway.probe_failed", task_id=task_id, reason=str(error))
                 failures += 1
-                await self._clock.sleep(_BACKOFF.wait_s(failures, 0))
+                await self._clock.sleep(_BACKOFF.delay_s(failures, 0))
             else:
                 return
 

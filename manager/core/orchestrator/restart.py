@@ -43,7 +43,7 @@ EARLY_EXIT_NS = 10 * SECOND_NS
 TOLERATED_EARLY_EXITS = 3
 """Consecutive early exits after which the crash-loop backoff applies."""
 
-_CRASH_BACKOFF = Backoff(first_s=0.1, longest_s=5.0)
+_CRASH_BACKOFF = Backoff(initial_s=0.1, max_s=5.0)
 
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
@@ -227,7 +227,8 @@ def crash_backoff_ns(consecutive_early_exits: int) -> int:
     if consecutive_early_exits <= TOLERATED_EARLY_EXITS:
         return 0
     return int(
-        _CRASH_BACKOFF.wait_s(consecutive_early_exits - TOLERATED_EARLY_EXITS, random=0) * SECOND_NS
+        _CRASH_BACKOFF.delay_s(consecutive_early_exits - TOLERATED_EARLY_EXITS, random=0)
+        * SECOND_NS
     )
 
 

@@ -183,7 +183,7 @@ class RaftLog:
         return self.slice(self.applying + 1, hi, self._max_apply_bytes - self._applying_bytes)
 
     def has_next_committed(self, *, allow_unstable: bool) -> bool:
-        """Return whether `next_committed` returns any."""
+        """Return whether `next_committed` would return entries."""
         if self._is_applying_paused or self.unstable.snapshot is not None:
             # Entries after a snapshot wait until the snapshot is restored.
             return False

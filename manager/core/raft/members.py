@@ -86,10 +86,10 @@ def apply_simple_change(
     """Apply changes that add or remove at most one voter. Errors: ChangeRefused."""
     if config.is_joint():
         raise ChangeRefused("can't apply simple config change in joint config")
-    changed = _validate(_apply(config, changes))
-    if len(config.voters ^ changed.voters) > 1:
+    new_config = _validate(_apply(config, changes))
+    if len(config.voters ^ new_config.voters) > 1:
         raise ChangeRefused("more than one voter changed without entering joint config")
-    return changed
+    return new_config
 
 
 def enter_joint(
@@ -139,11 +139,13 @@ def _apply(config: Configuration, changes: tuple[ConfChangeSingle, ...]) -> Conf
 def _with_learner(config: Configuration, id_: int) -> Configuration:
     if id_ in config.learners:
         return config
-    rest = _without_member(config, id_)
+    without_member = _without_member(config, id_)
     if id_ in config.outgoing:
         # The member still votes in the outgoing set, and becomes a learner when that set ends.
-        return msgspec.structs.replace(rest, learners_next=rest.learners_next | {id_})
-    return msgspec.structs.replace(rest, learners=rest.learners | {id_})
+        return msgspec.structs.replace(
+            without_member, learners_next=without_member.learners_next | {id_}
+        )
+    return msgspec.structs.replace(without_member, learners=without_member.learners | {id_})
 
 
 def _without_member(config: Configuration, id_: int) -> Configuration:

@@ -44,9 +44,9 @@ class MemoryLog:
         self._entries = list(entries)
         self._start_index = snapshot.meta.index if start is None else start.index
         self._start_term = snapshot.meta.term if start is None else start.term
-        for expected, entry in enumerate(self._entries, self._start_index + 1):
-            if entry.index != expected:
-                raise LogCorrupt(f"entry {expected} is missing, found {entry.index}")
+        for expected_index, entry in enumerate(self._entries, self._start_index + 1):
+            if entry.index != expected_index:
+                raise LogCorrupt(f"entry {expected_index} is missing, found {entry.index}")
 
     def initial_state(self) -> tuple[HardState, ConfState]:
         """Return the hard state, and the snapshot's ConfState."""
@@ -95,14 +95,14 @@ class MemoryLog:
         """
         if not entries:
             return
-        keep = entries[0].index - self._start_index - 1
-        if keep < 0:
-            entries = entries[-keep:]
-            keep = 0
+        keep_count = entries[0].index - self._start_index - 1
+        if keep_count < 0:
+            entries = entries[-keep_count:]
+            keep_count = 0
             if not entries:
                 return
-        assert keep <= len(self._entries), "entries would leave a gap in the log"
-        del self._entries[keep:]
+        assert keep_count <= len(self._entries), "entries would leave a gap in the log"
+        del self._entries[keep_count:]
         self._entries.extend(entries)
 
     def apply_snapshot(self, snapshot: Snapshot) -> None:

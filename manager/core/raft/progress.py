@@ -27,7 +27,7 @@ class Inflights:
         return len(self._sent)
 
     def is_full(self) -> bool:
-        """Return whether the window has no room for another append; 0 bytes mean no limit."""
+        """Return whether the window is full; a `max_bytes` of 0 means no byte limit."""
         return len(self._sent) >= self._max_messages or (
             self._max_bytes != 0 and self._bytes >= self._max_bytes
         )
@@ -91,9 +91,11 @@ class Progress:
 
     def become_probe(self) -> None:
         """Enter PROBE, starting after the match index or after the pending snapshot."""
-        after_snapshot = self.pending_snapshot + 1 if self.state is ProgressState.SNAPSHOT else 0
+        index_after_snapshot = (
+            self.pending_snapshot + 1 if self.state is ProgressState.SNAPSHOT else 0
+        )
         self._reset_state(ProgressState.PROBE)
-        self.next = max(self.match + 1, after_snapshot)
+        self.next = max(self.match + 1, index_after_snapshot)
         self._sent_commit = min(self._sent_commit, self.next - 1)
 
     def become_replicate(self) -> None:

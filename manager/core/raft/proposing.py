@@ -21,7 +21,7 @@ from manager.core.raft.state import RaftState, payload_size
 from manager.core.raft.status import RaftRole
 
 
-def propose(state: RaftState, proposed: tuple[Entry, ...]) -> None:
+def propose(state: RaftState, proposals: tuple[Entry, ...]) -> None:
     """Append proposals and replicate them. Errors: ProposalDropped, ProposalTooLarge.
 
     An invalid conf change is replaced by an empty entry with the same key, from which a remote
@@ -31,21 +31,21 @@ def propose(state: RaftState, proposed: tuple[Entry, ...]) -> None:
         raise ProposalDropped("this manager is no longer a member")
     if state.lead_transferee != NONE:
         raise ProposalDropped("leadership is being transferred")
-    check_size(state, proposed)
-    if not append(state, _drop_invalid_conf_changes(state, proposed)):
+    check_size(state, proposals)
+    if not append(state, _drop_invalid_conf_changes(state, proposals)):
         raise ProposalDropped("too many proposals are not committed yet")
     broadcast_append(state)
 
 
-def check_size(state: RaftState, proposed: tuple[Entry, ...]) -> None:
+def check_size(state: RaftState, proposals: tuple[Entry, ...]) -> None:
     """Reject an entry above the size limit. Errors: ProposalTooLarge."""
     limit = state.config.max_entry_bytes
-    for entry in proposed:
+    for entry in proposals:
         if len(entry.data) > limit:
             raise ProposalTooLarge(len(entry.data), limit)
 
 
-def check_change(state: RaftState, change: ConfChange) -> None:
+def check_conf_change(state: RaftState, change: ConfChange) -> None:
     """Reject a conf change that is invalid in the current state. Errors: ChangeRefused."""
     if state.pending_conf_index > state.log.applied:
         raise ChangeRefused(
@@ -58,9 +58,9 @@ def check_change(state: RaftState, change: ConfChange) -> None:
     members.apply_change(current, change)
 
 
-def append(state: RaftState, proposed: list[Entry]) -> bool:
+def append(state: RaftState, proposals: list[Entry]) -> bool:
     """Append entries in this term; return False if too much data is uncommitted."""
-    size = payload_size(proposed)
+    size = payload_size(proposals)
     uncommitted_bytes = state.uncommitted_bytes + size
     # The first proposal is accepted at any size; otherwise it could never be accepted.
     if state.uncommitted_bytes and size and uncommitted_bytes > state.config.max_uncommitted_bytes:
@@ -69,7 +69,7 @@ def append(state: RaftState, proposed: list[Entry]) -> bool:
     first = state.log.last_index() + 1
     entries = [
         Entry(term=state.term, index=index, kind=entry.kind, data=entry.data, key=entry.key)
-        for index, entry in enumerate(proposed, first)
+        for index, entry in enumerate(proposals, first)
     ]
     for entry in entries:
         if entry.kind is EntryKind.CONF_CHANGE:
@@ -96,7 +96,7 @@ def on_applied(state: RaftState, entries: tuple[Entry, ...]) -> None:
 
 
 def applied_to(state: RaftState, index: int, size_bytes: int) -> None:
-    """Advance the applied index, and auto-leave a joint configuration if that is due."""
+    """Advance the applied index; auto-leave a joint configuration once it is applied."""
     state.log.applied_to(max(index, state.log.applied), size_bytes)
     if (
         state.role is RaftRole.LEADER
@@ -110,23 +110,23 @@ def applied_to(state: RaftState, index: int, size_bytes: int) -> None:
             return
 
 
-def _drop_invalid_conf_changes(state: RaftState, proposed: tuple[Entry, ...]) -> list[Entry]:
+def _drop_invalid_conf_changes(state: RaftState, proposals: tuple[Entry, ...]) -> list[Entry]:
     """Return the entries to append, with invalid conf changes replaced by empty entries."""
-    admitted: list[Entry] = []
+    entries: list[Entry] = []
     has_conf_change = False
-    for entry in proposed:
+    for entry in proposals:
         if entry.kind is EntryKind.CONF_CHANGE and state.config.validates_conf_changes:
             is_valid = not has_conf_change and _is_valid_conf_change(state, entry)
             has_conf_change = has_conf_change or is_valid
-            admitted.append(entry if is_valid else Entry(key=entry.key))
+            entries.append(entry if is_valid else Entry(key=entry.key))
         else:
-            admitted.append(entry)
-    return admitted
+            entries.append(entry)
+    return entries
 
 
 def _is_valid_conf_change(state: RaftState, entry: Entry) -> bool:
     try:
-        check_change(state, decode_conf_change(entry.data))
+        check_conf_change(state, decode_conf_change(entry.data))
     except (ChangeRefused, msgspec.DecodeError):
         return False
     return True

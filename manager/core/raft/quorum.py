@@ -19,22 +19,22 @@ class VoteResult(enum.Enum):
     WON = "won"
 
 
-def committed_index(voters: Collection[int], matched: Callable[[int], int]) -> int:
+def committed_index(voters: Collection[int], match_index_of: Callable[[int], int]) -> int:
     """Return the highest index replicated on a majority; MAX_INDEX if there are no voters.
 
-    `matched` returns the index that a voter is known to have, 0 if unknown.
+    `match_index_of` returns the index that a voter is known to have, 0 if unknown.
     """
     if not voters:
         return MAX_INDEX
-    indexes = sorted(map(matched, voters))
+    indexes = sorted(map(match_index_of, voters))
     return indexes[(len(indexes) - 1) // 2]
 
 
 def joint_committed_index(
-    voters: Collection[int], outgoing: Collection[int], matched: Callable[[int], int]
+    voters: Collection[int], outgoing: Collection[int], match_index_of: Callable[[int], int]
 ) -> int:
     """Return the highest index replicated on a majority of both sets."""
-    return min(committed_index(voters, matched), committed_index(outgoing, matched))
+    return min(committed_index(voters, match_index_of), committed_index(outgoing, match_index_of))
 
 
 def vote_result(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResult:

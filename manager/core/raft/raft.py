@@ -95,7 +95,7 @@ class Raft:
                  change that was forwarded is committed as an empty entry with its key.
         """
         if self._state.role is RaftRole.LEADER and self._config.validates_conf_changes:
-            proposing.check_change(self._state, change)
+            proposing.check_conf_change(self._state, change)
         return self._propose(
             Entry(kind=EntryKind.CONF_CHANGE, data=encode_conf_change(change), key=key)
         )
@@ -156,7 +156,7 @@ class Raft:
 
         Without asynchronous storage, call `advance` before the next `ready`.
         """
-        return self._ready_tracker.take()
+        return self._ready_tracker.next_ready()
 
     def advance(self) -> None:
         """Report that all work of the last `ready` is stored, sent and applied."""

@@ -33,8 +33,8 @@ def handle_heartbeat_ack(state: RaftState, sender: int, context: bytes) -> None:
     """Record a heartbeat ack, and respond to the reads that a quorum has confirmed."""
     read = state.reads.acknowledge(context, sender)
     if read and state.tracker.tally_votes(read.acks) is VoteResult.WON:
-        for confirmed in state.reads.release(context):
-            _respond(state, confirmed.request, confirmed.index)
+        for confirmed_read in state.reads.release(context):
+            _respond(state, confirmed_read.request, confirmed_read.index)
 
 
 def _is_only_voter(state: RaftState) -> bool:

@@ -17,13 +17,13 @@ from manager.core.raft.status import SoftState
 class ReadyTracker:
     """Tracks the work handed to the driver, and the messages to deliver once it is done."""
 
-    __slots__ = ("_after_advance", "_hard_state", "_soft_state", "_state")
+    __slots__ = ("_hard_state", "_soft_state", "_state", "_steps_on_advance")
 
     def __init__(self, state: RaftState) -> None:
         self._state = state
         self._soft_state: SoftState = state.soft_state()
         self._hard_state: HardState = state.hard_state()
-        self._after_advance: list[Message] = []
+        self._steps_on_advance: list[Message] = []
 
     def has_ready(self) -> bool:
         """Return whether there is any work."""
@@ -40,9 +40,9 @@ class ReadyTracker:
             or state.soft_state() != self._soft_state
         )
 
-    def take(self) -> Ready:
+    def next_ready(self) -> Ready:
         """Return the work, and mark it as in progress."""
-        assert not self._after_advance, "advance() was not called for the previous Ready"
+        assert not self._steps_on_advance, "advance() was not called for the previous Ready"
         state = self._state
         ready = self._collect()
         if state.config.is_async_storage:
@@ -63,7 +63,7 @@ class ReadyTracker:
 
     def advance(self) -> list[Message]:
         """Return the member's messages to itself, now that the work is done."""
-        messages, self._after_advance = self._after_advance, []
+        messages, self._steps_on_advance = self._steps_on_advance, []
         return messages
 
     def _may_apply_unstable(self) -> bool:
@@ -106,15 +106,17 @@ class ReadyTracker:
     def _build_sync_messages(self, ready: Ready) -> list[Message]:
         """Return the messages to peers, and hold back self-addressed messages for `advance`."""
         state = self._state
-        to_peers = [message for message in state.messages_after_append if message.to != state.id]
-        self._after_advance = [
+        peer_messages = [
+            message for message in state.messages_after_append if message.to != state.id
+        ]
+        self._steps_on_advance = [
             message for message in state.messages_after_append if message.to == state.id
         ]
         if self._needs_storage_append_reply(ready):
-            self._after_advance.append(self._build_storage_append_reply(ready))
+            self._steps_on_advance.append(self._build_storage_append_reply(ready))
         if ready.committed:
-            self._after_advance.append(self._build_storage_apply_reply(ready))
-        return state.outbox + to_peers
+            self._steps_on_advance.append(self._build_storage_apply_reply(ready))
+        return state.outbox + peer_messages
 
     def _build_async_messages(self, ready: Ready) -> list[Message]:
         """Return the messages to peers, then the messages to the two storage workers."""

@@ -25,9 +25,9 @@ def send_append(state: RaftState, to: int, *, send_if_empty: bool = True) -> boo
     peer = state.tracker.peers[to]
     if peer.is_paused():
         return False
-    prev = peer.next - 1
+    prev_index = peer.next - 1
     try:
-        prev_term = state.log.term(prev)
+        prev_term = state.log.term(prev_index)
         entries = _read_entries_to_send(state, peer)
     except LookupError:
         # The entries that the member needs are compacted.
@@ -41,7 +41,7 @@ def send_append(state: RaftState, to: int, *, send_if_empty: bool = True) -> boo
             sender=state.id,
             term=state.term,
             log_term=prev_term,
-            index=prev,
+            index=prev_index,
             entries=tuple(entries),
             commit=state.log.committed,
         )

@@ -8,7 +8,7 @@ from manager.core.raft.messages import NONE, EntryId, Message, MessageKind, Snap
 from manager.core.raft.proposing import applied_to
 from manager.core.raft.state import RaftState
 
-_FROM_LEADER = frozenset({MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.SNAPSHOT})
+_LEADER_MESSAGE_KINDS = frozenset({MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.SNAPSHOT})
 
 
 def check_term(state: RaftState, message: Message) -> bool:
@@ -30,7 +30,7 @@ def check_term(state: RaftState, message: Message) -> bool:
         case MessageKind.PRE_VOTE_REPLY if not message.reject:
             return True
         case _:
-            leader = message.sender if message.kind in _FROM_LEADER else NONE
+            leader = message.sender if message.kind in _LEADER_MESSAGE_KINDS else NONE
             follower.become_follower(state, message.term, leader)
             return True
 

@@ -59,7 +59,7 @@ class ProgressTracker:
     def committed(self) -> int:
         """Return the highest index that a quorum is known to have."""
         config = self.config
-        return quorum.joint_committed_index(config.voters, config.outgoing, self._matched)
+        return quorum.joint_committed_index(config.voters, config.outgoing, self._match_index)
 
     def is_quorum_active(self) -> bool:
         """Return whether a quorum has responded since the last check."""
@@ -76,7 +76,7 @@ class ProgressTracker:
         """Return the result of a vote among the voters."""
         return quorum.joint_vote_result(self.config.voters, self.config.outgoing, votes)
 
-    def _matched(self, id_: int) -> int:
+    def _match_index(self, id_: int) -> int:
         return self.peers[id_].match
 
     def _new_progress(self, *, next_index: int, is_recently_active: bool) -> Progress:

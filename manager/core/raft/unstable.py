@@ -40,7 +40,7 @@ class Unstable:
         return self.entries[self._offset_in_progress - self.offset :]
 
     def has_next_entries(self) -> bool:
-        """Return whether `next_entries` returns any."""
+        """Return whether `next_entries` would return entries."""
         return self._offset_in_progress - self.offset < len(self.entries)
 
     def next_snapshot(self) -> Snapshot | None:

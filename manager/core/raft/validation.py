@@ -31,7 +31,7 @@ _REPLIES = frozenset(
         MessageKind.READ_INDEX_REPLY,
     }
 )
-_WITHOUT_TERM = frozenset({MessageKind.PROPOSE, MessageKind.READ_INDEX})
+_KINDS_WITHOUT_TERM = frozenset({MessageKind.PROPOSE, MessageKind.READ_INDEX})
 _PAGE_BYTES = 4 << 20
 
 
@@ -48,7 +48,7 @@ def check_message(state: RaftState, message: Message) -> None:
         raise MessageRefused("a local message cannot come from a peer")
     if kind in _REPLIES and message.sender not in state.tracker.peers:
         raise MessageRefused(f"a reply came from {message.sender}, which is not a member")
-    if (message.term == 0) != (kind in _WITHOUT_TERM):
+    if (message.term == 0) != (kind in _KINDS_WITHOUT_TERM):
         raise MessageRefused(f"a message of kind {kind.name} has term {message.term}")
     match kind:
         case MessageKind.APPEND:

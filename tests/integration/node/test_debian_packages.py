@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from process.version import own_version
+from process.version import installed_version
 from tests.integration.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.integration.cluster.releases import FIRST_RELEASE, unpack_release
 from tests.integration.node.conftest import new_node, with_busybox
@@ -175,7 +175,7 @@ def test_package_takes_over_a_running_node_of_the_first_release(machine: Systemd
     machine.run(*INSTALL)
 
     template = '{{range .Server.Components}}{{if eq .Name "Skep"}}{{.Version}}{{end}}{{end}}'
-    assert _docker(machine, "version", "-f", template) == own_version()
+    assert _docker(machine, "version", "-f", template) == installed_version()
     assert before == _docker(machine, "inspect", "-f", "{{.State.Pid}}", "db")
     assert "rows" == _docker(machine, "exec", "db", "ls", "/data")
 

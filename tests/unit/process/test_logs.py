@@ -8,10 +8,10 @@ import sys
 
 _LOG = """
 import os, sys, structlog
-from process.logs import set_up_logs
+from process.logs import configure_logging
 stderr = os.fstat(2)
 os.environ["JOURNAL_STREAM"] = f"{stderr.st_dev}:{stderr.st_ino + int(sys.argv[1])}"
-set_up_logs("info", "text")
+configure_logging("info", "text")
 structlog.get_logger().warning("disk.full", path="/a b")
 """
 

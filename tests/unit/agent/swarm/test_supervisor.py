@@ -13,7 +13,7 @@ import pytest
 from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_process import ManagerArguments, ManagerFailed, ManagerReady
 from agent.swarm.supervisor import Supervisor, SupervisorStatus
-from process.manager_exit import REMOVED_CODE
+from process.manager_exit import EXIT_CODE_REMOVED
 from tests.fakes.clock import FakeClock
 from tests.fakes.manager_process import FakeLauncher
 
@@ -79,7 +79,7 @@ async def test_removed_manager_is_not_restarted() -> None:
 
     async with harness.running():
         await harness.until_serving(1)
-        harness.launcher.launched[0][1].exit(REMOVED_CODE)
+        harness.launcher.launched[0][1].exit(EXIT_CODE_REMOVED)
         await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.ABSENT)
         harness.clock.advance(3600)
         assert "was removed from the cluster" in harness.supervisor.status.error
