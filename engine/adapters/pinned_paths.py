@@ -22,7 +22,7 @@ from process.tasks import finish_in_thread
 
 T = TypeVar("T")
 
-_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
 class BindMountPinner:
@@ -81,7 +81,7 @@ def _pin(base: Path, subpath: str, target: Path, *, is_root: bool) -> None:
 
 
 def _open(base: Path, subpath: str, *, is_root: bool) -> int:
-    base_fd = os.open(base, _DIRECTORY)
+    base_fd = os.open(base, _DIRECTORY_FLAGS)
     try:
         return (open_in_root if is_root else open_beneath)(base_fd, subpath, os.O_PATH)
     except (FileNotFoundError, NotADirectoryError) as error:

@@ -7,7 +7,7 @@ import os
 import socket
 
 from engine.adapters.runtime.conmon_stream import ConmonStream
-from engine.adapters.runtime.late_output import TIMEOUT_S, LateOutput
+from engine.adapters.runtime.late_output import TIMEOUT_S, PostExitOutput
 
 
 async def test_output_is_read_although_the_monitor_left_input_unread() -> None:
@@ -29,7 +29,7 @@ async def test_output_is_read_although_the_monitor_left_input_unread() -> None:
 async def test_late_output_ends_when_all_writers_close() -> None:
     """Every command ends this way, so waiting for the timeout would delay them all."""
     (out, out_writer), (err, err_writer) = os.pipe2(os.O_NONBLOCK), os.pipe2(os.O_NONBLOCK)
-    late = LateOutput([out, err])
+    late = PostExitOutput([out, err])
     os.write(err_writer, b"last")
     os.close(out_writer)
     os.close(err_writer)

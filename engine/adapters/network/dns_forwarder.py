@@ -24,7 +24,7 @@ log = structlog.get_logger(__name__)
 _PORT = 53
 _MAX_SERVERS = 3
 _TIMEOUT_S = 4.0
-_MAX_CONCURRENT = 1024
+_MAX_CONCURRENT_QUERIES = 1024
 _MAX_MESSAGE_BYTES = 65535
 
 
@@ -35,7 +35,7 @@ class DnsForwarder:
     """
 
     def __init__(self) -> None:
-        self._limit = asyncio.Semaphore(_MAX_CONCURRENT)
+        self._query_limit = asyncio.Semaphore(_MAX_CONCURRENT_QUERIES)
 
     async def forward(self, packet: bytes, servers: Sequence[str], *, over_tcp: bool) -> bytes:
         """Return the first response that is not SERVFAIL or REFUSED.
@@ -44,7 +44,7 @@ class DnsForwarder:
         """
         query = with_id(packet, secrets.randbits(16))
         last_reply = b""
-        async with self._limit:
+        async with self._query_limit:
             for server in servers[:_MAX_SERVERS]:
                 try:
                     async with asyncio.timeout(_TIMEOUT_S):

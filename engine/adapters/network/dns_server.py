@@ -30,14 +30,14 @@ from process.streams import send
 
 log = structlog.get_logger(__name__)
 
-_READ_BATCH = 32
+_MAX_DATAGRAMS_PER_WAKEUP = 32
 _MAX_UDP_BYTES = 4096
 _MAX_CONNECTIONS = 64
 _IDLE_TIMEOUT_S = 10.0
-_MAX_FORWARDED = 256
+_MAX_PENDING_FORWARDS = 256
 _FIRST_PORT, _PORT_COUNT = 33000, 27000
 
-_TABLE = """
+_REDIRECT_SCRIPT = """
 add table ip skep-dns
 delete table ip skep-dns
 table ip skep-dns {{
@@ -124,7 +124,7 @@ class DnsServers:
             self.close(key)
 
     def _receive(self, resolver: _Resolver, loop: asyncio.AbstractEventLoop) -> None:
-        for _ in range(_READ_BATCH):
+        for _ in range(_MAX_DATAGRAMS_PER_WAKEUP):
             try:
                 packet, sender = resolver.udp_socket.recvfrom(_MAX_UDP_BYTES)
             except OSError:
@@ -139,7 +139,7 @@ class DnsServers:
     def _forward(
         self, resolver: _Resolver, packet: bytes, sender: Any, loop: asyncio.AbstractEventLoop
     ) -> None:
-        if len(resolver.tasks) >= _MAX_FORWARDED:
+        if len(resolver.tasks) >= _MAX_PENDING_FORWARDS:
             _send(resolver, error_response(packet, REFUSED), sender)
             return
         task = loop.create_task(self._relay(resolver, packet, sender))
@@ -156,7 +156,7 @@ class DnsServers:
         """Answer the queries of one TCP connection in order."""
         task = asyncio.current_task()
         assert task is not None
-        is_over_limit = len(resolver.tasks) >= _MAX_FORWARDED + _MAX_CONNECTIONS
+        is_over_limit = len(resolver.tasks) >= _MAX_PENDING_FORWARDS + _MAX_CONNECTIONS
         resolver.tasks.add(task)
         try:
             while not is_over_limit:
@@ -207,7 +207,7 @@ def _listen(namespace: Path, sockets: list[socket.socket]) -> None:
             listener.bind((ADDRESS, 0))
     sockets[1].listen(_MAX_CONNECTIONS)
     udp, tcp = (sock.getsockname()[1] for sock in sockets)
-    run_in_current_namespace(_TABLE.format(address=ADDRESS, udp=udp, tcp=tcp))
+    run_in_current_namespace(_REDIRECT_SCRIPT.format(address=ADDRESS, udp=udp, tcp=tcp))
 
 
 def _close_all(sockets: Sequence[socket.socket]) -> None:

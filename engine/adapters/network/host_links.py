@@ -12,6 +12,7 @@ from engine.adapters.network import netlink
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkSocket
 
 _NOT_FOUND_ERRNOS = {errno.ENODEV, errno.ENOENT}
+# The kernel modules that are not named after their link kind.
 _MODULES = {"vlan": "8021q"}
 
 

@@ -35,17 +35,17 @@ def create_subinterface(host: NetlinkSocket, path: Path, link: LinkSpec) -> None
 
     Errors:  OSError, LinkKindUnsupported.
     """
-    parent = host.index_of(link.parent)
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    parent_index = host.index_of(link.parent)
+    namespace_fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         with require_link_kind(link.kind):
             host.send(
                 netlink.add_subinterface(
-                    link.kind, link.mode, parent, link.name, link.mac, link.mtu, descriptor
+                    link.kind, link.mode, parent_index, link.name, link.mac, link.mtu, namespace_fd
                 )
             )
     finally:
-        os.close(descriptor)
+        os.close(namespace_fd)
 
 
 def _build_parent_message(host: NetlinkSocket, name: str) -> tuple[str, NetlinkMessage]:

@@ -30,7 +30,7 @@ _NOT_FOUND_ERRNOS = {errno.ENODEV, errno.ENOENT}
 _MAX_THREADS = 8
 _GUEST_PORT_KINDS = frozenset({"veth", "tun"})
 _LINK_REMOVAL_TIMEOUT_S = 3.0
-_IPV6 = Path("/proc/sys/net/ipv6")
+_IPV6_SYSCTL_DIRECTORY = Path("/proc/sys/net/ipv6")
 _FORWARDING_SYSCTLS = {4: "net/ipv4/ip_forward", 6: "net/ipv6/conf/all/forwarding"}
 
 
@@ -48,7 +48,7 @@ class KernelLinks:
         self._host = NetlinkSocket()
         self._bridges = HostBridges(self._host, filters_loopback=filters_loopback)
         self._routes_lock = asyncio.Lock()
-        self._threads = asyncio.Semaphore(_MAX_THREADS)
+        self._thread_limit = asyncio.Semaphore(_MAX_THREADS)
 
     def namespace_path(self, key: str) -> str:
         """Return the path of a namespace's mount, whether it exists or not."""
@@ -121,7 +121,7 @@ class KernelLinks:
 
     def has_ipv6(self) -> bool:
         """Return whether the kernel has IPv6."""
-        return _IPV6.is_dir()
+        return _IPV6_SYSCTL_DIRECTORY.is_dir()
 
     async def is_forwarding(self, version: int) -> bool:
         """Return whether IP forwarding is on for an IP version; True if the kernel lacks it."""
@@ -173,7 +173,7 @@ class KernelLinks:
         self._host.close()
 
     async def _run(self, work: Callable[[], T]) -> T:
-        async with self._threads:
+        async with self._thread_limit:
             return await run_in_new_thread(work)
 
     def _open(self, key: str, links: Sequence[LinkSpec], owner: UserNamespace | None) -> None:
@@ -183,7 +183,7 @@ class KernelLinks:
                 unshare_network(path)
             else:
                 create_namespaces(path, self._userns_directory / key, owner)
-        created: list[str] = []
+        created_names: list[str] = []
         try:
             with translate_errors("set up the container's network"):
                 if owner is not None:
@@ -193,12 +193,12 @@ class KernelLinks:
                 try:
                     sandbox_socket.send(netlink.set_up(netlink.LOOPBACK_INDEX))
                     for link in links:
-                        created.append(link.host_name)
+                        created_names.append(link.host_name)
                         self._create_link(path, sandbox_socket, link)
                 finally:
                     sandbox_socket.close()
         except BaseException:
-            for name in created:
+            for name in created_names:
                 delete_link(self._host, name)
             self._unmount(key)
             raise
@@ -224,23 +224,23 @@ class KernelLinks:
             self._create_veth(path, link)
         else:
             create_subinterface(self._host, path, link)
-        self._configure(sandbox_socket, link)
+        self._configure_link(sandbox_socket, link)
 
     def _create_veth(self, path: Path, link: LinkSpec) -> None:
         if link.bridge_namespace:
             connect_to_overlay(path, link)
             return
-        bridge = self._host.index_of(link.bridge)
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        bridge_index = self._host.index_of(link.bridge)
+        namespace_fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
             message = netlink.add_veth(
-                link.host_name, bridge, link.name, link.mac, link.mtu, descriptor
+                link.host_name, bridge_index, link.name, link.mac, link.mtu, namespace_fd
             )
-            self._host.send(message, *_build_port_settings(link))
+            self._host.send(message, *_build_bridge_port_messages(link))
         finally:
-            os.close(descriptor)
+            os.close(namespace_fd)
 
-    def _configure(self, sandbox_socket: NetlinkSocket, link: LinkSpec) -> None:
+    def _configure_link(self, sandbox_socket: NetlinkSocket, link: LinkSpec) -> None:
         has_ipv6 = any(ip_interface(address).version == 6 for address in link.addresses)
         # Set before the link is up, to disable SLAAC and router advertisements.
         for name, value in (
@@ -268,10 +268,11 @@ class KernelLinks:
 
     def _adopt(self, link: LinkSpec) -> bool:
         with translate_errors(f"reattach {link.host_name} to {link.bridge}"):
-            bridge = self._host.index_of(link.bridge)
+            bridge_index = self._host.index_of(link.bridge)
             try:
                 self._host.send(
-                    netlink.set_master(link.host_name, bridge), *_build_port_settings(link)
+                    netlink.set_master(link.host_name, bridge_index),
+                    *_build_bridge_port_messages(link),
                 )
             except NetlinkError as error:
                 if error.errno not in _NOT_FOUND_ERRNOS:
@@ -282,10 +283,12 @@ class KernelLinks:
     def _read_host_subnets(self, exclude: Collection[str]) -> list[str]:
         with translate_errors("read the host's addresses"):
             names = {link.index: link.name for link in netlink.list_links(self._host)}
-            used = netlink.list_addresses(self._host) + netlink.list_routes(self._host)
+            addresses_and_routes = netlink.list_addresses(self._host) + netlink.list_routes(
+                self._host
+            )
             subnets = {
                 str(ip_interface(address).network)
-                for index, address in used
+                for index, address in addresses_and_routes
                 if names.get(index) not in exclude
             }
             return sorted(subnets)
@@ -324,12 +327,15 @@ class KernelLinks:
             return {link.name for link in all_links if index is not None and link.master == index}
 
 
-def _build_port_settings(link: LinkSpec) -> list[NetlinkMessage]:
+def _build_bridge_port_messages(link: LinkSpec) -> list[NetlinkMessage]:
     # Set the group first, so that a live port stays isolated while its `isolated` flag is cleared.
     group = [netlink.set_group(link.host_name, link.group)] if link.group else []
     # Hairpin: with bridge netfilter, a container's packets to its own published port return through
     # the same port of the bridge.
-    return [*group, netlink.set_port(link.host_name, hairpin=True, isolated=link.is_isolated)]
+    return [
+        *group,
+        netlink.set_bridge_port_flags(link.host_name, hairpin=True, isolated=link.is_isolated),
+    ]
 
 
 def _get_name_to_delete(link: LinkSpec) -> str:
@@ -359,7 +365,7 @@ def _enable_forwarding(path: Path | None, *, ipv6: bool) -> None:
         write_sysctl(_FORWARDING_SYSCTLS[4], "1")
         if ipv6 and read_sysctl(_FORWARDING_SYSCTLS[6]) == "0":
             # A forwarding host ignores router advertisements by default, and would lose its route.
-            for interface in os.listdir(_IPV6 / "conf"):
+            for interface in os.listdir(_IPV6_SYSCTL_DIRECTORY / "conf"):
                 if read_sysctl(f"net/ipv6/conf/{interface}/accept_ra") == "1":
                     write_sysctl(f"net/ipv6/conf/{interface}/accept_ra", "2")
             write_sysctl(_FORWARDING_SYSCTLS[6], "1")

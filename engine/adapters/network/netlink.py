@@ -163,7 +163,7 @@ def add_dummy(name: str) -> NetlinkMessage:
     return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
 
-def set_port(name: str, *, hairpin: bool, isolated: bool) -> NetlinkMessage:
+def set_bridge_port_flags(name: str, *, hairpin: bool, isolated: bool) -> NetlinkMessage:
     """Set the hairpin and isolated flags of a bridge port."""
     data = pack_attribute(_BRPORT_MODE, bytes([hairpin])) + pack_attribute(
         _BRPORT_ISOLATED, bytes([isolated])

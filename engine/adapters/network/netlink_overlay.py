@@ -43,7 +43,7 @@ _NDA_DST, _NDA_LLADDR = 1, 2
 _NTF_SELF, _NTF_MASTER = 0x02, 0x04
 _NUD_REACHABLE, _NUD_NOARP, _NUD_PERMANENT = 0x02, 0x40, 0x80
 # The bridge treats this state as static and the VXLAN device as valid, so the entry never expires.
-_STATIC = _NUD_NOARP | _NUD_REACHABLE
+_STATIC_STATE = _NUD_NOARP | _NUD_REACHABLE
 _IP_FAMILIES = (socket.AF_INET, socket.AF_INET6)
 
 
@@ -110,14 +110,14 @@ def disable_snooping(bridge: str) -> NetlinkMessage:
 def add_remote_fdb_entries(tunnel_index: int, mac: str, node: str) -> list[NetlinkMessage]:
     """Add the FDB entries that send frames for this MAC through the tunnel to a node."""
     return [
-        _add_fdb_entry(tunnel_index, _STATIC, _NTF_SELF, mac, node),
+        _add_fdb_entry(tunnel_index, _STATIC_STATE, _NTF_SELF, mac, node),
         add_port_fdb_entry(tunnel_index, mac),
     ]
 
 
 def add_port_fdb_entry(port_index: int, mac: str) -> NetlinkMessage:
     """Add a static FDB entry for this MAC on a bridge port."""
-    return _add_fdb_entry(port_index, _STATIC, _NTF_MASTER, mac)
+    return _add_fdb_entry(port_index, _STATIC_STATE, _NTF_MASTER, mac)
 
 
 def delete_remote_fdb_entries(tunnel_index: int, mac: str) -> list[NetlinkMessage]:
@@ -150,7 +150,7 @@ def delete_neighbour(tunnel_index: int, address: str) -> NetlinkMessage:
 
 def list_tunnels(connection: NetlinkSocket) -> list[TunnelInfo]:
     """Return the VXLAN devices of the socket's namespace."""
-    entries = []
+    tunnels = []
     for payload in connection.dump(GET_LINK, IFINFOMSG.pack(0, 0, 0, 0, 0)):
         attributes = dict(parse_attributes(payload[IFINFOMSG.size :]))
         info = dict(parse_attributes(attributes.get(_IFLA_LINKINFO, b"")))
@@ -158,7 +158,7 @@ def list_tunnels(connection: NetlinkSocket) -> list[TunnelInfo]:
             continue
         data = dict(parse_attributes(info[_INFO_DATA]))
         local = data.get(_VXLAN_LOCAL) or data.get(_VXLAN_LOCAL6) or b""
-        entries.append(
+        tunnels.append(
             TunnelInfo(
                 index=struct.unpack_from("=i", payload, 4)[0],
                 name=attributes[_IFLA_IFNAME].rstrip(b"\0").decode(),
@@ -167,7 +167,7 @@ def list_tunnels(connection: NetlinkSocket) -> list[TunnelInfo]:
                 local=str(ip_address(local)) if local else "",
             )
         )
-    return entries
+    return tunnels
 
 
 def read_fdb(connection: NetlinkSocket) -> dict[tuple[int, str], str]:

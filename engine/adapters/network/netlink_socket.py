@@ -148,6 +148,6 @@ def _parse_extended_ack(payload: bytes, flags: int) -> bytes:
 
 
 def _parse_error(payload: bytes, explanation: bytes) -> NetlinkError:
-    number = -struct.unpack_from("=i", payload)[0]
+    error_number = -struct.unpack_from("=i", payload)[0]
     detail = f" ({explanation.decode(errors='replace')})" if explanation else ""
-    return NetlinkError(number, f"{os.strerror(number)}{detail}")
+    return NetlinkError(error_number, f"{os.strerror(error_number)}{detail}")

@@ -20,7 +20,7 @@ _NEW_STATE, _DELETE_STATE, _GET_STATE = 0x10, 0x11, 0x12
 _DELETE_POLICY, _GET_POLICY, _UPDATE_POLICY, _UPDATE_STATE = 0x14, 0x15, 0x19, 0x1A
 
 _REQUEST, _ACK, _EXCLUSIVE, _CREATE = 0x1, 0x4, 0x200, 0x400
-_TEMPLATE, _REPLAY, _AEAD, _MARK = 5, 10, 18, 21
+_XFRMA_TMPL, _XFRMA_REPLAY_VAL, _XFRMA_ALG_AEAD, _XFRMA_MARK = 5, 10, 18, 21
 _TRANSPORT, _OUT, _ALLOW = 0, 1, 0
 _ANY_ALGORITHM = 0xFFFFFFFF
 _CIPHER = b"rfc4106(gcm(aes))"
@@ -51,24 +51,24 @@ _STATE_TAIL_OFFSET = _STATE_BYTES - _STATE_TAIL.size
 _POLICY_TAIL_OFFSET = _POLICY_BYTES - _POLICY_TAIL.size
 
 
-def add_state(key: StateKey, secret: bytes) -> NetlinkMessage:
+def add_state(state_key: StateKey, secret: bytes) -> NetlinkMessage:
     """Create an XFRM state.
 
     Replay protection is off, because a peer's sequence numbers start at 1 again after a restart.
     """
     return NetlinkMessage(
-        _NEW_STATE, _REQUEST | _ACK | _CREATE | _EXCLUSIVE, _pack_state(key, secret)
+        _NEW_STATE, _REQUEST | _ACK | _CREATE | _EXCLUSIVE, _pack_state(state_key, secret)
     )
 
 
-def replace_state(key: StateKey, secret: bytes) -> NetlinkMessage:
+def replace_state(state_key: StateKey, secret: bytes) -> NetlinkMessage:
     """Create a state in place of the kernel's keyless (acquire) state."""
-    return NetlinkMessage(_UPDATE_STATE, _REQUEST | _ACK, _pack_state(key, secret))
+    return NetlinkMessage(_UPDATE_STATE, _REQUEST | _ACK, _pack_state(state_key, secret))
 
 
-def delete_state(key: StateKey) -> NetlinkMessage:
+def delete_state(state_key: StateKey) -> NetlinkMessage:
     """Delete a state."""
-    _, target, spi = key
+    _, target, spi = state_key
     tail = struct.pack("=HBx", _get_family(target), socket.IPPROTO_ESP)
     body = _pack_address(target) + struct.pack(">I", spi) + tail
     return NetlinkMessage(_DELETE_STATE, _REQUEST | _ACK, body)
@@ -82,7 +82,7 @@ def set_policy(path: TunnelPath, spi: int) -> NetlinkMessage:
         + _LIFETIME
         + _CURRENT_LIFETIME
         + _POLICY_TAIL.pack(0, 0, _OUT, _ALLOW, 0, 0)
-        + pack_attribute(_TEMPLATE, _pack_template(source, target, spi))
+        + pack_attribute(_XFRMA_TMPL, _pack_template(source, target, spi))
         + _pack_mark()
     )
     return NetlinkMessage(_UPDATE_POLICY, _REQUEST | _ACK, body)
@@ -95,7 +95,7 @@ def delete_policy(path: TunnelPath) -> NetlinkMessage:
 
 
 def list_states(connection: NetlinkSocket) -> Iterator[tuple[StateKey, bytes]]:
-    """Yield our XFRM states with their keys. The key is b"" for an acquire state."""
+    """Yield our XFRM states with their secrets. The secret is b"" for an acquire state."""
     for payload in connection.dump(_GET_STATE, b""):
         _, request_id, family, *_ = _STATE_TAIL.unpack_from(payload, _STATE_TAIL_OFFSET)
         spi, protocol = struct.unpack_from(">IB", payload, _STATE_ID_OFFSET + _ADDRESS_BYTES)
@@ -104,7 +104,7 @@ def list_states(connection: NetlinkSocket) -> Iterator[tuple[StateKey, bytes]]:
         source = _parse_address(payload, _STATE_SOURCE_OFFSET, family)
         target = _parse_address(payload, _STATE_ID_OFFSET, family)
         attributes = dict(parse_attributes(payload[_STATE_BYTES:]))
-        yield (source, target, spi), attributes.get(_AEAD, b"")[_AEAD_KEY_OFFSET:]
+        yield (source, target, spi), attributes.get(_XFRMA_ALG_AEAD, b"")[_AEAD_KEY_OFFSET:]
 
 
 def max_packets_sent(connection: NetlinkSocket) -> int:
@@ -112,7 +112,7 @@ def max_packets_sent(connection: NetlinkSocket) -> int:
     highest = 0
     for payload in connection.dump(_GET_STATE, b""):
         request_id = _STATE_TAIL.unpack_from(payload, _STATE_TAIL_OFFSET)[1]
-        replay = dict(parse_attributes(payload[_STATE_BYTES:])).get(_REPLAY, b"")
+        replay = dict(parse_attributes(payload[_STATE_BYTES:])).get(_XFRMA_REPLAY_VAL, b"")
         if request_id == REQUEST_ID and len(replay) >= 4:
             highest = max(highest, struct.unpack_from("=I", replay)[0])
     return highest
@@ -121,7 +121,7 @@ def max_packets_sent(connection: NetlinkSocket) -> int:
 def list_policies(connection: NetlinkSocket) -> Iterator[tuple[TunnelPath, int]]:
     """Yield our XFRM policies, each with the SPI of its state."""
     for payload in connection.dump(_GET_POLICY, b""):
-        template = dict(parse_attributes(payload[_POLICY_BYTES:])).get(_TEMPLATE, b"")
+        template = dict(parse_attributes(payload[_POLICY_BYTES:])).get(_XFRMA_TMPL, b"")
         direction = _POLICY_TAIL.unpack_from(payload, _POLICY_TAIL_OFFSET)[2]
         if len(template) < _TEMPLATE_BYTES or direction != _OUT:
             continue
@@ -134,8 +134,8 @@ def list_policies(connection: NetlinkSocket) -> Iterator[tuple[TunnelPath, int]]
         yield (source, _parse_address(payload, 0, family), port), spi
 
 
-def _pack_state(key: StateKey, secret: bytes) -> bytes:
-    source, target, spi = key
+def _pack_state(state_key: StateKey, secret: bytes) -> bytes:
+    source, target, spi = state_key
     family = _get_family(target)
     cipher = _CIPHER.ljust(64, b"\0") + struct.pack("=II", len(secret) * 8, _ICV_BITS) + secret
     return (
@@ -146,7 +146,7 @@ def _pack_state(key: StateKey, secret: bytes) -> bytes:
         + _CURRENT_LIFETIME
         + _STATISTICS
         + _STATE_TAIL.pack(0, REQUEST_ID, family, _TRANSPORT, 0, 0)
-        + pack_attribute(_AEAD, cipher)
+        + pack_attribute(_XFRMA_ALG_AEAD, cipher)
     )
 
 
@@ -160,12 +160,14 @@ def _pack_wildcard_selector(family: int) -> bytes:
 
 def _pack_selector(path: TunnelPath) -> bytes:
     source, target, port = path
-    length = ip_address(target).max_prefixlen
+    prefix_length = ip_address(target).max_prefixlen
     return (
         _pack_address(target)
         + _pack_address(source)
         + _SELECTOR.pack(port, 0xFFFF, 0, 0)
-        + _SELECTOR_TAIL.pack(_get_family(target), length, length, socket.IPPROTO_UDP, 0, 0)
+        + _SELECTOR_TAIL.pack(
+            _get_family(target), prefix_length, prefix_length, socket.IPPROTO_UDP, 0, 0
+        )
     )
 
 
@@ -184,7 +186,7 @@ def _pack_xfrm_id(target: str, spi: int) -> bytes:
 
 
 def _pack_mark() -> bytes:
-    return pack_attribute(_MARK, struct.pack("=II", MARK, MARK))
+    return pack_attribute(_XFRMA_MARK, struct.pack("=II", MARK, MARK))
 
 
 def _get_family(address: str) -> int:

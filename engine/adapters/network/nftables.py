@@ -14,7 +14,7 @@ import structlog
 
 from api.errors import Conflict, Internal
 from engine.adapters.network.ruleset_watch import RulesetWatch
-from engine.adapters.network.table_content import TableContent
+from engine.adapters.network.table_content import ExpectedRuleset
 from engine.core.networks.firewall import (
     FAMILIES,
     MasqueradedClients,
@@ -76,7 +76,7 @@ class Nftables:
         self._families = families
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="nftables")
         self._context: NftContext | None = None
-        self._content = TableContent(table, families)
+        self._expected = ExpectedRuleset(table, families)
         self._watch: RulesetWatch | None = None
 
     async def rebuild(
@@ -90,9 +90,9 @@ class Nftables:
         Errors:  Internal; ForeignTable, which is left unchanged.
         """
         await self._run(self._check_not_foreign)
-        await self._change(
-            self._content.rebuild_script(networks, mappings, tunnel_ports),
-            lambda: self._content.replace(networks, mappings, tunnel_ports),
+        await self._commit(
+            self._expected.rebuild_script(networks, mappings, tunnel_ports),
+            lambda: self._expected.replace(networks, mappings, tunnel_ports),
         )
         if self._watch is None:
             try:
@@ -118,19 +118,19 @@ class Nftables:
     async def add_network(self, rules: NetworkRules) -> None:
         """Add the rules of a network. Errors: Internal."""
         script = add_network_script(self._table, rules)
-        await self._change(script, lambda: self._content.add_network(rules))
+        await self._commit(script, lambda: self._expected.add_network(rules))
         await self._run(self._reconcile)
 
     async def remove_network(self, rules: NetworkRules) -> None:
         """Remove the rules of a network, if they exist. Errors: Internal."""
-        await self._run(self._content.remove_network, rules)
+        await self._run(self._expected.remove_network, rules)
         await self._run(self._apply_removal, remove_network_script(self._table, rules))
         await self._run(self._remove_accept_rules, rules.bridge)
 
     @property
     def isolates_ports(self) -> bool:
         """Whether the firewall blocks traffic between the bridge ports in `ISOLATED_GROUP`."""
-        return self._content.isolates_ports
+        return self._expected.isolates_ports
 
     async def isolate_ports(self) -> None:
         """Block traffic between the bridge ports in `ISOLATED_GROUP`, if the kernel supports it."""
@@ -150,33 +150,33 @@ class Nftables:
     async def block_tunnel_ports(self, ports: Collection[int]) -> None:
         """Set the VXLAN ports that containers must not send to. Errors: Internal."""
         script = tunnel_ports_script(self._table, ports)
-        await self._change(script, lambda: self._content.block_tunnel_ports(ports))
+        await self._commit(script, lambda: self._expected.block_tunnel_ports(ports))
 
     async def publish(self, mappings: Sequence[PortMapping]) -> None:
         """Publish the ports atomically. Errors: Internal."""
         script = publish_script(self._table, mappings)
         if script:
-            translated = filter(is_handled_by_nftables, mappings)
-            await self._change(script, lambda: self._content.publish(translated))
+            nat_mappings = filter(is_handled_by_nftables, mappings)
+            await self._commit(script, lambda: self._expected.publish(nat_mappings))
 
     async def unpublish(self, mappings: Sequence[PortMapping]) -> None:
         """Remove port mappings, if they exist. Errors: Internal."""
-        translated = [mapping for mapping in mappings if is_handled_by_nftables(mapping)]
-        if translated:
-            await self._run(self._unpublish, translated)
+        nat_mappings = [mapping for mapping in mappings if is_handled_by_nftables(mapping)]
+        if nat_mappings:
+            await self._run(self._unpublish, nat_mappings)
 
     async def remove_table(self) -> None:
         """Remove the whole table, if it exists. Errors: Internal."""
-        await self._change(delete_table_script(self._table), self._record_table_removed)
+        await self._commit(delete_table_script(self._table), self._record_table_removed)
         await self._run(self._remove_port_isolation)
 
     async def block_routing(self, version: int, interfaces: Collection[str]) -> None:
         """Drop traffic between the host's own networks. Errors: Internal."""
-        await self._change(block_routing_script(self._table, version, interfaces), self._reconcile)
+        await self._commit(block_routing_script(self._table, version, interfaces), self._reconcile)
 
     async def allow_routing(self) -> None:
         """Undo `block_routing`. Idempotent. Errors: Internal."""
-        await self._change(allow_routing_script(self._table), self._content.allow_routing)
+        await self._commit(allow_routing_script(self._table), self._expected.allow_routing)
 
     def close(self) -> None:
         """Finish pending changes and stop the threads."""
@@ -185,14 +185,14 @@ class Nftables:
             self._watch = None
         self._executor.shutdown(wait=True)
 
-    async def _change(self, script: str, on_applied: Callable[[], None]) -> None:
+    async def _commit(self, script: str, on_applied: Callable[[], None]) -> None:
         """Apply a transaction, then call `on_applied` in the same thread."""
 
-        def change() -> None:
+        def apply_and_record() -> None:
             self._apply(script)
             on_applied()
 
-        await self._run(change)
+        await self._run(apply_and_record)
 
     async def _run(self, work: Callable[[*Arguments], None], *arguments: *Arguments) -> None:
         loop = asyncio.get_running_loop()
@@ -203,7 +203,7 @@ class Nftables:
             self._executor.submit(self._reconcile)
 
     def _isolate_ports(self) -> None:
-        if self._content.isolates_ports:
+        if self._expected.isolates_ports:
             return
         try:
             self._apply(isolation_script(self._table))
@@ -215,28 +215,28 @@ class Nftables:
                 error=error.message,
             )
         else:
-            self._content.isolates_ports = True
+            self._expected.isolates_ports = True
 
     def _remove_port_isolation(self) -> None:
-        self._content.isolates_ports = False
+        self._expected.isolates_ports = False
         with suppress(FirewallFailed):  # a kernel without the bridge family has no such table
             self._apply(isolation_removal_script(self._table))
 
     def _masquerade_clients(self, clients: frozenset[MasqueradedClients]) -> None:
-        script = masqueraded_clients_script(self._table, self._content.clients, clients)
-        if script and self._content.should_exist:
+        script = masqueraded_clients_script(self._table, self._expected.clients, clients)
+        if script and self._expected.should_exist:
             # After a flush by another program, the table is restored with the new clients.
             self._apply_removal(script)
-        self._content.clients = clients
+        self._expected.clients = clients
 
     def _record_table_removed(self) -> None:
-        self._content.should_exist = False
+        self._expected.should_exist = False
 
     def _apply(self, script: str) -> None:
         self._get_context().run(script)
 
     def _unpublish(self, mappings: Sequence[PortMapping]) -> None:
-        self._content.unpublish(mappings)
+        self._expected.unpublish(mappings)
         try:
             self._apply(unpublish_script(self._table, mappings))
         except FirewallFailed as error:
@@ -262,10 +262,10 @@ class Nftables:
 
         Errors are logged.
         """
-        bridges = sorted(self._content.bridges)
+        bridges = sorted(self._expected.bridges)
         try:
             ruleset = self._read_ruleset()
-            if script := self._content.restore_script(ruleset):
+            if script := self._expected.restore_script(ruleset):
                 self._apply(script)
                 log.warning("firewall.restored", reason="another program flushed the ruleset")
             if script := add_accept_rules_script(ruleset, bridges, self._families):

@@ -50,7 +50,7 @@ class PortForwarder:
         self._pidfd = -1
         # Used only by the executor's thread.
         self._process: Popen[bytes] | None = None
-        self._control: socket.socket | None = None
+        self._control_socket: socket.socket | None = None
 
     def add(self, sock: socket.socket, protocol: str, target: tuple[str, int]) -> int:
         """Forward the traffic of a bound socket; return the key for `remove`. Errors: OSError."""
@@ -148,16 +148,18 @@ class PortForwarder:
             daemon_end.close()
             loop.call_soon_threadsafe(loop.call_later, _RESTART_DELAY_S, self._wait_for_clients)
             return
-        self._control = daemon_end
+        self._control_socket = daemon_end
         loop.call_soon_threadsafe(self._watch_pidfd, pidfd)
 
     def _send_command(self, command: str, sock: socket.socket | None) -> None:
         """Send a command to the proxy; kill the proxy if it does not acknowledge the command."""
-        if self._control is None or self._process is None:
+        if self._control_socket is None or self._process is None:
             return
         try:
-            socket.send_fds(self._control, [command.encode()], [sock.fileno()] if sock else [])
-            is_acked = self._control.recv(MESSAGE_BYTES) == ACK
+            socket.send_fds(
+                self._control_socket, [command.encode()], [sock.fileno()] if sock else []
+            )
+            is_acked = self._control_socket.recv(MESSAGE_BYTES) == ACK
         except OSError:
             is_acked = False
         if not is_acked:
@@ -165,10 +167,10 @@ class PortForwarder:
 
     def _disconnect(self) -> None:
         """Disconnect from the process, if any; return when it has closed its sockets."""
-        if self._control is not None:
-            with suppress(OSError), self._control as control:
+        if self._control_socket is not None:
+            with suppress(OSError), self._control_socket as control:
                 control.shutdown(socket.SHUT_WR)
                 control.recv(MESSAGE_BYTES)
         if self._process is not None:
             self._process.poll()
-        self._control = self._process = None
+        self._control_socket = self._process = None

@@ -19,11 +19,11 @@ _DELETED_TABLE, _NEW_CHAIN, _DELETED_CHAIN, _NEW_RULE, _DELETED_RULE = 2, 3, 5, 
 _RULE_EVENTS = frozenset({_NEW_CHAIN, _DELETED_CHAIN, _NEW_RULE, _DELETED_RULE})
 _HEADER = struct.Struct("=IHHII")
 _ATTRIBUTE = struct.Struct("=HH")
-_FIRST_ATTRIBUTE = _HEADER.size + 4  # after struct nlmsghdr and struct nfgenmsg
+_FIRST_ATTRIBUTE_OFFSET = _HEADER.size + 4  # after struct nlmsghdr and struct nfgenmsg
 _BUFFER_BYTES = 1 << 18
-# Programs often change many rules one at a time, so debounce events for up to `_MAX_ROUNDS` polls.
+# Programs often change many rules one at a time, so events are debounced.
 _DEBOUNCE_MS = 300
-_MAX_ROUNDS = 20
+_MAX_DEBOUNCE_POLLS = 20
 
 
 class RulesetWatch:
@@ -35,8 +35,8 @@ class RulesetWatch:
     def __init__(self, own_table: str, on_change: Callable[[], None]) -> None:
         self._own_table = own_table
         self._on_change = on_change
-        self._events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER)
-        self._events.bind((0, 1 << (_NFNLGRP_NFTABLES - 1)))
+        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER)
+        self._socket.bind((0, 1 << (_NFNLGRP_NFTABLES - 1)))
         self._stop_read, self._stop_write = os.pipe2(os.O_CLOEXEC)
         self._thread = threading.Thread(target=self._watch, name="ruleset", daemon=True)
         self._thread.start()
@@ -45,27 +45,27 @@ class RulesetWatch:
         """Stop the thread."""
         os.close(self._stop_write)
         self._thread.join()
-        self._events.close()
+        self._socket.close()
         os.close(self._stop_read)
 
     def _watch(self) -> None:
         poller = select.poll()
-        poller.register(self._events, select.POLLIN)
+        poller.register(self._socket, select.POLLIN)
         poller.register(self._stop_read, select.POLLIN)
-        rounds = 0
+        debounce_polls = 0
         while True:
-            ready = dict(poller.poll(_DEBOUNCE_MS if rounds else None))
+            ready = dict(poller.poll(_DEBOUNCE_MS if debounce_polls else None))
             if self._stop_read in ready:
                 return
-            if ready and (self._has_relevant_event() or rounds):
-                rounds += 1
-            if rounds > _MAX_ROUNDS or (rounds and not ready):
-                rounds = 0
+            if ready and (self._has_relevant_event() or debounce_polls):
+                debounce_polls += 1
+            if debounce_polls > _MAX_DEBOUNCE_POLLS or (debounce_polls and not ready):
+                debounce_polls = 0
                 self._on_change()
 
     def _has_relevant_event(self) -> bool:
         try:
-            packet = self._events.recv(_BUFFER_BYTES)
+            packet = self._socket.recv(_BUFFER_BYTES)
         except OSError:
             return True  # ENOBUFS: the kernel has dropped messages
         return any(self._is_relevant(kind, table) for kind, table in parse_messages(packet))
@@ -88,8 +88,8 @@ def parse_messages(packet: bytes) -> Iterator[tuple[int, str]]:
 
 def _parse_table_name(message: bytes) -> str:
     """Return the first attribute: the table's name, except in the last message of a batch."""
-    if len(message) < _FIRST_ATTRIBUTE + _ATTRIBUTE.size:
+    if len(message) < _FIRST_ATTRIBUTE_OFFSET + _ATTRIBUTE.size:
         return ""
-    length, _ = _ATTRIBUTE.unpack_from(message, _FIRST_ATTRIBUTE)
-    content = message[_FIRST_ATTRIBUTE + _ATTRIBUTE.size : _FIRST_ATTRIBUTE + length]
+    length, _ = _ATTRIBUTE.unpack_from(message, _FIRST_ATTRIBUTE_OFFSET)
+    content = message[_FIRST_ATTRIBUTE_OFFSET + _ATTRIBUTE.size : _FIRST_ATTRIBUTE_OFFSET + length]
     return content.rstrip(b"\0").decode(errors="replace")

@@ -42,11 +42,11 @@ def route_by_source(path: Path, routes: Mapping[str, DefaultRoute]) -> None:
 
 
 def _delete_default_routes(connection: NetlinkSocket, family: int) -> None:
-    not_found = {errno.ESRCH, errno.ENOENT, errno.ENETUNREACH, errno.EAFNOSUPPORT}
+    not_found_errnos = {errno.ESRCH, errno.ENOENT, errno.ENETUNREACH, errno.EAFNOSUPPORT}
     for _ in range(_MAX_DEFAULT_ROUTES):
         try:
             connection.send(netlink.delete_default_route(family))
         except NetlinkError as error:
-            if error.errno in not_found:
+            if error.errno in not_found_errnos:
                 return
             raise

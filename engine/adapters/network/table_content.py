@@ -16,7 +16,7 @@ from engine.core.networks.port_isolation import isolation_script, isolation_tabl
 from engine.core.networks.routing_filter import block_routing_script, parse_routing_filter_tables
 
 
-class TableContent:
+class ExpectedRuleset:
     """The expected content of the firewall, port isolation and routing filter tables.
 
     Not thread-safe: only the nftables thread uses it.
@@ -48,8 +48,8 @@ class TableContent:
         tunnel_ports: Iterable[int],
     ) -> str:
         """Return the script that replaces the table with exactly this content."""
-        table = table_script(self._table, networks, mappings, tunnel_ports, self._families)
-        return f"{table}\n{masqueraded_clients_script(self._table, frozenset(), self.clients)}"
+        script = table_script(self._table, networks, mappings, tunnel_ports, self._families)
+        return f"{script}\n{masqueraded_clients_script(self._table, frozenset(), self.clients)}"
 
     def replace(
         self,
@@ -97,12 +97,15 @@ class TableContent:
 
     def _missing_table_scripts(self, ruleset: Mapping[str, Any]) -> Iterator[str]:
         tables = [item["table"] for item in ruleset.get("nftables", ()) if "table" in item]
-        present = {(table["family"], table["name"]) for table in tables}
-        if self.should_exist and ("inet", self._table) not in present:
+        existing_tables = {(table["family"], table["name"]) for table in tables}
+        if self.should_exist and ("inet", self._table) not in existing_tables:
             yield self.rebuild_script(
                 self._networks.values(), [*self._port_mappings], self._tunnel_ports
             )
-        if self.isolates_ports and ("bridge", isolation_table_name(self._table)) not in present:
+        if (
+            self.isolates_ports
+            and ("bridge", isolation_table_name(self._table)) not in existing_tables
+        ):
             yield isolation_script(self._table)
         blocked = parse_routing_filter_tables(ruleset, self._table)
         for version in self._blocked_routing.keys() - blocked.keys():

@@ -25,9 +25,9 @@ _TUPLE_IP, _TUPLE_PROTO = 1, 2
 _SOURCE_ATTRIBUTES = {int(socket.AF_INET): 1, int(socket.AF_INET6): 3}
 _PROTO_NUMBER, _PROTO_SOURCE_PORT, _PROTO_DESTINATION_PORT = 1, 2, 3
 _PROTOINFO_TCP, _TCP_STATE = 1, 1
-_ESTABLISHED = 3
+_TCP_ESTABLISHED = 3
 _FILTER, _FILTER_ORIG, _FILTER_REPLY = 25, 1, 2
-_BY_PROTOCOL = 1 << 3
+_FILTER_FLAG_PROTO_NUMBER = 1 << 3
 _IPS_SEEN_REPLY, _IPS_DST_NAT = 1 << 1, 1 << 5
 _ENOENT = 2
 _SYSCTL_DIRECTORY = Path("/proc/sys/net/netfilter")
@@ -56,10 +56,10 @@ class TrackedFlow(NamedTuple):
         attributes = dict(parse_attributes(self.original_tuple))
         addresses = dict(parse_attributes(attributes[_TUPLE_IP]))
         ports = dict(parse_attributes(attributes[_TUPLE_PROTO]))
-        source = _SOURCE_ATTRIBUTES[self.family]  # the destination's attribute type is `source + 1`
+        source_type = _SOURCE_ATTRIBUTES[self.family]  # the destination has the next type
         return (
-            (addresses[source], int.from_bytes(ports.get(_PROTO_SOURCE_PORT, b""))),
-            (addresses[source + 1], int.from_bytes(ports.get(_PROTO_DESTINATION_PORT, b""))),
+            (addresses[source_type], int.from_bytes(ports.get(_PROTO_SOURCE_PORT, b""))),
+            (addresses[source_type + 1], int.from_bytes(ports.get(_PROTO_DESTINATION_PORT, b""))),
         )
 
 
@@ -113,10 +113,10 @@ class Conntrack:
         }:
             return None
         status = int.from_bytes(attributes.get(_STATUS, b""))
-        details = dict(parse_attributes(attributes.get(_PROTOINFO, b"")))
-        tcp = dict(parse_attributes(details.get(_PROTOINFO_TCP, b"")))
+        protocol_info = dict(parse_attributes(attributes.get(_PROTOINFO, b"")))
+        tcp = dict(parse_attributes(protocol_info.get(_PROTOINFO_TCP, b"")))
         remaining_s = int.from_bytes(attributes.get(_TIMEOUT, b""))
-        is_established = tcp.get(_TCP_STATE) == bytes([_ESTABLISHED])
+        is_established = tcp.get(_TCP_STATE) == bytes([_TCP_ESTABLISHED])
         is_unacked = is_established and remaining_s <= self._unacked_timeout_s
         return TrackedFlow(
             family=family,
@@ -171,7 +171,7 @@ def _build_dump_request(family: int, protocol: int) -> bytes:
         _TUPLE_PROTO | _NESTED, pack_attribute(_PROTO_NUMBER, bytes([protocol]))
     )
     flags = pack_attribute(_FILTER_ORIG, pack_u32(0)) + pack_attribute(
-        _FILTER_REPLY, pack_u32(_BY_PROTOCOL)
+        _FILTER_REPLY, pack_u32(_FILTER_FLAG_PROTO_NUMBER)
     )
     return (
         _pack_nfgenmsg(family) + pack_attribute(_TUPLE_REPLY | _NESTED, selector)

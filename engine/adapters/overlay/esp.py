@@ -23,8 +23,8 @@ from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.nft_batch import delete_table_script
 from engine.core.overlay.esp import Associations, AssociationsChange, encryption_filter_script
 
-_BATCH = 128
-_UNSUPPORTED = frozenset(
+_BATCH_SIZE = 128
+_UNSUPPORTED_ERRNOS = frozenset(
     {errno.EPROTONOSUPPORT, errno.EAFNOSUPPORT, errno.EOPNOTSUPP, errno.ENOPROTOOPT}
 )
 # Documentation addresses (RFC 5737, RFC 3849), which no host has.
@@ -84,7 +84,7 @@ def _probe_support(version: int) -> str:
         connection.send(netlink_xfrm.add_state(key, secrets.token_bytes(_PROBE_KEY_BYTES)))
         connection.send(netlink_xfrm.delete_state(key), ignore=NOT_FOUND_ERRNOS)
     except NetlinkError as error:
-        if error.errno in {*_UNSUPPORTED, errno.ENOSYS}:
+        if error.errno in {*_UNSUPPORTED_ERRNOS, errno.ENOSYS}:
             return f"its kernel has no IPsec ESP with AES-GCM (modules esp{version}, gcm, seqiv)"
         return f"its kernel refuses IPsec ESP ({error.strerror})"
     finally:
@@ -140,8 +140,8 @@ def _apply_change(change: AssociationsChange) -> None:
 
 
 def _send(connection: NetlinkSocket, messages: Sequence[NetlinkMessage]) -> None:
-    for start in range(0, len(messages), _BATCH):
-        connection.send(*messages[start : start + _BATCH], ignore=NOT_FOUND_ERRNOS)
+    for start in range(0, len(messages), _BATCH_SIZE):
+        connection.send(*messages[start : start + _BATCH_SIZE], ignore=NOT_FOUND_ERRNOS)
 
 
 @contextmanager
@@ -151,7 +151,7 @@ def _open_xfrm_socket(action: str) -> Iterator[NetlinkSocket | None]:
         try:
             connection = NetlinkSocket(NETLINK_XFRM)
         except OSError as error:
-            if error.errno not in _UNSUPPORTED:
+            if error.errno not in _UNSUPPORTED_ERRNOS:
                 raise
             yield None
             return

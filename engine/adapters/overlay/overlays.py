@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 _MAX_THREADS = 4
 # The number of netlink messages per send. They and their ACKs must fit in the socket buffers.
-_BATCH = 128
+_BATCH_SIZE = 128
 _ADDR_GEN_MODE_NONE = "1"
 _BRIDGE_NETFILTER_HOOKS = "iptables", "ip6tables", "arptables"
 
@@ -45,7 +45,7 @@ class KernelOverlayNamespaces:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._host = NetlinkSocket()
-        self._threads = asyncio.Semaphore(_MAX_THREADS)
+        self._thread_limit = asyncio.Semaphore(_MAX_THREADS)
 
     def path(self, key: str) -> str:
         """Return the namespace's mount path, whether it exists or not."""
@@ -89,7 +89,7 @@ class KernelOverlayNamespaces:
         self._host.close()
 
     async def _run(self, work: Callable[[], T]) -> T:
-        async with self._threads:
+        async with self._thread_limit:
             return await run_in_new_thread(work)
 
     def _open(self, spec: OverlayNamespaceSpec) -> None:
@@ -116,8 +116,8 @@ class KernelOverlayNamespaces:
     def _choose_source_address(self, address: str) -> str:
         """Return the VXLAN source address, or the wildcard if `address` is not local (NAT)."""
         parsed = ip_address(address)
-        local = (ip_interface(cidr).ip for _, cidr in netlink.list_addresses(self._host))
-        return address if parsed.is_loopback or parsed in local else str(type(parsed)(0))
+        host_addresses = (ip_interface(cidr).ip for _, cidr in netlink.list_addresses(self._host))
+        return address if parsed.is_loopback or parsed in host_addresses else str(type(parsed)(0))
 
     def _set_up_links(
         self, path: Path, connection: NetlinkSocket, spec: OverlayNamespaceSpec
@@ -129,19 +129,19 @@ class KernelOverlayNamespaces:
         # this setting in namespaces, and those without br_netfilter lack it everywhere.
         for family in _BRIDGE_NETFILTER_HOOKS:
             write_sysctl(f"net/bridge/bridge-nf-call-{family}", "0")
-        bridge = _ensure_bridge(connection, spec)
-        desired = {tunnel.vni for tunnel in spec.tunnels}
-        up_to_date = set()
+        bridge_index = _ensure_bridge(connection, spec)
+        desired_vnis = {tunnel.vni for tunnel in spec.tunnels}
+        current_vnis = set()
         local = "" if ip_address(spec.local).is_unspecified else spec.local
         for existing in netlink_overlay.list_tunnels(connection):
             is_current = (existing.local, existing.port) == (local, spec.port)
-            if existing.vni in desired and is_current:
-                up_to_date.add(existing.vni)
+            if existing.vni in desired_vnis and is_current:
+                current_vnis.add(existing.vni)
             else:
                 delete_link(connection, existing.name)
         for tunnel in spec.tunnels:
-            if tunnel.vni not in up_to_date:
-                self._create_tunnel(path, connection, spec, tunnel, bridge)
+            if tunnel.vni not in current_vnis:
+                self._create_tunnel(path, connection, spec, tunnel, bridge_index)
 
     def _create_tunnel(
         self,
@@ -149,21 +149,21 @@ class KernelOverlayNamespaces:
         connection: NetlinkSocket,
         spec: OverlayNamespaceSpec,
         tunnel: VxlanTunnel,
-        bridge: int,
+        bridge_index: int,
     ) -> None:
         name = f"vx{tunnel.vni}"
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        namespace_fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
             with translate_errors(f"create the tunnel {tunnel.vni} on UDP port {spec.port}"):
                 message = netlink_overlay.add_vxlan(
-                    name, tunnel.vni, spec.local, spec.port, spec.mtu, descriptor
+                    name, tunnel.vni, spec.local, spec.port, spec.mtu, namespace_fd
                 )
                 with require_link_kind("vxlan"):
                     self._send_create_tunnel(message, path, spec, tunnel)
         finally:
-            os.close(descriptor)
+            os.close(namespace_fd)
         try:
-            connection.send(*netlink_overlay.add_bridge_port(name, bridge))
+            connection.send(*netlink_overlay.add_bridge_port(name, bridge_index))
         except NetlinkError as error:
             if error.errno != errno.EADDRINUSE:
                 raise
@@ -293,5 +293,5 @@ def _send(
     messages: Sequence[NetlinkMessage],
     ignore: frozenset[int] = frozenset(),
 ) -> None:
-    for start in range(0, len(messages), _BATCH):
-        connection.send(*messages[start : start + _BATCH], ignore=ignore)
+    for start in range(0, len(messages), _BATCH_SIZE):
+        connection.send(*messages[start : start + _BATCH_SIZE], ignore=ignore)

@@ -31,7 +31,7 @@ class SandboxNft:
         self._contexts: OrderedDict[str, NftContext] = OrderedDict()
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         # Keys that were closed while their context was in use.
-        self._closed: set[str] = set()
+        self._closed_keys: set[str] = set()
 
     async def run(self, key: str, namespace_path: str, script: str) -> None:
         """Run a transaction in the namespace. Errors: Internal."""
@@ -74,19 +74,19 @@ class SandboxNft:
         The weight of a target is its number of slots: entries in the maps `slots4` and `slots6`.
         """
         items = await run_in_new_thread(lambda: _list_table(Path(namespace_path), table))
-        slots_by_key: dict[str, dict[str, int]] = {}
+        weights_by_key: dict[str, dict[str, int]] = {}
         for item in items:
             for element in item.get("map", {}).get("elem", []):
                 if not item["map"]["name"].startswith("slots"):
                     continue
                 *key, _ = element[0]["concat"]
-                targets = slots_by_key.setdefault(_format_concat(key), {})
+                weights = weights_by_key.setdefault(_format_concat(key), {})
                 target = element[1]
                 target_text = (
                     _format_concat(target["concat"]) if isinstance(target, dict) else str(target)
                 )
-                targets[target_text] = targets.get(target_text, 0) + 1
-        return slots_by_key
+                weights[target_text] = weights.get(target_text, 0) + 1
+        return weights_by_key
 
     async def read_elements(
         self, namespace_path: str, table: str, family: str = INET, *, with_maps: bool = False
@@ -125,7 +125,7 @@ class SandboxNft:
         if context is not None:
             context.close()
         elif (lock := self._locks.get(key)) is not None and lock.locked():
-            self._closed.add(key)
+            self._closed_keys.add(key)
 
     def close_all(self) -> None:
         """Close all cached contexts."""
@@ -134,7 +134,7 @@ class SandboxNft:
 
     def _take_context(self, key: str) -> NftContext | None:
         """Remove and return the cached context, for use under the key's lock."""
-        self._closed.discard(key)
+        self._closed_keys.discard(key)
         return self._contexts.pop(key, None)
 
     def _cache_contexts(self, contexts: Mapping[str, NftContext]) -> None:
@@ -144,7 +144,7 @@ class SandboxNft:
         sandbox with the same key.
         """
         for key, context in contexts.items():
-            if key in self._closed:
+            if key in self._closed_keys:
                 context.close()
             else:
                 self._contexts[key] = context

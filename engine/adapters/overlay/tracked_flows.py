@@ -23,16 +23,16 @@ from engine.core.overlay.stuck_flows import StuckFlowDetector
 from engine.core.overlay.syn_ack import build_syn_ack
 from engine.ports.flows import FlowKind
 
-_NO_NAMESPACE = {errno.ENOENT, errno.EINVAL}  # EINVAL: the file is no longer a mount point
+_NO_NAMESPACE_ERRNOS = {errno.ENOENT, errno.EINVAL}  # EINVAL: the file is no longer a mount point
 _PROC_NET = Path("/proc/thread-self/net")
-_CONNTRACK_COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
+_CONNTRACK_COUNT_FILE = Path("/proc/sys/net/netfilter/nf_conntrack_count")
 # The embedded DNS server's address as /proc/net/udp prints it: hex, in native byte order.
 _RESOLVER_HEX = f"{int.from_bytes(socket.inet_aton(ADDRESS), sys.byteorder):08X}"
 _MAX_NAMESPACES = 1024
 
 
 @dataclass(slots=True)
-class _NamespaceStats:
+class _NamespaceState:
     """The TCP retransmit count and the possibly stuck flows from a namespace's last check."""
 
     retransmits: int = 0
@@ -44,7 +44,7 @@ class KernelFlows:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._stats: OrderedDict[str, _NamespaceStats] = OrderedDict()
+        self._states: OrderedDict[str, _NamespaceState] = OrderedDict()
 
     async def delete(
         self,
@@ -90,28 +90,28 @@ class KernelFlows:
         try:
             enter_network(Path(path))
         except OSError as error:
-            if error.errno not in _NO_NAMESPACE:
+            if error.errno not in _NO_NAMESPACE_ERRNOS:
                 raise
-            self._stats.pop(path, None)
+            self._states.pop(path, None)
             return False  # the namespace was removed with its container
         return True
 
     def _delete(
         self, path: str, targets: Collection[str], kinds: FlowKind, port: int, *, skip_idle: bool
     ) -> None:
-        stats = self._stats.pop(path, _NamespaceStats())
-        self._stats[path] = stats
-        while len(self._stats) > _MAX_NAMESPACES:
-            self._stats.popitem(last=False)
+        state = self._states.pop(path, _NamespaceState())
+        self._states[path] = state
+        while len(self._states) > _MAX_NAMESPACES:
+            self._states.popitem(last=False)
         if skip_idle:
-            kinds &= _detect_possible_kinds(stats)
+            kinds &= _detect_possible_kinds(state)
         if not kinds:
             return
         only_datagrams = kinds is FlowKind.DATAGRAMS
         with open_conntrack() as table:
             protocol = socket.IPPROTO_UDP if only_datagrams else 0
             _delete_matching(
-                table, [*table.list_flows(targets, port, protocol=protocol)], kinds, stats
+                table, [*table.list_flows(targets, port, protocol=protocol)], kinds, state
             )
 
 
@@ -141,26 +141,26 @@ def _trigger_reset(family: int, server: tuple[bytes, int], client: tuple[bytes, 
 
 def _has_conntrack_entries() -> bool:
     with suppress(FileNotFoundError):
-        return int(_CONNTRACK_COUNT.read_text()) > 0
+        return int(_CONNTRACK_COUNT_FILE.read_text()) > 0
     return False
 
 
-def _detect_possible_kinds(stats: _NamespaceStats) -> FlowKind:
+def _detect_possible_kinds(state: _NamespaceState) -> FlowKind:
     """Return the kinds of flows that may need deleting, based on the namespace's socket state.
 
     A conntrack dump scans the kernel's global table for any namespace, which takes about 9 ms at
     the default size. Reading the UDP sockets and the retransmit counter is almost free.
     """
     kinds = FlowKind(0)
-    if _may_send_datagrams():
+    if _has_udp_sockets():
         kinds |= FlowKind.DATAGRAMS
-    previous_retransmits, stats.retransmits = stats.retransmits, _count_retransmits()
-    if stats.detector or stats.retransmits != previous_retransmits:
+    previous_retransmits, state.retransmits = state.retransmits, _count_retransmits()
+    if state.detector or state.retransmits != previous_retransmits:
         kinds |= FlowKind.UNANSWERED | FlowKind.STUCK | FlowKind.STREAMS
     return kinds
 
 
-def _may_send_datagrams() -> bool:
+def _has_udp_sockets() -> bool:
     """Return whether the thread's namespace has a datagram socket other than the resolver's."""
     for name in ("udp", "udp6"):
         with suppress(FileNotFoundError), (_PROC_NET / name).open() as table:
@@ -181,14 +181,14 @@ def _count_retransmits() -> int:
 
 
 def _delete_matching(
-    table: Conntrack, flows: Sequence[TrackedFlow], kinds: FlowKind, stats: _NamespaceStats
+    table: Conntrack, flows: Sequence[TrackedFlow], kinds: FlowKind, state: _NamespaceState
 ) -> None:
     now_s = time.monotonic()
-    stats.detector.expire(now_s)
+    state.detector.expire(now_s)
     for flow in flows:
-        if _should_delete(flow, kinds, stats.detector, now_s):
+        if _should_delete(flow, kinds, state.detector, now_s):
             table.delete(flow)
-            stats.detector.clear(flow.original_tuple)
+            state.detector.clear(flow.original_tuple)
 
 
 def _should_delete(

@@ -61,18 +61,19 @@ class Authorizer:
         endpoint: RegistryEndpoint,
         scope: str,
         auth: AuthConfig | None,
-        headers: list[str],
+        challenge_headers: list[str],
         url: str,
     ) -> str:
         """Return an Authorization header for the challenges of a 401 response.
 
-        `headers` are the values of the response's WWW-Authenticate headers.
+        `challenge_headers` are the values of the response's WWW-Authenticate headers.
 
         Errors:  NoCredentials, Forbidden (the realm's address is not allowed), RegistryRefused
                  (TokenRequestDenied by the token server), RegistryUnreachable.
         """
         challenges = {
-            challenge.scheme: challenge for challenge in reversed(parse_challenges(headers))
+            challenge.scheme: challenge
+            for challenge in reversed(parse_challenges(challenge_headers))
         }
         ttl_s = float("inf")
         if (bearer := challenges.get("bearer")) and bearer.parameters.get("realm"):
@@ -89,10 +90,10 @@ class Authorizer:
         return header
 
     async def fetch_identity_token(
-        self, endpoint: RegistryEndpoint, headers: list[str], auth: AuthConfig
+        self, endpoint: RegistryEndpoint, challenge_headers: list[str], auth: AuthConfig
     ) -> str:
         """Exchange a password for a refresh token; return "" if the token server issues none."""
-        for challenge in parse_challenges(headers):
+        for challenge in parse_challenges(challenge_headers):
             if challenge.scheme == "bearer" and challenge.parameters.get("realm"):
                 token = await self._fetch_token(endpoint, challenge, "", auth, offline=True)
                 return token.refresh_token

@@ -80,23 +80,23 @@ def _create_context(files: Sequence[Path], *, verify: bool) -> ssl.SSLContext:
                 if not add_ca_certificates(context, file.read_bytes()):
                     log.warning("registry.no_certificate_in_file", file=str(file))
             elif file.suffix == ".cert":
-                context.load_cert_chain(file, _find_paired_file(file, ".key", files))
+                context.load_cert_chain(file, _get_paired_file(file, ".key", files))
             else:
-                _find_paired_file(file, ".cert", files)
+                _get_paired_file(file, ".cert", files)
         except OSError as error:
             raise UnusableCertificate(f"{file}: {error.strerror or error}") from error
     return context
 
 
-def _find_paired_file(file: Path, suffix: str, files: Sequence[Path]) -> Path:
+def _get_paired_file(file: Path, suffix: str, files: Sequence[Path]) -> Path:
     """Return the key of a certificate, or the certificate of a key. Errors: UnusableCertificate."""
-    partner = file.with_suffix(suffix)
-    if partner not in files:
+    paired_file = file.with_suffix(suffix)
+    if paired_file not in files:
         missing, present = (
             ("key", "client certificate") if suffix == ".key" else ("client certificate", "key")
         )
         hint = " CA certificates must use the extension .crt" if suffix == ".key" else ""
         raise UnusableCertificate(
-            f"missing {missing} {partner.name} for {present} {file.name}.{hint}"
+            f"missing {missing} {paired_file.name} for {present} {file.name}.{hint}"
         )
-    return partner
+    return paired_file

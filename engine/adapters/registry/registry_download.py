@@ -106,9 +106,9 @@ class BlobFile:
             total = sum(map(len, buffers))
             written = os.writev(self._fd, buffers)
             if written < total:
-                rest = memoryview(b"".join(buffers))[written:]
-                while rest:
-                    rest = rest[os.write(self._fd, rest) :]
+                remaining = memoryview(b"".join(buffers))[written:]
+                while remaining:
+                    remaining = remaining[os.write(self._fd, remaining) :]
         except OSError as error:
             if error.errno in {errno.ENOSPC, errno.EDQUOT}:
                 raise NoSpaceLeft("the data root is too full to store the image") from error

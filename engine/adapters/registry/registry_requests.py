@@ -19,7 +19,7 @@ from engine.adapters.registry.registry_retry import with_retry_after
 from engine.adapters.registry.registry_session import (
     READ_TIMEOUT_S,
     RegistrySession,
-    read_head,
+    read_body_prefix,
     translate_errors,
 )
 from engine.adapters.ttl_cache import TtlCache
@@ -37,7 +37,7 @@ from engine.core.images.registry_errors import (
 from engine.ports.registry import DelegatedAuth
 from engine.settings import LiveSettings
 
-_ERROR_BODY_LIMIT = 64 << 10
+_MAX_ERROR_BODY_BYTES = 64 << 10
 _MAX_REDIRECTS = 5
 _CHALLENGES_TTL_S = 300
 _REDIRECTS_FOR_ANY_METHOD = {HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT}
@@ -120,7 +120,7 @@ class RegistryRequests:
 
         Errors:  RegistryUnreachable; for an unexpected status, the errors of `push_error`.
         """
-        endpoint = await self._find_push_endpoint(reference.domain)
+        endpoint = await self._select_push_endpoint(reference.domain)
         url = urljoin(f"{endpoint.url}/v2/{reference.path}/", request.target)
         if request.target.startswith(("http:", "https:")):
             _check_redirect(url, endpoint)
@@ -132,13 +132,13 @@ class RegistryRequests:
         try:
             with translate_errors(url):
                 if response.status not in request.expected:
-                    body = await read_head(response, _ERROR_BODY_LIMIT)
+                    body = await read_body_prefix(response, _MAX_ERROR_BODY_BYTES)
                     raise with_retry_after(push_error(response.status, url, body), response)
                 yield response
         finally:
             response.release() if response.content.at_eof() else response.close()
 
-    async def _find_push_endpoint(self, domain: str) -> RegistryEndpoint:
+    async def _select_push_endpoint(self, domain: str) -> RegistryEndpoint:
         """Return the registry's first endpoint that responds at all."""
         failure: SkepError | None = None
         for endpoint in await self.hosts.get_endpoints(domain, mirrors=False):
@@ -167,7 +167,7 @@ class RegistryRequests:
             return response
         try:
             with translate_errors(url):
-                body = await read_head(response, _ERROR_BODY_LIMIT)
+                body = await read_body_prefix(response, _MAX_ERROR_BODY_BYTES)
         finally:
             response.close()
         raise with_retry_after(registry_error(reference, response.status, url, body), response)
@@ -263,13 +263,15 @@ class RegistryRequests:
         raise RegistryRefused(f'stopped after {_MAX_REDIRECTS} redirects of "{url}"')
 
 
-def _select_error(earlier: SkepError | None, error: RegistryUnreachable, path: str) -> SkepError:
+def _select_error(
+    earlier_error: SkepError | None, error: RegistryUnreachable, path: str
+) -> SkepError:
     """Return the error to report: a mirror's 404 for a manifest outranks a later network error.
 
     For blobs, the network error is reported instead, so that the download is retried.
     """
-    if isinstance(earlier, NotFound) and path.startswith("manifests/"):
-        return NotFound(f"{earlier.message} (a mirror's answer; {error.message})")
+    if isinstance(earlier_error, NotFound) and path.startswith("manifests/"):
+        return NotFound(f"{earlier_error.message} (a mirror's answer; {error.message})")
     return error
 
 

@@ -26,7 +26,7 @@ READ_TIMEOUT_S = 60
 _CONNECT_TIMEOUT_S = 15
 _LOOKUP_TIMEOUT_S = 10
 _ADDRESSES_TTL_S = 60
-_NO_ADDRESS_TTL_S = 5
+_NEGATIVE_TTL_S = 5
 _READ_BUFFER_BYTES = 1 << 20
 
 
@@ -69,7 +69,9 @@ class RegistrySession:
         Errors:  RegistryUnreachable.
         """
         skip_verify = not endpoint.verify and endpoint.is_same_host(url)
-        tls = await self._certificates.context_for(urlsplit(url).netloc, verify=not skip_verify)
+        tls_context = await self._certificates.context_for(
+            urlsplit(url).netloc, verify=not skip_verify
+        )
         with translate_errors(url):
             return await self._session.request(
                 method,
@@ -77,7 +79,7 @@ class RegistrySession:
                 headers=headers,
                 data=content,
                 allow_redirects=False,
-                ssl=tls,
+                ssl=tls_context,
                 proxy=self._select_proxy(url),
                 timeout=aiohttp.ClientTimeout(
                     total=None, sock_connect=_CONNECT_TIMEOUT_S, sock_read=read_timeout_s
@@ -101,9 +103,7 @@ class RegistrySession:
             except (OSError, UnicodeError):
                 infos = []
             addresses = [str(sockaddr[0]) for *_, sockaddr in infos]
-            self._addresses.put(
-                host, addresses, _ADDRESSES_TTL_S if addresses else _NO_ADDRESS_TTL_S
-            )
+            self._addresses.put(host, addresses, _ADDRESSES_TTL_S if addresses else _NEGATIVE_TTL_S)
         return addresses
 
     def _select_proxy(self, url: str) -> str | None:
@@ -163,7 +163,7 @@ async def read_limited(response: aiohttp.ClientResponse, limit: int, description
     return b"".join(chunks)
 
 
-async def read_head(response: aiohttp.ClientResponse, limit: int) -> bytes:
+async def read_body_prefix(response: aiohttp.ClientResponse, limit: int) -> bytes:
     """Return the start of a body, reading until it has at least `limit` bytes or ends."""
     chunks: list[bytes] = []
     while sum(map(len, chunks)) < limit:

@@ -29,7 +29,7 @@ from engine.ports.registry import BlobSource
 
 log = structlog.get_logger(__name__)
 
-_ATTEMPTS = 5
+_MAX_ATTEMPTS = 5
 _STALL_TIMEOUT_S = 60
 _COMMIT_TIMEOUT_S = 300
 
@@ -94,7 +94,7 @@ class Uploader:
         """Upload a blob; after a broken connection, retry from the start."""
         with _translate_push_errors():
             await with_retries(
-                lambda: self._upload(reference, content, auth), _ATTEMPTS, is_temporary
+                lambda: self._upload(reference, content, auth), _MAX_ATTEMPTS, is_temporary
             )
 
     async def put_manifest(
@@ -115,7 +115,7 @@ class Uploader:
                 pass
 
         with _translate_push_errors():
-            await with_retries(put, _ATTEMPTS, is_temporary)
+            await with_retries(put, _MAX_ATTEMPTS, is_temporary)
 
     async def _upload(
         self, reference: Reference, content: BlobSource, auth: AuthConfig | None
@@ -125,7 +125,7 @@ class Uploader:
         async with self._requests.write(reference, start_request, auth) as response:
             upload_url = _resolve_location(response.headers.get("Location"), str(response.url))
         try:
-            upload_url = await self._send(reference, upload_url, content, auth)
+            upload_url = await self._send_content(reference, upload_url, content, auth)
             digest, _ = content.descriptor()
             separator = "&" if "?" in upload_url else "?"
             url = f"{upload_url}{separator}digest={quote(digest)}"
@@ -138,7 +138,7 @@ class Uploader:
             await self._cancel_upload(reference, upload_url, auth)
             raise
 
-    async def _send(
+    async def _send_content(
         self, reference: Reference, upload_url: str, content: BlobSource, auth: AuthConfig | None
     ) -> str:
         """PATCH the content, and return the next upload URL. Times out if the registry stalls."""

@@ -26,31 +26,31 @@ class MigrationWarmup:
 
     def __init__(self) -> None:
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="cgroup")
-        self._running: asyncio.Future[None] | None = None
+        self._future: asyncio.Future[None] | None = None
 
     def prepare(self) -> None:
         """Start a warm-up in the background, unless one is already running."""
-        if self._running is None or self._running.done():
+        if self._future is None or self._future.done():
             loop = asyncio.get_running_loop()
-            self._running = loop.run_in_executor(self._executor, _migrate_self_twice)
+            self._future = loop.run_in_executor(self._executor, _migrate_self_twice)
 
     async def wait(self) -> None:
         """Wait for the current warm-up, if any."""
-        if self._running is not None:
-            await self._running
+        if self._future is not None:
+            await self._future
 
 
 def _migrate_self_twice() -> None:
     # If the host does not permit this, starts are only slower.
     with contextlib.suppress(OSError):
-        procs_file = _find_own_procs_file()
+        procs_file = _get_own_procs_file()
         own_pid = str(os.getpid())
         procs_file.write_text(own_pid)
         time.sleep(_WARMUP_GAP_S)
         procs_file.write_text(own_pid)
 
 
-def _find_own_procs_file() -> Path:
+def _get_own_procs_file() -> Path:
     """Return the cgroup.procs file of one of this process's cgroups. Errors: OSError."""
     for line in Path("/proc/self/cgroup").read_text().splitlines():
         _, controllers, path = line.split(":", 2)
@@ -81,14 +81,14 @@ def memory_cgroup(pid: int) -> str:
         lines = Path(f"/proc/{pid}/cgroup").read_text().splitlines()
     except OSError:
         return ""
-    unified = ""
+    unified_path = ""
     for line in lines:
         _, controllers, path = line.split(":", 2)
         if "memory" in controllers.split(","):
             return f"{MOUNT}/memory{path}"
         if not controllers:
-            unified = f"{MOUNT}{path}"
-    return unified
+            unified_path = f"{MOUNT}{path}"
+    return unified_path
 
 
 def has_oom_kill(directory: str) -> bool:

@@ -18,7 +18,7 @@ from typing import TypeVar
 from api.errors import Conflict, Internal, InvalidArgument, SkepError
 from engine.adapters.mounts import unshare_working_directory
 from engine.adapters.own_thread import run_in_new_thread
-from engine.adapters.runtime.mount_namespace import ContainerGone, OpenView, open_view
+from engine.adapters.runtime.mount_namespace import ContainerGone, RootfsHandle, open_rootfs
 from engine.adapters.runtime.rootfs import RootfsFiles
 from engine.adapters.trees.changes import ChangeScanner, pack_changes
 from engine.adapters.trees.extract import extract
@@ -54,7 +54,7 @@ _CHUNK_BYTES = 1 << 20
 _MAX_THREAD_BYTES = 512 << 10
 _MAX_THREAD_ENTRIES = 500
 # Clients send chunks of 32 KiB; batching them wakes the worker less often.
-_WRITE_BYTES = 256 << 10
+_WRITE_BATCH_BYTES = 256 << 10
 _KILL_TIMEOUT_S = 10.0
 _CHANGES_TIMEOUT_S = 600.0
 
@@ -64,7 +64,7 @@ class ChrootArchiver:
 
     def __init__(self, rootfs: RootfsFiles) -> None:
         self._rootfs = rootfs
-        self._zstd = find_package_path("zstandard")
+        self._zstd_path = find_package_path("zstandard")
 
     async def stat(self, view: RootfsView, path: str) -> FileInfo:
         """Stat an absolute path, without following a final symlink."""
@@ -98,21 +98,21 @@ class ChrootArchiver:
         to a mounted host file that it is not allowed to modify.
         """
         head = await _read_head(chunks)
-        error: str | None
+        error_message: str | None
         needs_user_namespace = isinstance(view, RunningRootfs) and view.ids is not None
         if (
             len(head) <= _MAX_THREAD_BYTES
             and detect_compression(head) == ""
             and not needs_user_namespace
         ):
-            handle, error = await self._run_in_rootfs(
+            handle, error_message = await self._run_in_rootfs(
                 view, request.path, lambda: _extract_small(request, head, view.ids)
             )
             handle.close()
         else:
-            error = await self._extract_large(view, request, _prepend(head, chunks))
-        if error is not None:
-            raise _translate_worker_error(error, request.path)
+            error_message = await self._extract_large(view, request, _prepend(head, chunks))
+        if error_message is not None:
+            raise _translate_worker_error(error_message, request.path)
 
     async def _extract_large(
         self, view: RootfsView, request: ExtractRequest, chunks: AsyncIterator[bytes]
@@ -123,8 +123,8 @@ class ChrootArchiver:
             namespace = "" if handle.user is None else f"{NAMESPACE_PREFIX}{handle.user}"
             process = await _start_worker(
                 handle, "place", namespace or _format_id_maps(view.ids), str(handle.root),
-                request.path, "1" if request.no_overwrite_dir_non_dir else "0", owner, self._zstd,
-                stdin=PIPE,
+                request.path, "1" if request.no_overwrite_dir_non_dir else "0", owner,
+                self._zstd_path, stdin=PIPE,
             )  # fmt: skip
             try:
                 await _write_stdin(process, chunks)
@@ -161,25 +161,25 @@ class ChrootArchiver:
             stdout=file,
         )
         try:
-            error = await _wait_for_error(process)
+            error_message = await _wait_for_error(process)
         finally:
             await run_to_completion(_kill(process))
-        if error is not None:
-            if error.splitlines()[-1].startswith("space "):
+        if error_message is not None:
+            if error_message.splitlines()[-1].startswith("space "):
                 raise NoSpaceLeft("the data root is too full to store the image")
-            raise _translate_worker_error(error, "")
+            raise _translate_worker_error(error_message, "")
 
     async def _run_in_rootfs(
         self, view: RootfsView, path: str, work: Callable[[], Result]
-    ) -> tuple[OpenView, Result]:
-        """Open a rootfs and run `work` in a thread chrooted to it; return the view and the result.
+    ) -> tuple[RootfsHandle, Result]:
+        """Run `work` in a thread chrooted to a rootfs; return the rootfs handle and the result.
 
         The work must not import modules: they would be loaded from the container's files.
         """
         await self._create_mount_points(view)
 
-        def run() -> tuple[OpenView, Result]:
-            handle = open_view(view)
+        def run() -> tuple[RootfsHandle, Result]:
+            handle = open_rootfs(view)
             try:
                 return handle, work()
             except BaseException:
@@ -222,9 +222,9 @@ class _MemoryChunks:
 class _WorkerOutput:
     """The stdout of a worker; closing it kills the worker and releases the mounts."""
 
-    def __init__(self, process: Process, view: OpenView | None) -> None:
+    def __init__(self, process: Process, handle: RootfsHandle | None) -> None:
         self._process = process
-        self._view = view
+        self._handle = handle
 
     def __aiter__(self) -> _WorkerOutput:
         return self
@@ -234,10 +234,10 @@ class _WorkerOutput:
         chunk = await self._process.stdout.read(_CHUNK_BYTES)
         if chunk:
             return chunk
-        error = await _wait_for_error(self._process)
+        error_message = await _wait_for_error(self._process)
         await self.aclose()
-        if error is not None:
-            raise _translate_worker_error(error, "")
+        if error_message is not None:
+            raise _translate_worker_error(error_message, "")
         raise StopAsyncIteration
 
     async def aclose(self) -> None:
@@ -245,24 +245,24 @@ class _WorkerOutput:
         try:
             await run_to_completion(_kill(self._process))
         finally:
-            if self._view is not None:
-                view, self._view = self._view, None
-                view.close()
+            if self._handle is not None:
+                handle, self._handle = self._handle, None
+                handle.close()
 
 
-async def _stream_worker(view: OpenView | None, *args: str) -> ByteStream:
+async def _stream_worker(handle: RootfsHandle | None, *args: str) -> ByteStream:
     try:
-        return _WorkerOutput(await _start_worker(view, *args), view)
+        return _WorkerOutput(await _start_worker(handle, *args), handle)
     except BaseException:
-        if view is not None:
-            view.close()
+        if handle is not None:
+            handle.close()
         raise
 
 
 async def _start_worker(
-    view: OpenView | None, *args: str, stdin: int = DEVNULL, stdout: int = PIPE
+    handle: RootfsHandle | None, *args: str, stdin: int = DEVNULL, stdout: int = PIPE
 ) -> Process:
-    descriptors = (view.root, view.user) if view is not None else ()
+    descriptors = (handle.root, handle.user) if handle is not None else ()
     pass_fds = [descriptor for descriptor in descriptors if descriptor is not None]
     try:
         return await asyncio.create_subprocess_exec(
@@ -282,7 +282,7 @@ async def _write_stdin(process: Process, chunks: AsyncIterator[bytes]) -> None:
         async for chunk in chunks:
             buffer.append(chunk)
             size += len(chunk)
-            if size >= _WRITE_BYTES:
+            if size >= _WRITE_BATCH_BYTES:
                 await send(process.stdin, *buffer)
                 buffer, size = [], 0
         await send(process.stdin, *buffer)

@@ -28,7 +28,7 @@ from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.cgroup import MigrationWarmup, has_oom_kill, memory_cgroup
 from engine.adapters.runtime.conmon_stream import ConmonStream, connect
-from engine.adapters.runtime.late_output import LateOutput, open_output_pipes
+from engine.adapters.runtime.late_output import PostExitOutput, open_output_pipes
 from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
 from engine.adapters.runtime.runtime_command import (
     find_binary,
@@ -88,14 +88,14 @@ class Conmon:
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
         self._warmup = MigrationWarmup()
-        self._waits: dict[tuple[int, int], asyncio.Task[MonitorExit]] = {}
+        self._wait_tasks: dict[tuple[int, int], asyncio.Task[MonitorExit]] = {}
 
     async def create(self, spec: MonitorSpec) -> MonitoredProcess:
         """Create a container; see `Monitor.create`."""
-        target = f"k8s-file:{spec.log_path}" if spec.log_path else "none"
+        log_target = f"k8s-file:{spec.log_path}" if spec.log_path else "none"
         arguments = [
             *self._build_arguments(spec.runtime, spec.container_id, spec.bundle),
-            *("-n", spec.container_id, "-l", target),
+            *("-n", spec.container_id, "-l", log_target),
             *_stdio_flags(tty=spec.tty, stdin=spec.stdin, leave_stdin_open=spec.leave_stdin_open),
         ]
         spawned = self._spawn(arguments, spec.bundle, is_exec=False)
@@ -121,7 +121,7 @@ class Conmon:
                 if not spec.tty:
                     inherited = (spawned.sync_pipe, spawned.attach_pipe, spawned.start_pipe)
                     pipes = open_output_pipes(spawned.pid, inherited, stdin=spec.stdin)
-                    stream.set_late_output(LateOutput(pipes))
+                    stream.set_post_exit_output(PostExitOutput(pipes))
                 os.write(spawned.start_pipe, b"\0")
                 sync_message = await self._read_sync_message(spawned)
                 _check_exec(spec, sync_message)
@@ -183,11 +183,11 @@ class Conmon:
         Several callers may wait concurrently.
         """
         key = (monitored.monitor_pid, monitored.monitor_start)
-        task = self._waits.get(key)
+        task = self._wait_tasks.get(key)
         if task is None:
             task = asyncio.create_task(self._wait(monitored), name=f"monitor:{key[0]}")
-            self._waits[key] = task
-            task.add_done_callback(lambda _: self._waits.pop(key, None))
+            self._wait_tasks[key] = task
+            task.add_done_callback(lambda _: self._wait_tasks.pop(key, None))
         return await asyncio.shield(task)
 
     def last_exit(self, directory: Path) -> MonitorExit | None:
@@ -328,7 +328,7 @@ async def _read_line(descriptor: int) -> bytes:
     """Return the first line from a pipe, b"" if it was closed without one."""
     os.set_blocking(descriptor, False)
     loop = asyncio.get_running_loop()
-    line: asyncio.Future[bytes] = loop.create_future()
+    line_future: asyncio.Future[bytes] = loop.create_future()
     buffer = bytearray()
 
     def on_readable() -> None:
@@ -337,12 +337,12 @@ async def _read_line(descriptor: int) -> bytes:
         except BlockingIOError:
             return
         buffer.extend(part)
-        if (not part or b"\n" in part) and not line.done():
-            line.set_result(bytes(buffer.partition(b"\n")[0]))
+        if (not part or b"\n" in part) and not line_future.done():
+            line_future.set_result(bytes(buffer.partition(b"\n")[0]))
 
     loop.add_reader(descriptor, on_readable)
     try:
-        return await line
+        return await line_future
     finally:
         loop.remove_reader(descriptor)
 
@@ -363,10 +363,10 @@ async def _kill_monitor(pid: int) -> None:
 
 def _read_runtime_error(directory: Path, sync_message: _SyncMessage) -> str:
     try:
-        logged = (directory / _RUNTIME_LOG).read_bytes()
+        runtime_log = (directory / _RUNTIME_LOG).read_bytes()
     except OSError:
-        logged = b""
-    return parse_last_error(logged, sync_message.message)
+        runtime_log = b""
+    return parse_last_error(runtime_log, sync_message.message)
 
 
 def _check_create(spec: MonitorSpec, sync_message: _SyncMessage) -> None:

@@ -17,7 +17,7 @@ from collections import deque
 from pathlib import Path
 
 from api.errors import Internal
-from engine.adapters.runtime.late_output import LateOutput
+from engine.adapters.runtime.late_output import PostExitOutput
 from engine.adapters.runtime.pidfd import has_exited, resolve_future
 
 _RECV_BYTES = 65536
@@ -47,7 +47,7 @@ class ConmonStream:
         self._read_waiter: asyncio.Future[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._write_waiter: asyncio.Future[None] | None = None
-        self._late_output: LateOutput | None = None
+        self._post_exit_output: PostExitOutput | None = None
         self._loop.add_reader(connection.fileno(), self._on_readable)
 
     def watch_process(self, pid: int) -> None:
@@ -55,15 +55,19 @@ class ConmonStream:
         with contextlib.suppress(OSError):
             self._pidfd = os.pidfd_open(pid)
 
-    def set_late_output(self, late: LateOutput) -> None:
+    def set_post_exit_output(self, output: PostExitOutput) -> None:
         """Continue with the output of child processes after the monitor exits."""
-        self._late_output = late
+        self._post_exit_output = output
 
     async def read(self) -> tuple[int, bytes] | None:
         """Return (stream, payload), None at the end. One reader at a time."""
         while not self._chunks:
             if self._at_eof or self._is_closed:
-                return await self._late_output.read() if self._late_output is not None else None
+                return (
+                    await self._post_exit_output.read()
+                    if self._post_exit_output is not None
+                    else None
+                )
             self._read_waiter = self._loop.create_future()
             try:
                 await self._read_waiter
@@ -105,8 +109,8 @@ class ConmonStream:
         if self._timer is not None:
             self._timer.cancel()
         self._socket.close()
-        if self._late_output is not None:
-            self._late_output.close()
+        if self._post_exit_output is not None:
+            self._post_exit_output.close()
         if self._pidfd >= 0:
             os.close(self._pidfd)
         self._wake()
@@ -202,11 +206,11 @@ class ConmonStream:
 
     async def _wait_writable(self) -> None:
         self._write_waiter = self._loop.create_future()
-        writer = self._write_waiter
+        waiter = self._write_waiter
         descriptor = self._socket.fileno()
-        self._loop.add_writer(descriptor, resolve_future, writer)
+        self._loop.add_writer(descriptor, resolve_future, waiter)
         try:
-            await writer
+            await waiter
         finally:
             if not self._is_closed:
                 self._loop.remove_writer(descriptor)

@@ -22,7 +22,7 @@ from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
-_ID = re.compile(r"[0-9a-f]{64}")
+_CONTAINER_ID_PATTERN = re.compile(r"[0-9a-f]{64}")
 # Files in a container's directory, besides its log. Other engines' directories contain other files.
 _OWN_FILES = frozenset({"hosts", "hostname", "resolv.conf", "shm"})
 # Only static binaries qualify, because the container's image may lack shared libraries.
@@ -148,7 +148,7 @@ def _list_ids(root: Path) -> set[str]:
 
 
 def _is_skep_directory(directory: Path) -> bool:
-    if not _ID.fullmatch(directory.name) or not directory.is_dir():
+    if not _CONTAINER_ID_PATTERN.fullmatch(directory.name) or not directory.is_dir():
         return False
     own_log = f"{directory.name}.log"
     return all(name in _OWN_FILES or name.startswith(own_log) for name in os.listdir(directory))

@@ -17,11 +17,11 @@ from engine.adapters.runtime.pidfd import resolve_future
 
 TIMEOUT_S = 2.0
 # The default maximum capacity of a pipe, so that a single read drains it.
-_PIPE_BYTES = 1 << 20
+_PIPE_CAPACITY_BYTES = 1 << 20
 _STDOUT = 1
 
 
-class LateOutput:
+class PostExitOutput:
     """The pipes of a command's stdout and stderr; nothing is read before the first `read`."""
 
     def __init__(self, pipes: list[int]) -> None:
@@ -72,9 +72,9 @@ def open_output_pipes(monitor_pid: int, daemon_pipes: Collection[int], *, stdin:
 
     The monitor creates its pipes in the order stdin, stdout, stderr. Its only other pipes are the
     ones it inherited from the daemon (`daemon_pipes`). If its descriptors do not match this layout,
-    return []; late output is then lost.
+    return []; output written after the exit is then lost.
     """
-    inherited = {os.fstat(descriptor).st_ino for descriptor in daemon_pipes}
+    inherited_inodes = {os.fstat(descriptor).st_ino for descriptor in daemon_pipes}
     device = os.fstat(next(iter(daemon_pipes))).st_dev
     pipes: dict[int, str] = {}
     for path in _list_fd_paths(monitor_pid):
@@ -84,7 +84,7 @@ def open_output_pipes(monitor_pid: int, daemon_pipes: Collection[int], *, stdin:
             if (
                 stat.S_ISFIFO(info.st_mode)
                 and info.st_dev == device
-                and info.st_ino not in inherited
+                and info.st_ino not in inherited_inodes
             ):
                 pipes.setdefault(info.st_ino, path)
     return _open_pipes(list(pipes.values())[stdin:]) if len(pipes) == 2 + stdin else []
@@ -114,6 +114,6 @@ def _open_pipes(paths: list[str]) -> list[int]:
 def _read(descriptor: int) -> bytes | None:
     """Return the data in a pipe, b"" after its writers have closed it, None if it is empty."""
     try:
-        return os.read(descriptor, _PIPE_BYTES)
+        return os.read(descriptor, _PIPE_CAPACITY_BYTES)
     except BlockingIOError:
         return None

@@ -17,7 +17,7 @@ from engine.adapters.openat2 import open_in_root
 from engine.ports.archiver import BindMount, RootfsView, RunningRootfs, StoppedRootfs
 from process import linux
 
-_NOT_MOUNTED = frozenset({errno.EINVAL, errno.ENOENT, errno.ENOTDIR})
+_NOT_MOUNTED_ERRNOS = frozenset({errno.EINVAL, errno.ENOENT, errno.ENOTDIR})
 
 
 class ContainerGone(OSError):
@@ -25,7 +25,7 @@ class ContainerGone(OSError):
 
 
 @dataclass(frozen=True, slots=True)
-class OpenView:
+class RootfsHandle:
     """File descriptors that keep a rootfs and its mounts accessible until `close`.
 
     `user` refers to the user namespace of a running container, if it has its own.
@@ -43,29 +43,29 @@ class OpenView:
             os.close(self.user)
 
 
-def open_view(view: RootfsView) -> OpenView:
+def open_rootfs(view: RootfsView) -> RootfsHandle:
     """Make the rootfs the calling thread's root, and return descriptors of it.
 
     Call it only in a separate thread (`run_in_new_thread`), since it cannot be reversed.
     Errors:  OSError, ContainerGone.
     """
-    proc = os.open("/proc", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-    user = None
+    proc_fd = os.open("/proc", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+    userns_fd = None
     try:
         if isinstance(view, RunningRootfs):
-            user = _open_namespace(view.pid, "user") if view.ids else None
+            userns_fd = _open_namespace(view.pid, "user") if view.ids else None
             _enter_running(view)
         else:
             _enter_stopped(view)
         flags = os.O_CLOEXEC
-        namespace = os.open("thread-self/ns/mnt", os.O_RDONLY | flags, dir_fd=proc)
-        return OpenView(os.open("/", os.O_PATH | os.O_DIRECTORY | flags), namespace, user)
+        mntns_fd = os.open("thread-self/ns/mnt", os.O_RDONLY | flags, dir_fd=proc_fd)
+        return RootfsHandle(os.open("/", os.O_PATH | os.O_DIRECTORY | flags), mntns_fd, userns_fd)
     except BaseException:
-        if user is not None:
-            os.close(user)
+        if userns_fd is not None:
+            os.close(userns_fd)
         raise
     finally:
-        os.close(proc)
+        os.close(proc_fd)
 
 
 def _open_namespace(pid: int, kind: str) -> int:
@@ -83,12 +83,12 @@ def _enter_running(view: RunningRootfs) -> None:
     """
     device = os.stat(view.root).st_dev
     overmounts = {path: _clone_mount(view.root, path) for path in view.hidden} if view.ids else {}
-    namespace = _open_namespace(view.pid, "mnt")
+    mntns_fd = _open_namespace(view.pid, "mnt")
     try:
         linux.unshare(linux.CLONE_FS)
-        linux.setns(namespace, linux.CLONE_NEWNS)
+        linux.setns(mntns_fd, linux.CLONE_NEWNS)
     finally:
-        os.close(namespace)
+        os.close(mntns_fd)
     if os.stat("/").st_dev != device:
         # Another process has reused the container's pid.
         raise ContainerGone(errno.ESRCH, "the container is gone")
@@ -101,7 +101,7 @@ def _enter_running(view: RunningRootfs) -> None:
         try:
             linux.umount2(path, linux.MNT_DETACH | linux.UMOUNT_NOFOLLOW)
         except OSError as error:
-            if error.errno not in _NOT_MOUNTED:
+            if error.errno not in _NOT_MOUNTED_ERRNOS:
                 raise
 
 

@@ -115,17 +115,17 @@ def _list_from_procfs() -> str:
     return "\n".join(rows)
 
 
-def _read_ps_row(process: Path, booted_s: float) -> Iterator[str]:
+def _read_ps_row(proc_directory: Path, boot_time_s: float) -> Iterator[str]:
     """Yield the columns UID, PID, PPID, C, STIME, TTY, TIME and CMD of a /proc/PID directory."""
-    stat = (process / "stat").read_text(encoding="utf-8", errors="replace")
+    stat = (proc_directory / "stat").read_text(encoding="utf-8", errors="replace")
     name = stat[stat.index("(") + 1 : stat.rindex(")")]
     fields = stat[stat.rindex(")") + 2 :].split()
-    cmdline = (process / "cmdline").read_bytes().rstrip(b"\0").replace(b"\0", b" ")
+    cmdline = (proc_directory / "cmdline").read_bytes().rstrip(b"\0").replace(b"\0", b" ")
     ppid, utime, stime, starttime = fields[1], fields[11], fields[12], fields[19]
     cpu_s = (int(utime) + int(stime)) // _TICKS_PER_S
-    started = time.localtime(booted_s + int(starttime) / _TICKS_PER_S)
-    yield _lookup_user_name(process.stat().st_uid)
-    yield process.name
+    started = time.localtime(boot_time_s + int(starttime) / _TICKS_PER_S)
+    yield _lookup_user_name(proc_directory.stat().st_uid)
+    yield proc_directory.name
     yield ppid
     yield "0"
     yield time.strftime("%H:%M", started)

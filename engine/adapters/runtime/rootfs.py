@@ -14,8 +14,8 @@ from engine.adapters.openat2 import open_in_root
 from process.tasks import finish_in_thread
 
 _NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EACCES, errno.ENXIO})
-_DIRECTORY = os.O_PATH | os.O_DIRECTORY
-_MODE = 0o755
+_DIRECTORY_FLAGS = os.O_PATH | os.O_DIRECTORY
+_DIRECTORY_MODE = 0o755
 
 
 class RootfsFiles:
@@ -38,7 +38,7 @@ class RootfsFiles:
 
 
 def _read(root: Path, path: str, limit: int) -> bytes:
-    root_fd = os.open(root, _DIRECTORY | os.O_CLOEXEC)
+    root_fd = os.open(root, _DIRECTORY_FLAGS | os.O_CLOEXEC)
     try:
         # Non-blocking: if the path is a pipe, we must not wait for its writer.
         fd = open_in_root(root_fd, path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
@@ -55,7 +55,7 @@ def _read(root: Path, path: str, limit: int) -> bytes:
 
 
 def _make_directory(root: Path, path: str, owner: tuple[int, int]) -> None:
-    root_fd = os.open(root, _DIRECTORY | os.O_CLOEXEC)
+    root_fd = os.open(root, _DIRECTORY_FLAGS | os.O_CLOEXEC)
     try:
         os.close(_open_or_create_all(root_fd, path, owner))
     finally:
@@ -66,7 +66,7 @@ def _make_mount_point(root: Path, path: str, owner: tuple[int, int], *, is_file:
     if not is_file:
         _make_directory(root, path, owner)
         return
-    root_fd = os.open(root, _DIRECTORY | os.O_CLOEXEC)
+    root_fd = os.open(root, _DIRECTORY_FLAGS | os.O_CLOEXEC)
     try:
         parent = _open_or_create_all(root_fd, posixpath.dirname(path), owner)
         try:
@@ -90,7 +90,7 @@ def _open_or_create_all(root_fd: int, path: str, owner: tuple[int, int]) -> int:
     Each step is resolved from the root again, so that a swapped symlink still resolves inside it.
     """
     prefix = "/"
-    current = open_in_root(root_fd, prefix, _DIRECTORY)
+    current = open_in_root(root_fd, prefix, _DIRECTORY_FLAGS)
     for name in filter(None, posixpath.normpath("/" + path).split("/")):
         prefix = posixpath.join(prefix, name)
         try:
@@ -109,10 +109,10 @@ def _open_or_create(
     root_fd: int, parent_fd: int, prefix: str, name: str, owner: tuple[int, int]
 ) -> int:
     try:
-        return open_in_root(root_fd, prefix, _DIRECTORY)
+        return open_in_root(root_fd, prefix, _DIRECTORY_FLAGS)
     except FileNotFoundError:
         try:
-            os.mkdir(name, _MODE, dir_fd=parent_fd)
+            os.mkdir(name, _DIRECTORY_MODE, dir_fd=parent_fd)
         except FileExistsError:
             # A dangling link: create its target, inside the root.
             return _create_link_target(root_fd, parent_fd, prefix, name, owner)
@@ -120,7 +120,7 @@ def _open_or_create(
             name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent_fd
         )
         os.fchown(fd, *owner)
-        os.fchmod(fd, _MODE)
+        os.fchmod(fd, _DIRECTORY_MODE)
         return fd
 
 
@@ -133,4 +133,4 @@ def _create_link_target(
     if posixpath.normpath(target) == prefix:
         raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), prefix)
     os.close(_open_or_create_all(root_fd, target, owner))
-    return open_in_root(root_fd, prefix, _DIRECTORY)
+    return open_in_root(root_fd, prefix, _DIRECTORY_FLAGS)
