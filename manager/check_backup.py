@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 from api.errors import SkepError
-from manager.adapters.backup_file import BackupFiles, BadBackup
+from manager.adapters.backup_file import AesGcmBackupCodec, BadBackup
 from manager.core.store.codec import FieldReader
 from manager.core.store.query import View
 from manager.core.store.snapshot import decode_snapshot
@@ -31,7 +31,7 @@ def main() -> int:
 
 
 def _summarize(path: Path, key: str) -> dict[str, object]:
-    view = View(decode_snapshot(tuple(BackupFiles().open(path, key)), FieldReader()))
+    view = View(decode_snapshot(tuple(AesGcmBackupCodec().open(path, key)), FieldReader()))
     cluster = next(iter(view.clusters), None)
     if cluster is None:
         raise BadBackup("it holds no cluster")

@@ -15,7 +15,7 @@ from functools import partial
 import grpc.aio
 
 from api.addresses import local_address
-from manager.adapters.backup_file import BackupFiles
+from manager.adapters.backup_file import AesGcmBackupCodec
 from manager.adapters.external_issuer import CfsslIssuer
 from manager.adapters.host_probe import is_host_up
 from manager.adapters.http_metrics_provider import HttpMetricsProvider
@@ -172,7 +172,7 @@ def _wire(
         members=status,
         statuses=status,
         store=store,
-        backups=BackupFiles(),
+        backups=AesGcmBackupCodec(),
         metrics=metrics,
         clock=clock,
     )

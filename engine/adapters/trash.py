@@ -56,7 +56,7 @@ def delete_tree_or_raise(top: Path) -> None:
     into the parent of `top` before they are emptied, so neither PATH_MAX nor the recursion limit
     restricts the depth. To continue after errors, use `tree_delete.delete_tree_best_effort`.
 
-    Errors:  OSError, also if `top` does not exist.
+    Errors:  OSError, including when `top` does not exist.
     """
     if not stat.S_ISDIR(top.lstat().st_mode):
         top.unlink()

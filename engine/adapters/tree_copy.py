@@ -14,11 +14,11 @@ import os
 import stat
 from typing import NamedTuple
 
-_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
-_CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_READ_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
+_CREATE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _CHUNK_BYTES = 16 << 20
-_SMALL_BYTES = 64 << 10  # files up to this size are copied with one read and one write
+_SMALL_FILE_BYTES = 64 << 10  # files up to this size are copied with one read and one write
 _FICLONE = 0x40049409  # ioctl_ficlone(2)
 _BLOCK_BYTES = 512  # unit of st_blocks, on every file system
 # Each level needs three descriptors. Real images are much shallower.
@@ -64,11 +64,11 @@ def _copy_directory(
     with os.scandir(source) as entries:
         for entry in entries:
             info = entry.stat(follow_symlinks=False)
-            identity = (info.st_dev, info.st_ino)
+            inode = (info.st_dev, info.st_ino)
             if stat.S_ISDIR(info.st_mode):
                 _copy_subdirectory(source, target, entry.name, links, open_directories, depth)
-            elif info.st_nlink > 1 and identity in links:
-                first = links[identity]
+            elif info.st_nlink > 1 and inode in links:
+                first = links[inode]
                 os.link(
                     first.name,
                     entry.name,
@@ -82,7 +82,7 @@ def _copy_directory(
                     if target_for_links < 0:
                         target_for_links = os.dup(target)
                         open_directories.append(target_for_links)
-                    links[identity] = _FirstLink(target_for_links, entry.name)
+                    links[inode] = _FirstLink(target_for_links, entry.name)
     copy_metadata(source, target, os.fstat(source))
 
 
@@ -95,9 +95,9 @@ def _copy_subdirectory(
     depth: int,
 ) -> None:
     with contextlib.ExitStack() as stack:
-        source_child = _open(stack, name, _DIRECTORY, source)
+        source_child = _open(stack, name, _DIRECTORY_FLAGS, source)
         os.mkdir(name, 0o700, dir_fd=target)
-        target_child = _open(stack, name, _DIRECTORY, target)
+        target_child = _open(stack, name, _DIRECTORY_FLAGS, target)
         _copy_directory(source_child, target_child, links, open_directories, depth + 1)
 
 
@@ -118,11 +118,11 @@ def _copy_non_directory(source: int, target: int, name: str, info: os.stat_resul
 
 def _copy_file(source: int, target: int, name: str) -> None:
     with contextlib.ExitStack() as stack:
-        source_fd = _open(stack, name, _READ, source)
+        source_fd = _open(stack, name, _READ_FLAGS, source)
         info = os.fstat(source_fd)
         if not stat.S_ISREG(info.st_mode):
             raise OSError(errno.ESTALE, f"{name!r} changed while it was copied")
-        target_fd = _open(stack, name, _CREATE, target, 0o600)
+        target_fd = _open(stack, name, _CREATE_FLAGS, target, 0o600)
         copy_content(source_fd, target_fd, info)
         copy_metadata(source_fd, target_fd, info)
 
@@ -130,7 +130,7 @@ def _copy_file(source: int, target: int, name: str) -> None:
 def copy_content(source_fd: int, target_fd: int, info: os.stat_result) -> None:
     """Copy the data of an open file to an empty one, and preserve holes."""
     size = info.st_size
-    if size <= _SMALL_BYTES and info.st_blocks * _BLOCK_BYTES >= size:
+    if size <= _SMALL_FILE_BYTES and info.st_blocks * _BLOCK_BYTES >= size:
         os.write(target_fd, os.read(source_fd, size))
         return
     if _reflink(source_fd, target_fd):

@@ -8,7 +8,7 @@ import stat
 from collections.abc import Iterator
 from pathlib import Path
 
-_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 def delete_tree_best_effort(path: Path) -> OSError | None:
@@ -22,22 +22,22 @@ def delete_tree_best_effort(path: Path) -> OSError | None:
         if not stat.S_ISDIR(path.lstat().st_mode):
             path.unlink()
             return None
-        walk = _Walk(path)
+        deleter = _TreeDeleter(path)
     except FileNotFoundError:
         return None
     except OSError as error:
         return error
     try:
-        walk.run()
+        deleter.run()
         path.rmdir()
     except OSError as error:
-        return walk.failure or error
+        return deleter.failure or error
     finally:
-        walk.close()
-    return walk.failure
+        deleter.close()
+    return deleter.failure
 
 
-class _Walk:
+class _TreeDeleter:
     """A depth-first deletion that keeps only the current directory open.
 
     For each level, the stack holds the name of the directory that was entered, and its siblings
@@ -45,7 +45,7 @@ class _Walk:
     """
 
     def __init__(self, path: Path) -> None:
-        self._current = os.open(path, _DIRECTORY)
+        self._current = os.open(path, _DIRECTORY_FLAGS)
         self.failure: OSError | None = None
         self._stack: list[tuple[str, list[str]]] = []
 
@@ -59,7 +59,7 @@ class _Walk:
                     pending = self._unlink_files()
             elif self._stack:
                 name, pending = self._stack.pop()
-                self._set_current(os.open("..", _DIRECTORY, dir_fd=self._current))
+                self._set_current(os.open("..", _DIRECTORY_FLAGS, dir_fd=self._current))
                 self._try_rmdir(name)
             else:
                 return
@@ -82,7 +82,7 @@ class _Walk:
 
     def _enter(self, name: str) -> bool:
         with self._record_failure():
-            self._set_current(os.open(name, _DIRECTORY, dir_fd=self._current))
+            self._set_current(os.open(name, _DIRECTORY_FLAGS, dir_fd=self._current))
             return True
         return False
 

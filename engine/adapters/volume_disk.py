@@ -32,7 +32,7 @@ from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
-_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _RESOLVE_TIMEOUT_S = 10.0
 
 
@@ -69,9 +69,9 @@ class LocalVolumeDisk:
     async def remove(self, name: str) -> None:
         """Move a volume to the trash, if it exists, and delete it later. Errors: Internal."""
         with _translate_errors(f"remove {name}"):
-            discarded = await finish_in_thread(self._discard, self._root / name)
-        if discarded is not None:
-            deletion = asyncio.create_task(asyncio.to_thread(_delete, discarded))
+            trash_path = await finish_in_thread(self._move_to_trash, self._root / name)
+        if trash_path is not None:
+            deletion = asyncio.create_task(asyncio.to_thread(_delete, trash_path))
             self._deletions.add(deletion)
             deletion.add_done_callback(self._deletions.discard)
 
@@ -143,16 +143,16 @@ class LocalVolumeDisk:
             data_dir.chmod(0o755)  # independent of the daemon's umask
             os.chown(data_dir, *self._owner)
 
-    def _discard(self, path: Path) -> Path | None:
+    def _move_to_trash(self, path: Path) -> Path | None:
         self._trash.mkdir(mode=0o700, exist_ok=True)
-        discarded = self._trash / token_hex(8)
+        trash_path = self._trash / token_hex(8)
         try:
-            path.rename(discarded)
+            path.rename(trash_path)
         except FileNotFoundError:
             return None
         # Persist the rename: a directory without a record would block reuse of the name.
         fsync_paths(self._root)
-        return discarded
+        return trash_path
 
     def _copy_up(
         self, name: str, subpath: str, root: Path, destination: str, is_exclusive: bool
@@ -212,9 +212,9 @@ def _open_directory(path: Path, root_fd: int | None) -> Iterator[int]:
     If `root_fd` is given, the path is resolved as if that directory were the root.
     """
     if root_fd is None:
-        fd = os.open(path, _DIRECTORY)
+        fd = os.open(path, _DIRECTORY_FLAGS)
     else:
-        fd = open_in_root(root_fd, str(path), _DIRECTORY)
+        fd = open_in_root(root_fd, str(path), _DIRECTORY_FLAGS)
     try:
         yield fd
     finally:

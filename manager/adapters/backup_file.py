@@ -47,7 +47,7 @@ class BadBackupKey(InvalidArgument):
         super().__init__(f"a backup's key begins with {_KEY_PREFIX} and has 43 characters more")
 
 
-class BackupFiles:
+class AesGcmBackupCodec:
     """Implements `BackupCodec`."""
 
     def seal(
@@ -90,14 +90,16 @@ def parse_key(text: str) -> bytes:
 
 def seal(header: BackupHeader, chunks: Iterable[bytes], key: bytes) -> Iterator[bytes]:
     """Yield the header line and the encrypted chunks. No chunk may exceed `CHUNK_BYTES`."""
-    prefix = os.urandom(_NONCE_PREFIX_BYTES)
-    header = msgspec.structs.replace(header, NoncePrefix=prefix.hex())
+    nonce_prefix = os.urandom(_NONCE_PREFIX_BYTES)
+    header = msgspec.structs.replace(header, NoncePrefix=nonce_prefix.hex())
     header_line = _MAGIC + msgspec.json.encode(header) + b"\n"
     yield header_line
     cipher = AESGCM(key)
     for number, (chunk, is_last) in enumerate(_flag_last(chunks)):
         assert len(chunk) <= CHUNK_BYTES
-        sealed = cipher.encrypt(_build_nonce(prefix, number, is_last=is_last), chunk, header_line)
+        sealed = cipher.encrypt(
+            _build_nonce(nonce_prefix, number, is_last=is_last), chunk, header_line
+        )
         yield struct.pack(">I", len(sealed)) + sealed
 
 
@@ -108,12 +110,12 @@ def unseal(path: Path, key: bytes) -> Iterator[bytes]:
     """
     with _open(path) as file:
         header_line, header = _read_header(file)
-        prefix = bytes.fromhex(header.NoncePrefix)
+        nonce_prefix = bytes.fromhex(header.NoncePrefix)
         cipher = AESGCM(key)
         for number, (sealed, is_last) in enumerate(_flag_last(_read_chunks(file))):
             try:
                 yield cipher.decrypt(
-                    _build_nonce(prefix, number, is_last=is_last), sealed, header_line
+                    _build_nonce(nonce_prefix, number, is_last=is_last), sealed, header_line
                 )
             except InvalidTag:
                 raise BadBackup("it is damaged, or this is not its key") from None
@@ -132,10 +134,10 @@ def _read_header(file: BinaryIO) -> tuple[bytes, BackupHeader]:
         raise BadBackup("the file is no backup of this format")
     try:
         header = msgspec.json.decode(header_line.removeprefix(_MAGIC), type=BackupHeader)
-        prefix = bytes.fromhex(header.NoncePrefix)
+        nonce_prefix = bytes.fromhex(header.NoncePrefix)
     except (msgspec.MsgspecError, ValueError) as error:
         raise BadBackup("its first line is damaged") from error
-    if len(prefix) != _NONCE_PREFIX_BYTES:
+    if len(nonce_prefix) != _NONCE_PREFIX_BYTES:
         raise BadBackup("its first line is damaged")
     return header_line, header
 
@@ -166,5 +168,5 @@ def _flag_last(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, bool]]:
     yield pending or b"", True
 
 
-def _build_nonce(prefix: bytes, number: int, *, is_last: bool) -> bytes:
-    return prefix + struct.pack(">IB", number, is_last)
+def _build_nonce(nonce_prefix: bytes, number: int, *, is_last: bool) -> bytes:
+    return nonce_prefix + struct.pack(">IB", number, is_last)

@@ -26,7 +26,7 @@ _TAG_BYTES = 16
 OVERHEAD_BYTES = _HEADER.size + _NONCE_BYTES + _TAG_BYTES
 
 
-class RingCipher:
+class KeyringCipher:
     """Implements `Cipher` with a keyring, to which new keys may be added at any time."""
 
     def __init__(self, ring: Callable[[], Keyring]) -> None:
@@ -37,10 +37,12 @@ class RingCipher:
 
     def seal(self, plain: bytes, associated: bytes) -> bytes:
         """Return the bytes encrypted with the newest key."""
-        number = self._ring().newest_number
+        key_number = self._ring().newest_number
         nonce = (next(self._nonce_counter) % _NONCE_MODULUS).to_bytes(_NONCE_BYTES)
-        header = _HEADER.pack(_VERSION, number)
-        return header + nonce + self._get_cipher(number).encrypt(nonce, plain, header + associated)
+        header = _HEADER.pack(_VERSION, key_number)
+        return (
+            header + nonce + self._get_cipher(key_number).encrypt(nonce, plain, header + associated)
+        )
 
     def open(self, sealed: bytes, associated: bytes) -> bytes:
         """Return the decrypted bytes. Errors: DecryptionFailed."""
@@ -52,13 +54,13 @@ class RingCipher:
         except InvalidTag:
             raise DecryptionFailed from None
 
-    def _get_cipher(self, number: int) -> AESGCM:
-        cipher = self._ciphers.get(number)
+    def _get_cipher(self, key_number: int) -> AESGCM:
+        cipher = self._ciphers.get(key_number)
         if cipher is None:
-            key = self._ring().data.get(number)
+            key = self._ring().data.get(key_number)
             if key is None:
                 raise DecryptionFailed
-            cipher = self._ciphers[number] = AESGCM(key)
+            cipher = self._ciphers[key_number] = AESGCM(key)
         return cipher
 
 
@@ -66,7 +68,7 @@ def parse_key_number(sealed: bytes) -> int:
     """Return the number of the data key used for a ciphertext. Errors: DecryptionFailed."""
     if len(sealed) < OVERHEAD_BYTES:
         raise DecryptionFailed
-    version, number = _HEADER.unpack_from(sealed)
+    version, key_number = _HEADER.unpack_from(sealed)
     if version != _VERSION:
         raise DecryptionFailed
-    return int(number)
+    return int(key_number)

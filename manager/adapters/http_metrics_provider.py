@@ -23,7 +23,7 @@ _SUCCESS_STATUSES = range(200, 300)
 _RETRYABLE_STATUSES = frozenset({408, 429, 502, 503, 504})
 """Statuses of an overloaded server, or of a proxy in front of it: these are not rejections."""
 _UNAUTHORIZED_STATUSES = frozenset({401, 403})
-_SERVER_ERROR = 500
+_MIN_SERVER_ERROR_STATUS = 500
 _MAX_GET_LENGTH = 2000
 _INFO_PREFIX = "PromQL info:"
 """Prefix of informational notes, which some versions of Prometheus list among the warnings."""
@@ -33,13 +33,13 @@ class _Sample(Struct):
     value: tuple[float, str] | None = None
 
 
-class _Data(Struct, rename="camel"):
+class _QueryData(Struct, rename="camel"):
     result_type: str = ""
     result: Raw = Raw(b"[]")
 
 
 class _QueryResponse(Struct, rename="camel"):
-    data: _Data | None = None
+    data: _QueryData | None = None
     error: str = ""
     warnings: list[str] | None = field(default_factory=list)
     is_partial: bool = False
@@ -63,7 +63,7 @@ class HttpMetricsProvider:
                     or f"{_safe_host(server)} answers with status {status}"
                 )
             _reject_partial_response(response, credentials)
-            return _parse_value(response.data or _Data())
+            return _parse_value(response.data or _QueryData())
         except (ValueError, msgspec.MsgspecError, RecursionError) as error:
             raise Unavailable(f"{_safe_host(server)} is no Prometheus: status {status}") from error
 
@@ -85,8 +85,8 @@ class HttpMetricsProvider:
         """Send a notification."""
         status, _ = await _request("POST", address, credentials, body=body)
         if status not in _SUCCESS_STATUSES:
-            may_recover = status in _RETRYABLE_STATUSES or status >= _SERVER_ERROR
-            error_class = Unavailable if may_recover else InvalidArgument
+            is_retryable = status in _RETRYABLE_STATUSES or status >= _MIN_SERVER_ERROR_STATUS
+            error_class = Unavailable if is_retryable else InvalidArgument
             raise error_class(f"{_safe_host(address)} answers with status {status}")
 
 
@@ -113,7 +113,7 @@ def _reject_partial_response(response: _QueryResponse, credentials: HttpCredenti
         )
 
 
-def _parse_value(data: _Data) -> float | None:
+def _parse_value(data: _QueryData) -> float | None:
     """Return the number in a scalar, or in an instant vector with one element."""
     if data.result_type == "scalar":
         sample_pair = msgspec.json.decode(data.result, type=tuple[float, str])

@@ -16,47 +16,47 @@ Observe = Callable[[float], None]
 class InstrumentedStorage:
     """Wraps a `RaftStorage`; calls `observe` with the duration of each durable write."""
 
-    def __init__(self, log: RaftStorage, observe: Observe) -> None:
-        self._log = log
+    def __init__(self, storage: RaftStorage, observe: Observe) -> None:
+        self._storage = storage
         self._observe = observe
 
     async def write(self, batch: WriteBatch) -> None:
         """Write a batch atomically."""
         started_s = time.perf_counter()
-        await self._log.write(batch)
+        await self._storage.write(batch)
         self._observe(time.perf_counter() - started_s)
 
     async def stage_snapshot(self) -> int:
         """Start a new snapshot; return the handle under which to write its chunks."""
-        return await self._log.stage_snapshot()
+        return await self._storage.stage_snapshot()
 
     async def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
         """Store a chunk of a staged snapshot."""
-        await self._log.write_chunk(handle, number, chunk)
+        await self._storage.write_chunk(handle, number, chunk)
 
     async def delete_chunks(self, handle: int) -> None:
         """Delete the chunks of the snapshot with this handle."""
-        await self._log.delete_chunks(handle)
+        await self._storage.delete_chunks(handle)
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
         """Commit the staged snapshot; return False if a newer one has already replaced the log."""
-        return await self._log.save_snapshot(snapshot)
+        return await self._storage.save_snapshot(snapshot)
 
     async def compact(self, start: EntryId) -> None:
         """Delete the entries up to `start`."""
-        await self._log.compact(start)
+        await self._storage.compact(start)
 
     async def reseal(self) -> None:
         """Re-encrypt all records with the newest key."""
-        await self._log.reseal()
+        await self._storage.reseal()
 
     async def read_chunk(self, handle: int, number: int) -> bytes:
         """Return a snapshot chunk."""
-        return await self._log.read_chunk(handle, number)
+        return await self._storage.read_chunk(handle, number)
 
     async def close(self) -> None:
         """Close the log."""
-        await self._log.close()
+        await self._storage.close()
 
 
 class InstrumentedProposer:

@@ -102,7 +102,7 @@ class LocalIssuer:
                 identity.subject(), key, now - _BACKDATE, _compute_expiry(now, validity, root)
             )
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-            .add_extension(_build_key_usage(signs_certificates=False), critical=True)
+            .add_extension(_build_key_usage(can_sign_certificates=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
             .add_extension(x509.SubjectAlternativeName(names), critical=False)
         )
@@ -134,7 +134,7 @@ def _create_ca_builder(
     return (
         _create_builder(name, key, not_before, not_after)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .add_extension(_build_key_usage(signs_certificates=True), critical=True)
+        .add_extension(_build_key_usage(can_sign_certificates=True), critical=True)
         .add_extension(
             x509.SubjectKeyIdentifier.from_public_key(key),
             critical=False,
@@ -174,15 +174,15 @@ def _build_authority_key_id(issuer: x509.Certificate) -> x509.AuthorityKeyIdenti
     return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(extension.value)
 
 
-def _build_key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
+def _build_key_usage(*, can_sign_certificates: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=True,
         content_commitment=False,
         key_encipherment=False,
         data_encipherment=False,
         key_agreement=False,
-        key_cert_sign=signs_certificates,
-        crl_sign=signs_certificates,
+        key_cert_sign=can_sign_certificates,
+        crl_sign=can_sign_certificates,
         encipher_only=False,
         decipher_only=False,
     )

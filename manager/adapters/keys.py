@@ -41,7 +41,7 @@ class Keys:
     def __init__(self, state_dir: Path, now_s: Callable[[], float]) -> None:
         self._path = state_dir / KEY_FILE
         self._now_s = now_s
-        self._rate_limit: UnlockBackoff = NO_FAILURES
+        self._unlock_backoff: UnlockBackoff = NO_FAILURES
         self._ring: Keyring | None = None
         self._kek = b""
         self._is_autolocked = False
@@ -72,9 +72,9 @@ class Keys:
 
         Errors:  DamagedKeys; FileNotFoundError if this manager has none.
         """
-        file = self._read()
-        if not file.is_locked:
-            self._load(file, None)
+        key_file = self._read()
+        if not key_file.is_locked:
+            self._load(key_file, None)
         return self.is_open
 
     def unlock(self, kek: bytes) -> None:
@@ -85,13 +85,13 @@ class Keys:
         """
         if self.is_open:
             raise SwarmNotLocked
-        self._rate_limit.check(self._now_s())
+        self._unlock_backoff.check(self._now_s())
         try:
             self._load(self._read(), kek)
         except InvalidUnlockKey:
-            self._rate_limit = self._rate_limit.after_failure(self._now_s())
+            self._unlock_backoff = self._unlock_backoff.after_failure(self._now_s())
             raise
-        self._rate_limit = NO_FAILURES
+        self._unlock_backoff = NO_FAILURES
 
     def set_unlock_key(self, unlock_key: bytes | None) -> bool:
         """Set the unlock key, or disable autolock with None; return whether anything changed.
@@ -118,10 +118,10 @@ class Keys:
     def _read(self) -> KeyFile:
         return read_key_file(self._path.read_bytes(), str(self._path))
 
-    def _load(self, file: KeyFile, kek: bytes | None) -> None:
-        ring = unwrap(file, kek, str(self._path))
-        self._kek = file.kek or kek or b""
-        self._is_autolocked = file.is_locked
+    def _load(self, key_file: KeyFile, kek: bytes | None) -> None:
+        ring = unwrap(key_file, kek, str(self._path))
+        self._kek = key_file.kek or kek or b""
+        self._is_autolocked = key_file.is_locked
         self._ring = ring
 
     def _write(self, ring: Keyring, kek: bytes, *, is_locked: bool) -> None:

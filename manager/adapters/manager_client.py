@@ -26,7 +26,7 @@ _CONNECT_TIMEOUT_S = 2.0
 _STATUS_TIMEOUT_S = 2.0
 
 # gRPC's error text for a call that was never sent, because there was no connection.
-_NEVER_SENT = "failed to connect to all addresses"
+_CONNECT_FAILED_TEXT = "failed to connect to all addresses"
 
 OpenChannel = Callable[[str], grpc.aio.Channel]
 
@@ -35,7 +35,7 @@ class ManagerClient:
     """Keeps one channel per manager. Call `reset` after a change of certificates."""
 
     def __init__(self, open_channel: OpenChannel) -> None:
-        self._open = open_channel
+        self._open_channel = open_channel
         self._channels: dict[str, _SharedChannel] = {}
 
     async def connect(self, address: str) -> None:
@@ -116,7 +116,7 @@ class ManagerClient:
             await self._channels.pop(address).channel.close(None)
             shared = self._channels.get(address)
         if shared is None:
-            shared = self._channels[address] = _SharedChannel(self._open(address))
+            shared = self._channels[address] = _SharedChannel(self._open_channel(address))
         shared.active_calls += 1
         try:
             yield shared.channel
@@ -143,7 +143,7 @@ def _classify_error(address: str, error: grpc.aio.AioRpcError) -> NotDone | Outc
     failure = from_status(error)
     if isinstance(failure, NotDone):
         return failure
-    if _NEVER_SENT in (error.details() or ""):
+    if _CONNECT_FAILED_TEXT in (error.details() or ""):
         return Unreachable(address)
     return OutcomeUnknown()
 

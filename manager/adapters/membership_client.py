@@ -23,7 +23,7 @@ class MembershipClient:
     """Calls managers by address. Any manager serves `list`; the other calls need the leader."""
 
     def __init__(self, open_channel: OpenChannel) -> None:
-        self._open = open_channel
+        self._open_channel = open_channel
 
     async def list(self, address: str, timeout_s: float = _TIMEOUT_S) -> Sequence[RaftMember]:
         """Return the member list of the manager at `address`. Errors: Unavailable, Expired."""
@@ -48,6 +48,6 @@ class MembershipClient:
 
     @asynccontextmanager
     async def _connect(self, address: str) -> AsyncIterator[MembershipStub]:
-        async with self._open(address) as channel:
+        async with self._open_channel(address) as channel:
             with translate_rpc_errors():
                 yield MembershipStub(channel)

@@ -44,19 +44,19 @@ class PrometheusMetrics:
         self._registry.register(_GaugeCollector(gauges))
         ProcessCollector(registry=self._registry)
         PlatformCollector(registry=self._registry)
-        self._fsync = Histogram(
+        self._fsync_duration = Histogram(
             "skep_raft_fsync_seconds",
             "Latency of durable writes to the Raft log.",
             buckets=_BUCKETS_S,
             registry=self._registry,
         )
-        self._proposal = Histogram(
+        self._proposal_duration = Histogram(
             "skep_raft_proposal_seconds",
             "Time from proposing an entry to applying it on this manager.",
             buckets=_BUCKETS_S,
             registry=self._registry,
         )
-        self._proposals = Counter(
+        self._proposal_count = Counter(
             "skep_raft_proposals",
             "Proposals made on this manager, by outcome.",
             ["outcome"],
@@ -65,12 +65,12 @@ class PrometheusMetrics:
 
     def observe_write(self, seconds: float) -> None:
         """Record the duration of a durable write to the Raft log."""
-        self._fsync.observe(seconds)
+        self._fsync_duration.observe(seconds)
 
     def observe_proposal(self, outcome: str, seconds: float) -> None:
         """Record the outcome of a proposal (committed, dropped, unknown) and its duration."""
-        self._proposals.labels(outcome).inc()
-        self._proposal.observe(seconds)
+        self._proposal_count.labels(outcome).inc()
+        self._proposal_duration.observe(seconds)
 
     def render(self, extra_gauges: Iterable[Gauge] = ()) -> bytes:
         """Return all metrics, plus `extra_gauges`, in the Prometheus text format."""

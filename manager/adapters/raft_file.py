@@ -55,7 +55,7 @@ class RaftFile:
         self,
         engine: Engine,
         connection: Connection,
-        records: RecordCodec,
+        codec: RecordCodec,
         mark: CommitMark,
         state: StateRecord,
     ) -> None:
@@ -65,7 +65,7 @@ class RaftFile:
         assert isinstance(driver, sqlite3.Connection)
         self._driver = driver
         self._reader = engine.connect()
-        self._records = records
+        self._codec = codec
         self._mark = mark
         self._state = state
         self._wal_bytes = 0  # an estimate of the bytes written since the last checkpoint
@@ -106,7 +106,7 @@ class RaftFile:
 
     def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
         """Store a chunk of a staged snapshot."""
-        payload, checksum = self._records.seal_chunk(handle, number, chunk)
+        payload, checksum = self._codec.seal_chunk(handle, number, chunk)
         with self._writer.begin():
             self._writer.exec_driver_sql(_INSERT_CHUNK, (handle, number, payload, checksum))
         self._wal_bytes += len(payload) + _PAGE_BYTES
@@ -142,8 +142,8 @@ class RaftFile:
             if not rows:
                 return None
             for row in rows:
-                entry = self._records.open_entry(*row)
-                index, _term, _kind, payload, checksum = self._records.seal_entry(entry)
+                entry = self._codec.open_entry(*row)
+                index, _term, _kind, payload, checksum = self._codec.seal_entry(entry)
                 self._writer.exec_driver_sql(_UPDATE_ENTRY, (payload, checksum, index))
             state = self._put_state(self._state)
         self._on_commit(state)
@@ -155,8 +155,8 @@ class RaftFile:
         handle = self._state.snapshot
         with self._writer.begin():
             if row := self._writer.exec_driver_sql(_SELECT_SNAPSHOT, (handle,)).one_or_none():
-                record = self._records.open_snapshot(handle, *row)
-                sealed = self._records.seal_snapshot(handle, record)
+                record = self._codec.open_snapshot(handle, *row)
+                sealed = self._codec.seal_snapshot(handle, record)
                 self._writer.exec_driver_sql(_UPDATE_SNAPSHOT, (*sealed, handle))
             state = self._put_state(self._state)
         self._on_commit(state)
@@ -172,13 +172,13 @@ class RaftFile:
             if row is None:
                 return None
             handle, number, *old_record = row
-            chunk = self._records.open_chunk(handle, number, *old_record)
-            sealed = self._records.seal_chunk(handle, number, chunk)
+            chunk = self._codec.open_chunk(handle, number, *old_record)
+            sealed = self._codec.seal_chunk(handle, number, chunk)
             self._writer.exec_driver_sql(_UPDATE_CHUNK, (*sealed, handle, number))
         self._wal_bytes += len(chunk)
         return handle, number
 
-    def drop(self, handle: int, count: int) -> bool:
+    def delete_chunks(self, handle: int, count: int) -> bool:
         """Delete up to `count` chunks of a handle; return whether there may be more."""
         assert handle != self._state.snapshot, "cannot drop the current snapshot"
         with self._writer.begin():
@@ -196,7 +196,7 @@ class RaftFile:
             row = self._reader.exec_driver_sql(_SELECT_CHUNK, (handle, number)).one_or_none()
         if row is None:
             raise LookupError(handle, number)
-        return self._records.open_chunk(handle, number, *row)
+        return self._codec.open_chunk(handle, number, *row)
 
     def checkpoint(self) -> None:
         """Copy the write-ahead log's pages into the database.
@@ -235,7 +235,7 @@ class RaftFile:
         assert state.start_index < first <= state.last_index + 1, "entries leave a gap in the log"
         if first <= state.last_index:
             self._driver.execute("DELETE FROM log WHERE position >= ?", (first,))
-        rows = [self._records.seal_entry(entry) for entry in entries]
+        rows = [self._codec.seal_entry(entry) for entry in entries]
         self._driver.executemany(_INSERT_ENTRY, rows)
         self._wal_bytes += sum(len(row[_PAYLOAD_COLUMN]) for row in rows) + _PAGE_BYTES
         return replace(state, last_index=last.index, last_term=last.term)
@@ -257,14 +257,14 @@ class RaftFile:
             encoded_member_table=snapshot.encoded_member_table,
             chunk_count=snapshot.chunk_count,
         )
-        payload, checksum = self._records.seal_snapshot(snapshot.handle, record)
+        payload, checksum = self._codec.seal_snapshot(snapshot.handle, record)
         self._writer.exec_driver_sql("DELETE FROM snapshot")
         self._writer.exec_driver_sql(_INSERT_SNAPSHOT, (snapshot.handle, payload, checksum))
         return replace(state, snapshot=snapshot.handle)
 
     def _put_state(self, state: StateRecord) -> StateRecord:
         state = replace(state, sequence=state.sequence + 1)
-        self._driver.execute(_UPDATE_STATE, self._records.seal_state(state))
+        self._driver.execute(_UPDATE_STATE, self._codec.seal_state(state))
         return state
 
     def _on_commit(self, state: StateRecord) -> None:

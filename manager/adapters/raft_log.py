@@ -32,7 +32,7 @@ log = structlog.get_logger(__name__)
 _T = TypeVar("_T")
 _COMPACT_BATCH_SIZE = 512
 _RESEAL_BATCH_SIZE = 128
-_DROP_BATCH_SIZE = 4
+_DELETE_BATCH_SIZE = 4
 
 
 class SqliteRaftStorage:
@@ -41,9 +41,9 @@ class SqliteRaftStorage:
     def __init__(self, path: Path, file: RaftFile, executor: SerialExecutor, handle: int) -> None:
         self._path = path
         self._file = file
-        self._executor = executor
-        self._readers = ThreadPoolExecutor(max_workers=1, thread_name_prefix="raft-read")
-        self._next_handle = handle
+        self._write_executor = executor
+        self._read_executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="raft-read")
+        self._last_handle = handle
         self._failure: LogFailed | None = None
         self._is_checkpointing = False
         self._is_closed = False
@@ -55,8 +55,8 @@ class SqliteRaftStorage:
 
     async def stage_snapshot(self) -> int:
         """Start a new snapshot; return the handle under which to write its chunks."""
-        self._next_handle += 1
-        return self._next_handle
+        self._last_handle += 1
+        return self._last_handle
 
     async def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
         """Store a chunk of a staged snapshot."""
@@ -65,7 +65,7 @@ class SqliteRaftStorage:
 
     async def delete_chunks(self, handle: int) -> None:
         """Delete the chunks of a snapshot, in small batches so that appends are not blocked."""
-        while await self._run(partial(self._file.drop, handle, _DROP_BATCH_SIZE)):
+        while await self._run(partial(self._file.delete_chunks, handle, _DELETE_BATCH_SIZE)):
             pass
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
@@ -97,7 +97,9 @@ class SqliteRaftStorage:
         """Return a snapshot chunk."""
         loop = asyncio.get_running_loop()
         try:
-            return await loop.run_in_executor(self._readers, self._file.read_chunk, handle, number)
+            return await loop.run_in_executor(
+                self._read_executor, self._file.read_chunk, handle, number
+            )
         except (CorruptRecord, DecryptionFailed, SQLAlchemyError) as error:
             raise LogDamaged(f"the raft log {self._path}: {describe_error(error)}") from error
 
@@ -111,12 +113,12 @@ class SqliteRaftStorage:
         """Start a checkpoint if one is due, without delaying any write."""
         if self._file.is_checkpoint_due and not self._is_checkpointing and not self._is_closed:
             self._is_checkpointing = True
-            self._readers.submit(self._run_checkpoint)
+            self._read_executor.submit(self._run_checkpoint)
 
     def _run_checkpoint(self) -> None:
         """Copy pages while writes continue; then copy the rest on the writer thread."""
         if self._try_checkpoint(self._file.checkpoint):
-            self._executor.submit(self._finish_checkpoint)
+            self._write_executor.submit(self._finish_checkpoint)
 
     def _finish_checkpoint(self) -> None:
         self._try_checkpoint(self._file.finish_checkpoint)
@@ -134,7 +136,7 @@ class SqliteRaftStorage:
 
         Errors:  LogFailed if this call or any earlier call has failed.
         """
-        return await self._executor.run(partial(self._call_guarded, work))
+        return await self._write_executor.run(partial(self._call_guarded, work))
 
     def _call_guarded(self, work: Callable[[], _T]) -> _T:
         if self._failure is not None:
@@ -146,8 +148,8 @@ class SqliteRaftStorage:
             raise self._failure from error
 
     def _close(self) -> None:
-        self._readers.shutdown(wait=True)
-        self._executor.close()
+        self._read_executor.shutdown(wait=True)
+        self._write_executor.close()
         self._file.close()
 
 

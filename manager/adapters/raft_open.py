@@ -24,7 +24,7 @@ from manager.ports.raft_storage import LogDamaged, LogFailed, StoredLog, StoredS
 from process.atomic_files import fsync_paths
 
 
-def create_file(path: Path, records: RecordCodec, raft_id: int) -> None:
+def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
     """Create an empty log for a member, replacing one whose creation was interrupted.
 
     Errors:  LogDamaged if there is one already, LogFailed if it cannot be written.
@@ -41,7 +41,7 @@ def create_file(path: Path, records: RecordCodec, raft_id: int) -> None:
         try:
             with engine.begin() as connection:
                 migrate(connection)
-                payload, checksum = records.seal_state(StateRecord(raft_id=raft_id))
+                payload, checksum = codec.seal_state(StateRecord(raft_id=raft_id))
                 connection.execute(STATE.insert().values(id=1, payload=payload, checksum=checksum))
         finally:
             engine.dispose()
@@ -70,7 +70,7 @@ def has_file(path: Path) -> bool:
         engine.dispose()
 
 
-def open_file(path: Path, records: RecordCodec) -> tuple[RaftFile, StoredLog]:
+def open_file(path: Path, codec: RecordCodec) -> tuple[RaftFile, StoredLog]:
     """Open and verify a log; return it with its content, except the snapshot's chunks.
 
     Errors:  LogDamaged; the file is unchanged then.
@@ -82,8 +82,8 @@ def open_file(path: Path, records: RecordCodec) -> tuple[RaftFile, StoredLog]:
             raise CorruptRecord(f"lacks its companion {_mark_path(path)}")
         mark = CommitMark(_mark_path(path))
         try:
-            state, stored = _verify(path, records, mark)
-            return _open(path, records, mark, state), stored
+            state, stored = _verify(path, codec, mark)
+            return _open(path, codec, mark, state), stored
         except BaseException:
             mark.close()
             raise
@@ -94,7 +94,7 @@ def describe_error(error: Exception) -> str:
     return str(getattr(error, "orig", None) or error)
 
 
-def _verify(path: Path, records: RecordCodec, mark: CommitMark) -> tuple[StateRecord, StoredLog]:
+def _verify(path: Path, codec: RecordCodec, mark: CommitMark) -> tuple[StateRecord, StoredLog]:
     """Read and verify the whole file in read-only mode, without even checkpointing the WAL."""
     engine = connect(path, "ro")
     with engine.connect() as connection:
@@ -102,13 +102,13 @@ def _verify(path: Path, records: RecordCodec, mark: CommitMark) -> tuple[StateRe
         if check_result != "ok":
             raise CorruptRecord(f"is damaged ({check_result})")
         check_version(connection)
-        state, stored = _read(connection, records)
+        state, stored = _read(connection, codec)
     if state.sequence < mark.read():
         raise CorruptRecord("has lost records that were acknowledged")
     return state, stored
 
 
-def _open(path: Path, records: RecordCodec, mark: CommitMark, state: StateRecord) -> RaftFile:
+def _open(path: Path, codec: RecordCodec, mark: CommitMark, state: StateRecord) -> RaftFile:
     """Open the file for writing, and delete the chunks of an interrupted snapshot."""
     engine = connect(path, "rw")
     connection = engine.connect()
@@ -118,33 +118,33 @@ def _open(path: Path, records: RecordCodec, mark: CommitMark, state: StateRecord
             for statement in ("DELETE FROM snapshot", "DELETE FROM piece"):
                 connection.exec_driver_sql(f"{statement} WHERE handle != ?", (state.snapshot,))
         mark.write(state.sequence)
-        return RaftFile(engine, connection, records, mark, state)
+        return RaftFile(engine, connection, codec, mark, state)
     except BaseException:
         connection.close()
         raise
 
 
-def _read(connection: Connection, records: RecordCodec) -> tuple[StateRecord, StoredLog]:
+def _read(connection: Connection, codec: RecordCodec) -> tuple[StateRecord, StoredLog]:
     row = connection.exec_driver_sql("SELECT payload, checksum FROM state").one_or_none()
     if row is None:
         raise CorruptRecord("has no state")
-    state = records.open_state(*row)
-    entries = list(_read_entries(connection, records, state))
-    snapshot = _read_snapshot(connection, records, state.snapshot)
+    state = codec.open_state(*row)
+    entries = list(_read_entries(connection, codec, state))
+    snapshot = _read_snapshot(connection, codec, state.snapshot)
     _check_consistency(state, entries, snapshot)
     start = EntryId(index=state.start_index, term=state.start_term)
     return state, StoredLog(state.raft_id, state.hard_state, start, entries, snapshot)
 
 
 def _read_entries(
-    connection: Connection, records: RecordCodec, state: StateRecord
+    connection: Connection, codec: RecordCodec, state: StateRecord
 ) -> Iterator[Entry]:
     expected_index, term = state.start_index + 1, state.start_term
     rows = connection.exec_driver_sql(
         "SELECT position, term, kind, payload, checksum FROM log ORDER BY position"
     )
     for row in rows:
-        entry = records.open_entry(*row)
+        entry = codec.open_entry(*row)
         if entry.index != expected_index:
             raise CorruptRecord(f"lacks entry {expected_index}")
         if entry.term < term:
@@ -155,7 +155,7 @@ def _read_entries(
         raise CorruptRecord(f"ends at entry {expected_index - 1} and not at {state.last_index}")
 
 
-def _read_snapshot(connection: Connection, records: RecordCodec, handle: int) -> StoredSnapshot:
+def _read_snapshot(connection: Connection, codec: RecordCodec, handle: int) -> StoredSnapshot:
     if not handle:
         return StoredSnapshot()
     row = connection.exec_driver_sql(
@@ -163,7 +163,7 @@ def _read_snapshot(connection: Connection, records: RecordCodec, handle: int) ->
     ).one_or_none()
     if row is None:
         raise CorruptRecord("lacks its snapshot")
-    record = records.open_snapshot(handle, *row)
+    record = codec.open_snapshot(handle, *row)
     count = connection.exec_driver_sql(
         "SELECT count(*) FROM piece WHERE handle = ?", (handle,)
     ).scalar_one()
@@ -220,9 +220,9 @@ def _translate_errors(path: Path) -> Iterator[None]:
         raise _build_damage_error(path, f"cannot be read ({describe_error(error)})") from error
 
 
-def _build_damage_error(path: Path, problem: str) -> LogDamaged:
+def _build_damage_error(path: Path, reason: str) -> LogDamaged:
     return LogDamaged(
-        f"the raft log {path} {problem}. Nothing was changed. Restore the file with its -wal and "
+        f"the raft log {path} {reason}. Nothing was changed. Restore the file with its -wal and "
         "its -mark; or, if other managers are alive, remove this one from the swarm there, "
         f"delete {path.parent} and let the node join again"
     )

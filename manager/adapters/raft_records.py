@@ -1,4 +1,4 @@
-"""Encrypt and checksum single records of raft.db; reject damaged records.
+"""Encrypt and checksum individual records of raft.db; reject damaged records.
 
 Each payload is authenticated together with its location (table, keys, term), so that a record
 cannot be read at another location. The checksum covers the encrypted payload and the location: it
@@ -77,8 +77,8 @@ class RecordCodec:
     def seal_entry(self, entry: Entry) -> tuple[int, int, int, bytes, int]:
         """Encrypt an entry; return its row: index, term, kind, payload and checksum."""
         location = _ENTRY_LOCATION.pack(b"e", entry.index, entry.term, entry.kind)
-        plain = _KEY_LENGTH.pack(len(entry.key)) + entry.key + entry.data
-        payload, checksum = self._seal(plain, location)
+        plaintext = _KEY_LENGTH.pack(len(entry.key)) + entry.key + entry.data
+        payload, checksum = self._seal(plaintext, location)
         return entry.index, entry.term, int(entry.kind), payload, checksum
 
     def open_entry(self, index: int, term: int, kind: int, payload: bytes, checksum: int) -> Entry:
@@ -89,14 +89,14 @@ class RecordCodec:
             entry_kind = EntryKind(kind)
         except (struct.error, ValueError, TypeError) as error:
             raise CorruptRecord(f"{description} is damaged") from error
-        plain = self._open(payload, checksum, location, description)
-        key_end = _KEY_LENGTH.size + _KEY_LENGTH.unpack_from(plain)[0]
+        plaintext = self._open(payload, checksum, location, description)
+        key_end = _KEY_LENGTH.size + _KEY_LENGTH.unpack_from(plaintext)[0]
         return Entry(
             term=term,
             index=index,
             kind=entry_kind,
-            data=plain[key_end:],
-            key=plain[_KEY_LENGTH.size : key_end],
+            data=plaintext[key_end:],
+            key=plaintext[_KEY_LENGTH.size : key_end],
         )
 
     def seal_snapshot(self, handle: int, record: SnapshotRecord) -> Sealed:
@@ -119,8 +119,8 @@ class RecordCodec:
         location = _CHUNK_LOCATION.pack(b"p", handle, number)
         return self._open(payload, checksum, location, f"chunk {number} of the snapshot")
 
-    def _seal(self, plain: bytes, location: bytes) -> Sealed:
-        payload = self._cipher.seal(plain, location)
+    def _seal(self, plaintext: bytes, location: bytes) -> Sealed:
+        payload = self._cipher.seal(plaintext, location)
         return payload, zlib.crc32(payload, zlib.crc32(location))
 
     def _open(self, payload: bytes, checksum: int, location: bytes, description: str) -> bytes:

@@ -15,9 +15,9 @@ from protos.skep.v1.raft_pb2_grpc import RaftStub
 
 Request = TypeVar("Request")
 
-_QUEUE_BYTES = 16 << 20
-_QUEUE_MESSAGES = 4096
-_REQUEST_BYTES = 1 << 20  # a soft limit: the last message of a request may exceed it
+_MAX_QUEUE_BYTES = 16 << 20
+_MAX_QUEUE_MESSAGES = 4096
+_MAX_REQUEST_BYTES = 1 << 20  # a soft limit: the last message of a request may exceed it
 _WRITE_TIMEOUT_S = 3.0
 
 
@@ -38,7 +38,7 @@ class Outbox:
     def put(self, message: Message) -> bool:
         """Queue a message; return False if the queue is full."""
         size = size_of(message)
-        if self._bytes + size > _QUEUE_BYTES or len(self._messages) >= _QUEUE_MESSAGES:
+        if self._bytes + size > _MAX_QUEUE_BYTES or len(self._messages) >= _MAX_QUEUE_MESSAGES:
             return False
         self._bytes += size
         self._messages.append(message)
@@ -49,7 +49,7 @@ class Outbox:
         """Dequeue the messages for the next request, in order; [] if there are none."""
         batch: list[Message] = []
         size = 0
-        while self._messages and size < _REQUEST_BYTES:
+        while self._messages and size < _MAX_REQUEST_BYTES:
             batch.append(self._messages.popleft())
             size += size_of(batch[-1])
         self._bytes -= size
@@ -91,7 +91,7 @@ async def stream_messages(outbox: Outbox, stub: RaftStub, greeting: Greeting) ->
             if call.done():
                 await call
                 raise StreamEnded("the peer closed the stream")
-            await write(call, request, _WRITE_TIMEOUT_S)
+            await write_request(call, request, _WRITE_TIMEOUT_S)
             while not (messages := outbox.take()) and not call.done():
                 await outbox.wait_changed()
                 if outbox.address != address:
@@ -101,7 +101,7 @@ async def stream_messages(outbox: Outbox, stub: RaftStub, greeting: Greeting) ->
         call.cancel()
 
 
-async def write(
+async def write_request(
     call: grpc.aio.StreamUnaryCall[Request, Any], request: Request, timeout_s: float
 ) -> None:
     """Write one request to a stream.

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 import grpc.aio
 import structlog
 
-from manager.adapters.raft_stream import Outbox, StreamEnded, stream_messages, write
+from manager.adapters.raft_stream import Outbox, StreamEnded, stream_messages, write_request
 from manager.core.raft.messages import Message
 from manager.ports.transport import MemberRemoved, SnapshotNotSent, TransportEvents
 from manager.rpc.raft_wire import to_wire
@@ -145,13 +145,13 @@ class GrpcRaftTransport:
         try:
             greeting = self._build_greeting(message.to)
             first = SnapshotChunk(greeting=greeting, message=to_wire(message))
-            await write(call, first, _CHUNK_TIMEOUT_S)
+            await write_request(call, first, _CHUNK_TIMEOUT_S)
             count = 0
             async for chunk in chunks:
-                await write(call, SnapshotChunk(piece=chunk), _CHUNK_TIMEOUT_S)
+                await write_request(call, SnapshotChunk(piece=chunk), _CHUNK_TIMEOUT_S)
                 count += 1
             # The final message carries only the chunk count, so that truncation is detected.
-            await write(call, SnapshotChunk(pieces=count), _CHUNK_TIMEOUT_S)
+            await write_request(call, SnapshotChunk(pieces=count), _CHUNK_TIMEOUT_S)
             await call.done_writing()
             async with asyncio.timeout(_STORE_TIMEOUT_S):
                 await call

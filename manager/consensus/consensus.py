@@ -382,6 +382,6 @@ def _build_raft_config(
         max_inflight_bytes=settings.max_inflight_bytes,
         max_uncommitted_bytes=settings.max_uncommitted_bytes,
         max_entry_bytes=settings.max_entry_bytes,
-        is_async_storage=True,
-        forwards_proposals=False,
+        async_storage_writes=True,
+        forward_proposals=False,
     )

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from api.ids import new_object_id
 from api.swarm_errors import SwarmLocked
-from manager.adapters.backup_file import BackupFiles, BadBackup
+from manager.adapters.backup_file import AesGcmBackupCodec, BadBackup
 from manager.adapters.external_issuer import CfsslIssuer
 from manager.cluster.ca.sign import roots_pem, sign
 from manager.cluster.networks.create import add_network, new_ingress_network
@@ -138,7 +138,7 @@ def _read_backup(init_config: InitConfig) -> tuple[Cluster, StoreSnapshot, Seque
 
     Errors:  BadBackup, BadBackupKey.
     """
-    chunks = tuple(BackupFiles().open(Path(init_config.Backup), init_config.BackupKey))
+    chunks = tuple(AesGcmBackupCodec().open(Path(init_config.Backup), init_config.BackupKey))
     try:
         view = View(decode_snapshot(chunks, FieldReader()))
     except UnreadableState as error:

@@ -11,7 +11,7 @@ from pathlib import Path
 import structlog
 
 from api.errors import Conflict
-from manager.adapters.cipher import RingCipher
+from manager.adapters.cipher import KeyringCipher
 from manager.adapters.keys import Keys
 from manager.adapters.raft_log import SqliteRaftStorage, create_log, has_log, open_log
 from manager.consensus.bootstrap import (
@@ -67,7 +67,7 @@ class StateDirectory:
         self.directory = directory
         self.keys = keys
         self.certificates = CertificateFiles(directory)
-        self.cipher = RingCipher(lambda: keys.ring)
+        self.cipher = KeyringCipher(lambda: keys.ring)
         self._unfinished_marker = directory / _UNFINISHED_MARKER
         self._is_uncommitted = False
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
-from manager.adapters.cipher import OVERHEAD_BYTES, RingCipher, parse_key_number
+from manager.adapters.cipher import OVERHEAD_BYTES, KeyringCipher, parse_key_number
 from manager.adapters.keys import Keys
 from manager.core.ca.unlock_rate import TooManyTries
 from manager.ports.cipher import DecryptionFailed
@@ -87,7 +87,7 @@ def test_existing_keys_are_not_overwritten(tmp_path: Path) -> None:
 def test_unlock_key_is_set_rotated_and_removed(tmp_path: Path) -> None:
     first, second = new_unlock_key(), new_unlock_key()
     keys = create_keys(tmp_path)
-    sealed = RingCipher(lambda: keys.ring).seal(b"before", b"")
+    sealed = KeyringCipher(lambda: keys.ring).seal(b"before", b"")
 
     assert keys.set_unlock_key(first)
     assert not keys.set_unlock_key(first)
@@ -104,7 +104,7 @@ def test_unlock_key_is_set_rotated_and_removed(tmp_path: Path) -> None:
     assert not open_keys(tmp_path).is_locked_by(second)
     assert second.hex() not in content
     ring = open_keys(tmp_path).ring
-    assert b"before" == RingCipher(lambda: ring).open(sealed, b"")
+    assert b"before" == KeyringCipher(lambda: ring).open(sealed, b"")
 
 
 @pytest.mark.parametrize("locks", [(None, b"n" * 32), (b"o" * 32, b"n" * 32), (b"o" * 32, None)])
@@ -113,15 +113,15 @@ def test_kill_during_unlock_key_change_leaves_old_or_new_key(
 ) -> None:
     old, new = locks
     before = create_keys(tmp_path, old).ring
-    sealed = RingCipher(lambda: before).seal(b"data", b"")
+    sealed = KeyringCipher(lambda: before).seal(b"data", b"")
     content = (tmp_path / "keys.json").read_bytes()
 
     for _ in killed_at_every_stage(lambda: _change_unlock_key(tmp_path, old, new)):
         ring = _open_with_either(tmp_path, old, new).ring
-        assert b"data" == RingCipher(lambda ring=ring: ring).open(sealed, b"")  # type: ignore[misc]
+        assert b"data" == KeyringCipher(lambda ring=ring: ring).open(sealed, b"")  # type: ignore[misc]
         (tmp_path / "keys.json").write_bytes(content)
 
-    assert b"data" == RingCipher(lambda: open_keys(tmp_path, new).ring).open(sealed, b"")
+    assert b"data" == KeyringCipher(lambda: open_keys(tmp_path, new).ring).open(sealed, b"")
 
 
 def _change_unlock_key(directory: Path, old: bytes | None, new: bytes | None) -> None:
@@ -182,7 +182,7 @@ def test_missing_key_file_is_not_recreated(tmp_path: Path) -> None:
 
 def test_cipher_rejects_other_associated_data_and_tampering(tmp_path: Path) -> None:
     keys = create_keys(tmp_path)
-    cipher = RingCipher(lambda: keys.ring)
+    cipher = KeyringCipher(lambda: keys.ring)
 
     sealed = cipher.seal(b"plain", b"record 7")
 
@@ -203,7 +203,7 @@ def test_cipher_rejects_other_associated_data_and_tampering(tmp_path: Path) -> N
 
 def test_data_keys_rotate_and_old_keys_can_be_deleted(tmp_path: Path) -> None:
     keys = create_keys(tmp_path)
-    cipher = RingCipher(lambda: keys.ring)
+    cipher = KeyringCipher(lambda: keys.ring)
     old = cipher.seal(b"x", b"")
 
     keys.set_unlock_key(bytes(32))
@@ -213,7 +213,7 @@ def test_data_keys_rotate_and_old_keys_can_be_deleted(tmp_path: Path) -> None:
     assert (1, 3) == (parse_key_number(old), parse_key_number(new))
     assert b"x" == cipher.open(old, b"")
     keys.delete_keys_before(parse_key_number(new))
-    fresh = RingCipher(lambda: open_keys(tmp_path).ring)
+    fresh = KeyringCipher(lambda: open_keys(tmp_path).ring)
     assert b"x" == fresh.open(new, b"")
     with pytest.raises(DecryptionFailed):
         fresh.open(old, b"")
@@ -229,7 +229,7 @@ def test_newest_data_key_is_never_deleted(tmp_path: Path) -> None:
 
 def test_nonces_do_not_repeat(tmp_path: Path) -> None:
     keys = create_keys(tmp_path)
-    ciphers = [RingCipher(lambda: keys.ring) for _ in range(4)]
+    ciphers = [KeyringCipher(lambda: keys.ring) for _ in range(4)]
 
     nonces = {cipher.seal(b"", b"")[5:17] for cipher in ciphers for _ in range(500)}
 

@@ -104,9 +104,9 @@ class Interpreter:
             check_quorum=command.is_set("checkquorum"),
             pre_vote=command.is_set("prevote"),
             read_mode=ReadMode(command.value("read-only", "safe")),
-            is_async_storage=command.is_set("async-storage-writes"),
-            validates_conf_changes=not command.is_set("disable-conf-change-validation"),
-            steps_down_on_removal=command.is_set("step-down-on-removal"),
+            async_storage_writes=command.is_set("async-storage-writes"),
+            validate_conf_changes=not command.is_set("disable-conf-change-validation"),
+            step_down_on_removal=command.is_set("step-down-on-removal"),
         )
 
     def set_timeout(self, command: Command) -> None:
@@ -315,7 +315,7 @@ class Interpreter:
     def _do_ready(self, node: ScriptedNode) -> None:
         ready = node.raft.ready()
         self._print(describe_ready(ready))
-        if node.config.is_async_storage:
+        if node.config.async_storage_writes:
             for message in ready.messages:
                 if message.to == LOCAL_APPEND:
                     node.append_work.append(message)

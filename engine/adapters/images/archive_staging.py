@@ -19,7 +19,7 @@ from pathlib import Path
 from api.errors import Internal, InvalidArgument, NotFound
 from engine.adapters.images.byte_queue import read_in_thread
 from engine.adapters.unpacking import tar
-from engine.adapters.unpacking.source import StreamSource, decompressed
+from engine.adapters.unpacking.source import StreamSource, decompress_stream
 from engine.adapters.unpacking.tar import TarEntry
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.digest import algorithm_of, hex_of, parse_blob_path_algorithm
@@ -154,7 +154,9 @@ async def stage_archive(
     """
     staging = DiskStagedArchive(directory, blobs)
     try:
-        await read_in_thread(chunks, lambda read: staging.extract(StreamSource(decompressed(read))))
+        await read_in_thread(
+            chunks, lambda read: staging.extract(StreamSource(decompress_stream(read)))
+        )
     except BaseException as error:
         await run_to_completion(staging.discard())
         if isinstance(error, tar.TarError):

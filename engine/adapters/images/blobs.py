@@ -21,7 +21,7 @@ from api.references import DIGEST_HEX_LENGTHS, is_digest
 from engine.adapters.images.archive_staging import DiskStagedArchive, stage_archive
 from engine.adapters.images.byte_queue import read_in_thread
 from engine.adapters.images.gzip_stream import GzipStream
-from engine.adapters.unpacking.source import decompressed
+from engine.adapters.unpacking.source import decompress_stream
 from engine.adapters.unpacking.tar import TarError
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.digest import algorithm_of, hex_of
@@ -94,7 +94,7 @@ class FileBlobStore:
         except FileNotFoundError as error:
             raise NotFound(f"blob {digest} not found") from error
         with file:
-            decompressed_chunks = filter(None, decompressed(file.read))
+            decompressed_chunks = filter(None, decompress_stream(file.read))
             try:
                 while data := await finish_in_thread(lambda: next(decompressed_chunks, b"")):
                     yield data
@@ -265,7 +265,7 @@ def _write_decompressed(path: Path, read: Callable[[int], bytes]) -> tuple[str, 
     hasher = hashlib.sha256()
     actual_size = 0
     with path.open("xb", 0) as file:
-        for data in decompressed(read):
+        for data in decompress_stream(read):
             _hash_and_write(file.fileno(), hasher, data)
             actual_size += len(data)
     return f"sha256:{hasher.hexdigest()}", actual_size

@@ -23,7 +23,7 @@ from engine.adapters.runtime.rootfs import RootfsFiles
 from engine.adapters.trees.changes import ChangeScanner, pack_changes
 from engine.adapters.trees.extract import extract
 from engine.adapters.trees.pack import Packer
-from engine.adapters.trees.tarwriter import MemoryOutput, SizeLimitExceeded
+from engine.adapters.trees.tarwriter import MemoryTarWriter, SizeLimitExceeded
 from engine.adapters.trees.worker import NAMESPACE_PREFIX, chroot_into, format_error
 from engine.adapters.unpacking.source import StreamSource, detect_compression
 from engine.adapters.worker_launcher import (
@@ -320,7 +320,7 @@ def _pack_small(path: str, name: str, ids: IdMaps | None) -> bytes | None:
 
     Return None if it is too large or an error occurs. The caller then runs the worker process.
     """
-    output = MemoryOutput(_MAX_THREAD_BYTES)
+    output = MemoryTarWriter(_MAX_THREAD_BYTES)
     try:
         Packer(output, ids).add_path(path, os.fsencode(name))
         return output.content()
@@ -345,7 +345,7 @@ def _write_small_layer(layers: LayerPaths, file: int) -> bool:
             frozenset(map(os.fsencode, layers.placeholders)), _MAX_THREAD_ENTRIES
         )
         scanner.scan(directory_fds[0], directory_fds[1:])
-        output = MemoryOutput(_MAX_THREAD_BYTES)
+        output = MemoryTarWriter(_MAX_THREAD_BYTES)
         pack_changes(Packer(output, layers.ids), directory_fds[0], scanner)
         content = output.content()
     except (SizeLimitExceeded, OSError):

@@ -31,9 +31,9 @@ from engine.adapters.runtime.conmon_stream import ConmonStream, connect
 from engine.adapters.runtime.late_output import PostExitOutput, open_output_pipes
 from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
 from engine.adapters.runtime.runtime_command import (
+    build_global_arguments,
     find_binary,
     get_runtime_name,
-    global_arguments,
     state_root,
 )
 from engine.core.errors import RuntimeFailed
@@ -226,7 +226,7 @@ class Conmon:
             *("--exit-dir", str(directory), "--persist-dir", str(directory)),
             *("--log-level", "error"),
         ]
-        for argument in global_arguments(exec_root, runtime, directory / _RUNTIME_LOG):
+        for argument in build_global_arguments(exec_root, runtime, directory / _RUNTIME_LOG):
             arguments += ["--runtime-arg", argument]
         return arguments
 

@@ -22,9 +22,9 @@ from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.freezer import set_frozen
 from engine.adapters.runtime.runtime_command import (
+    build_global_arguments,
     find_binary,
     get_runtime_name,
-    global_arguments,
     state_root,
 )
 from engine.core.errors import RuntimeFailed
@@ -97,7 +97,7 @@ class Runc:
         self, runtime: RuntimeBinary, container_id: str, resources: Mapping[str, Any]
     ) -> None:
         """Set a running container's limits. Errors: RuntimeFailed."""
-        with _memory_file(msgspec.json.encode(resources)) as path:
+        with _open_memfd(msgspec.json.encode(resources)) as path:
             await self._run(runtime, "update", "--resources", path, container_id)
         state = _read_state(self._directory(runtime, container_id))
         if state is not None and (block_io := resources.get("blockIO")):
@@ -134,7 +134,7 @@ class Runc:
         exec_root = self._settings.current.exec_root
         process = await asyncio.create_subprocess_exec(
             find_binary(runtime.path),
-            *global_arguments(exec_root, runtime, None),
+            *build_global_arguments(exec_root, runtime, None),
             *("--log-format", "json"),
             *command,
             stdin=asyncio.subprocess.DEVNULL,
@@ -159,7 +159,7 @@ class Runc:
 
 
 @contextlib.contextmanager
-def _memory_file(content: bytes) -> Iterator[str]:
+def _open_memfd(content: bytes) -> Iterator[str]:
     """Yield the path of a memfd with this content, which other processes can read."""
     descriptor = os.memfd_create("skep-resources")
     try:
@@ -214,18 +214,18 @@ def _delete_directly(directory: Path) -> bool:
     return not directory.exists()
 
 
-def _apply_block_io_limits(paths: Mapping[str, str], block_io: Mapping[str, Any]) -> None:
+def _apply_block_io_limits(cgroup_paths: Mapping[str, str], block_io: Mapping[str, Any]) -> None:
     """Set the limits of block devices, which runc before 1.2 does not update."""
-    cgroup = Path(paths.get("blkio") or paths.get("", ""))
-    for name, line in cgroup_writes(block_io, unified="blkio" not in paths):
+    cgroup = Path(cgroup_paths.get("blkio") or cgroup_paths.get("", ""))
+    for name, line in cgroup_writes(block_io, unified="blkio" not in cgroup_paths):
         try:
             (cgroup / name).write_text(line)
         except OSError as error:
             raise RuntimeFailed(f"cannot limit a device: {name}: {error.strerror}") from error
 
 
-def _remove_cgroups(paths: Mapping[str, str]) -> bool:
-    for path in set(paths.values()):
+def _remove_cgroups(cgroup_paths: Mapping[str, str]) -> bool:
+    for path in set(cgroup_paths.values()):
         # A controller that the container has not joined is listed with its root cgroup.
         try:
             os.rmdir(path)
@@ -238,9 +238,9 @@ def _remove_cgroups(paths: Mapping[str, str]) -> bool:
 
 def _list_ids(root: Path) -> set[str]:
     return {
-        state.name
-        for runtime in _list_subdirectories(root)
-        for state in _list_subdirectories(runtime)
+        state_dir.name
+        for runtime_dir in _list_subdirectories(root)
+        for state_dir in _list_subdirectories(runtime_dir)
     }
 
 

@@ -29,7 +29,7 @@ def state_root(exec_root: Path, runtime: RuntimeBinary) -> Path:
     return exec_root / "runtime" / get_runtime_name(runtime)
 
 
-def global_arguments(exec_root: Path, runtime: RuntimeBinary, log: Path | None) -> list[str]:
+def build_global_arguments(exec_root: Path, runtime: RuntimeBinary, log: Path | None) -> list[str]:
     """Return the runtime's global options; `log` is the file for its JSON error log."""
     arguments = [*runtime.args, "--root", str(state_root(exec_root, runtime))]
     if log is not None:

@@ -21,16 +21,16 @@ def remount_socket(pid: int, source: str, destination: str, *, read_only: bool) 
     """
     source_info = os.stat(source)
     with ExitStack() as descriptors:
-        tree = linux.open_tree(linux.AT_FDCWD, source, linux.OPEN_TREE_CLONE | os.O_CLOEXEC)
-        descriptors.callback(os.close, tree)
+        mount_fd = linux.open_tree(linux.AT_FDCWD, source, linux.OPEN_TREE_CLONE | os.O_CLOEXEC)
+        descriptors.callback(os.close, mount_fd)
         _enter_container(pid, descriptors)
-        current = os.stat(destination)
-        if os.path.samestat(current, source_info):
+        destination_info = os.stat(destination)
+        if os.path.samestat(destination_info, source_info):
             return
         # The kernel cannot mount over a deleted file, so unmount the stale socket first.
-        if stat.S_ISSOCK(current.st_mode):
+        if stat.S_ISSOCK(destination_info.st_mode):
             detach(destination)
-        linux.move_mount(tree, destination, linux.MOVE_MOUNT_T_SYMLINKS)
+        linux.move_mount(mount_fd, destination, linux.MOVE_MOUNT_T_SYMLINKS)
         linux.mount("", destination, "", linux.MS_PRIVATE, "")
         if read_only:
             linux.mount("", destination, "", linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY, "")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from engine.ports.stats import Counters, StatsTarget
 
-_CGROUPS = Path("/sys/fs/cgroup")
+_CGROUP_ROOT = Path("/sys/fs/cgroup")
 _MAX_BYTES = 1 << 20
 # The cgroup v1 statistics files of each controller.
 _V1_FILES = {
@@ -51,14 +51,14 @@ class KernelStatsFiles:
 
     def _read(self, containers: Sequence[StatsTarget]) -> dict[str, Counters]:
         cpu_stat = _read_text("/proc/stat") or ""
-        by_id = {}
+        counters_by_id = {}
         for target in containers:
             counters = self._read_counters(target, cpu_stat)
             if counters is None:
                 self._paths_by_id.pop(target.container_id, None)
             else:
-                by_id[target.container_id] = counters
-        return by_id
+                counters_by_id[target.container_id] = counters
+        return counters_by_id
 
     def _read_counters(self, target: StatsTarget, cpu_stat: str) -> Counters | None:
         paths = self._find_paths(target)
@@ -80,14 +80,14 @@ class KernelStatsFiles:
         """Return the files by name, cached for the life of the process."""
         cached = self._paths_by_id.get(target.container_id)
         if cached is None or cached[0] != target.pid:
-            paths = cgroup_files(
+            paths = parse_counter_paths(
                 _read_text(f"/proc/{target.pid}/cgroup") or "", target.container_id
             )
             cached = self._paths_by_id[target.container_id] = (target.pid, paths)
         return cached[1]
 
 
-def cgroup_files(proc_cgroup_text: str, container_id: str) -> dict[str, Path]:
+def parse_counter_paths(proc_cgroup_text: str, container_id: str) -> dict[str, Path]:
     """Return the paths of counter files, from the text of /proc/PID/cgroup.
 
     If the process moved to a child of the container's cgroup, the container's cgroup is used.
@@ -100,10 +100,10 @@ def cgroup_files(proc_cgroup_text: str, container_id: str) -> dict[str, Path]:
     paths = {}
     for controller, names in _V1_FILES.items():
         if controller in cgroups:
-            directory = _CGROUPS / controller / cgroups[controller].lstrip("/")
+            directory = _CGROUP_ROOT / controller / cgroups[controller].lstrip("/")
             paths.update({name: directory / name for name in names})
     if not paths and "" in cgroups:
-        directory = _CGROUPS / cgroups[""].lstrip("/")
+        directory = _CGROUP_ROOT / cgroups[""].lstrip("/")
         paths = {name: directory / name for name in _V2_FILES}
     return paths
 

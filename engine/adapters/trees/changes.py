@@ -12,7 +12,7 @@ import errno
 import os
 import stat
 
-from engine.adapters.trees.pack import DIRECTORY, Packer, list_entries, open_if_present
+from engine.adapters.trees.pack import DIRECTORY_FLAGS, Packer, list_entries, open_if_present
 from engine.adapters.trees.tarwriter import SizeLimitExceeded
 
 MODIFIED, ADDED, DELETED = 0, 1, 2
@@ -39,7 +39,7 @@ class ChangeScanner:
         """Compare one directory; return whether entries were added or deleted in it."""
         if depth > _MAX_DEPTH:
             raise OSError(errno.ELOOP, "directories nest too deep", path[:200])
-        has_new_entries = False
+        has_entry_changes = False
         entries = list_entries(upper)
         self._scanned += len(entries)
         if self._limit and self._scanned > self._limit:
@@ -50,17 +50,17 @@ class ChangeScanner:
             if is_whiteout(info):
                 if lower_info is not None:
                     self._append(child_path, DELETED)
-                    has_new_entries = True
+                    has_entry_changes = True
             elif stat.S_ISDIR(info.st_mode):
-                has_new_entries |= self._scan_directory(
+                has_entry_changes |= self._scan_directory(
                     upper, lowers, filename, child_path, lower_info, depth
                 )
             elif lower_info is not None:
                 self._append(child_path, MODIFIED)
             elif not self._is_placeholder(child_path, info):
                 self._append(child_path, ADDED)
-                has_new_entries = True
-        return has_new_entries
+                has_entry_changes = True
+        return has_entry_changes
 
     def _scan_directory(
         self,
@@ -71,7 +71,7 @@ class ChangeScanner:
         lower_info: os.stat_result | None,
         depth: int,
     ) -> bool:
-        directory_fd = open_if_present(filename, DIRECTORY, upper)
+        directory_fd = open_if_present(filename, DIRECTORY_FLAGS, upper)
         if directory_fd is None:
             return False
         lower_children: list[int] = []
@@ -82,7 +82,7 @@ class ChangeScanner:
                 lower_children = _open_in_lowers(lowers, filename)
             elif lower_info is not None:
                 self.opaque.add(path)
-            has_new_entries = self.scan(directory_fd, lower_children, path, depth + 1)
+            has_entry_changes = self.scan(directory_fd, lower_children, path, depth + 1)
             has_changed_descendants = len(self.changes) > index
             if lower_info is not None:
                 is_modified = _has_different_mode_or_owner(info, lower_info) or path in self.opaque
@@ -90,7 +90,7 @@ class ChangeScanner:
                     info.st_mtime_ns != lower_info.st_mtime_ns
                     and not self._contains_placeholder(path)
                 )
-                if has_new_entries or is_modified:
+                if has_entry_changes or is_modified:
                     self._insert(index, path, MODIFIED)
                 elif has_changed_descendants:
                     self.included.add(path)
@@ -132,7 +132,7 @@ def pack_changes(packer: Packer, upper: int, scanner: ChangeScanner, path: bytes
                 path[1:] + (b"/" if path else b"") + b".wh." + os.fsencode(filename), info
             )
         elif stat.S_ISDIR(info.st_mode):
-            directory_fd = open_if_present(filename, DIRECTORY, upper)
+            directory_fd = open_if_present(filename, DIRECTORY_FLAGS, upper)
             if directory_fd is None:
                 continue
             try:
@@ -179,7 +179,9 @@ def _open_in_lowers(lowers: list[int], filename: str) -> list[int]:
         except OSError:
             continue
         directory = (
-            open_if_present(filename, DIRECTORY, lower) if stat.S_ISDIR(info.st_mode) else None
+            open_if_present(filename, DIRECTORY_FLAGS, lower)
+            if stat.S_ISDIR(info.st_mode)
+            else None
         )
         if directory is None:
             break

@@ -38,7 +38,7 @@ def extract(
         os.chdir(directory)
     except NotADirectoryError:
         raise tar.TarError("extraction point is not a directory") from None
-    layer_applier = applier.LayerApplier(source, over_lower=False, ids=ids)
+    layer_applier = applier.LayerApplier(source, has_lower_layers=False, ids=ids)
     for entry in tar.entries(source):
         path = applier.clean_path(entry.name)
         if path == b".":

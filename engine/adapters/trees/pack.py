@@ -10,16 +10,22 @@ import os
 import stat
 
 from engine.adapters.trees import tarwriter
-from engine.adapters.trees.tarwriter import TarMember, TarOutput
+from engine.adapters.trees.tarwriter import TarMember, TarWriter
 from engine.core.runtime.file_capabilities import capability_to_container
 from engine.core.runtime.id_maps import IdMaps
 
-DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_DIRECTORY_FOLLOW = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
-_READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
+DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_FOLLOW_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_READ_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
 _MAX_DEPTH = 900
-_EXCLUDED_XATTRS = ("trusted.", "user.overlay.", "system.", "security.selinux", "security.ima")
-_CAPABILITY = "security.capability"
+_EXCLUDED_XATTR_PREFIXES = (
+    "trusted.",
+    "user.overlay.",
+    "system.",
+    "security.selinux",
+    "security.ima",
+)
+_CAPABILITY_XATTR = "security.capability"
 _RACE_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.ESTALE})
 
 
@@ -29,7 +35,7 @@ class Packer:
     With `ids`, owners are written as ids inside a user namespace with these maps.
     """
 
-    def __init__(self, output: TarOutput, ids: IdMaps | None = None) -> None:
+    def __init__(self, output: TarWriter, ids: IdMaps | None = None) -> None:
         self._output = output
         self._ids = ids
         self._links: dict[tuple[int, int], bytes] = {}
@@ -39,7 +45,7 @@ class Packer:
         info = os.lstat(path)
         is_directory = stat.S_ISDIR(info.st_mode)
         parent_path, _, filename = path.rpartition("/")
-        fd = os.open(path if is_directory else parent_path or "/", _DIRECTORY_FOLLOW)
+        fd = os.open(path if is_directory else parent_path or "/", _FOLLOW_DIRECTORY_FLAGS)
         try:
             if is_directory:
                 self.add_tree(fd, name if name.endswith(b"/") else name + b"/")
@@ -58,7 +64,7 @@ class Packer:
             if not stat.S_ISDIR(info.st_mode):
                 self.add_leaf(directory, filename, name + os.fsencode(filename), info)
                 continue
-            subdirectory = open_if_present(filename, DIRECTORY, directory)
+            subdirectory = open_if_present(filename, DIRECTORY_FLAGS, directory)
             if subdirectory is not None:
                 try:
                     self.add_tree(subdirectory, name + os.fsencode(filename) + b"/", depth + 1)
@@ -96,7 +102,7 @@ class Packer:
         self._output.add(member)
 
     def _add_file(self, parent: int, filename: str, name: bytes) -> None:
-        fd = open_if_present(filename, _READ, parent)
+        fd = open_if_present(filename, _READ_FLAGS, parent)
         if fd is None:
             return
         try:
@@ -133,8 +139,10 @@ class Packer:
 
     def _get_xattrs(self, descriptor: int) -> dict[str, bytes]:
         xattrs = _read_xattrs(descriptor)
-        if self._ids is not None and _CAPABILITY in xattrs:
-            xattrs[_CAPABILITY] = capability_to_container(xattrs[_CAPABILITY], self._ids.root[0])
+        if self._ids is not None and _CAPABILITY_XATTR in xattrs:
+            xattrs[_CAPABILITY_XATTR] = capability_to_container(
+                xattrs[_CAPABILITY_XATTR], self._ids.root[0]
+            )
         return xattrs
 
 
@@ -169,7 +177,7 @@ def _read_xattrs(descriptor: int) -> dict[str, bytes]:
         return {}
     xattrs = {}
     for name in sorted(names):
-        if not name.startswith(_EXCLUDED_XATTRS):
+        if not name.startswith(_EXCLUDED_XATTR_PREFIXES):
             try:
                 xattrs[name] = os.getxattr(descriptor, name)
             except OSError:

@@ -121,7 +121,7 @@ class SizeLimitExceeded(Exception):
     """The content is too large to build in memory."""
 
 
-class TarOutput:
+class TarWriter:
     """Writes tar members to a descriptor; buffers small ones, and uses sendfile for large files."""
 
     def __init__(self, descriptor: int) -> None:
@@ -148,7 +148,7 @@ class TarOutput:
             self._buffer += content + bytes(size - len(content) + (-size % BLOCK))
         else:
             self.flush()
-            self._send(descriptor, size)
+            self._sendfile(descriptor, size)
             self._buffer += bytes(-size % BLOCK)
         if len(self._buffer) >= _BUFFER_BYTES:
             self.flush()
@@ -165,7 +165,7 @@ class TarOutput:
             view = view[os.write(self._descriptor, view) :]
         self._buffer = bytearray()
 
-    def _send(self, descriptor: int, size: int) -> None:
+    def _sendfile(self, descriptor: int, size: int) -> None:
         sent = 0
         while sent < size:
             try:
@@ -193,7 +193,7 @@ class TarOutput:
             size -= os.write(self._descriptor, zeros[: min(size, len(zeros))])
 
 
-class MemoryOutput(TarOutput):
+class MemoryTarWriter(TarWriter):
     """Builds a tar in memory, and raises `SizeLimitExceeded` if it exceeds `limit` bytes."""
 
     def __init__(self, limit: int) -> None:

@@ -64,27 +64,27 @@ def main(arguments: list[str]) -> str | None:
 
 def _pack(ids: str, root: str, path: str, name: str) -> None:
     from engine.adapters.trees.pack import Packer  # noqa: PLC0415 per operation
-    from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 per operation
+    from engine.adapters.trees.tarwriter import TarWriter  # noqa: PLC0415 per operation
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     chroot_into(int(root))
-    output = TarOutput(1)
+    output = TarWriter(1)
     Packer(output, IdMaps.from_text(ids)).add_path(path, os.fsencode(name))
     output.finish()
 
 
 def _pack_rootfs(ids: str, root: str) -> None:
     from engine.adapters.trees.pack import Packer  # noqa: PLC0415 per operation
-    from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 per operation
+    from engine.adapters.trees.tarwriter import TarWriter  # noqa: PLC0415 per operation
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     chroot_into(int(root))
-    output = TarOutput(1)
+    output = TarWriter(1)
     Packer(output, IdMaps.from_text(ids)).add_tree(os.open("/", os.O_RDONLY | os.O_DIRECTORY), b"")
     output.finish()
 
 
-def _extract(ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd: str) -> None:
+def _extract(ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd_path: str) -> None:
     import resource  # noqa: PLC0415 only here
 
     from engine.adapters.trees.extract import extract  # noqa: PLC0415 per operation
@@ -92,16 +92,18 @@ def _extract(ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     head = b""  # the longest compression magic number (xz) has 6 bytes
-    while len(head) < 6 and (more := os.read(0, source.CHUNK)):
+    while len(head) < 6 and (more := os.read(0, source.CHUNK_BYTES)):
         head += more
-    source.load_decompressor(source.detect_compression(head), zstd)
+    source.load_decompressor(source.detect_compression(head), zstd_path)
     resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
     if ids.startswith(NAMESPACE_PREFIX):
         _enter_user_namespace(int(ids.removeprefix(NAMESPACE_PREFIX)))
         ids = ""
     chroot_into(int(root))
-    rest = iter((head,))
-    chunks = source.decompressed(lambda count: next(rest, b"") or os.read(0, count), zstd)
+    buffered = iter((head,))
+    chunks = source.decompress_stream(
+        lambda count: next(buffered, b"") or os.read(0, count), zstd_path
+    )
     uid, colon, gid = owner.partition(":")
     extract(
         source.StreamSource(chunks),
@@ -139,13 +141,13 @@ def _list_changes(placeholders: str, upper: str, *lowers: str) -> None:
 def _pack_layer(ids: str, placeholders: str, upper: str, *lowers: str) -> None:
     from engine.adapters.trees import changes  # noqa: PLC0415 per operation
     from engine.adapters.trees.pack import Packer  # noqa: PLC0415 per operation
-    from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 per operation
+    from engine.adapters.trees.tarwriter import TarWriter  # noqa: PLC0415 per operation
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     scanner = changes.ChangeScanner(_parse_placeholders(placeholders))
     upper_fd, lower_fds = _open_layers_and_chroot(upper, lowers)
     scanner.scan(upper_fd, lower_fds)
-    output = TarOutput(1)
+    output = TarWriter(1)
     changes.pack_changes(Packer(output, IdMaps.from_text(ids)), upper_fd, scanner)
     output.finish()
 
@@ -175,10 +177,10 @@ def format_error(error: Exception) -> str:
         return "invalid the tar needs too much memory to unpack"
     if not isinstance(error, OSError):
         return f"invalid {error}"
-    return f"{_ERROR_KINDS.get(error.errno or 0, 'io')} {_error_text(error)}"
+    return f"{_ERROR_KINDS.get(error.errno or 0, 'io')} {_describe_error(error)}"
 
 
-def _error_text(error: OSError) -> str:
+def _describe_error(error: OSError) -> str:
     name = error.filename
     if isinstance(name, bytes):
         name = name[:200].decode(errors="replace")

@@ -27,10 +27,10 @@ else:
 _WHITEOUT_PREFIX = b".wh."
 _WHITEOUT_OPAQUE_DIR = b".wh..wh..opq"
 _WHITEOUT_META_PREFIX = b".wh..wh."
-_OVERLAY_XATTRS = (b"trusted.overlay.", b"user.overlay.")
+_OVERLAY_XATTR_PREFIXES = (b"trusted.overlay.", b"user.overlay.")
 _CAPABILITY_XATTR = b"security.capability"
 _PARENT_MODE = 0o755
-_NEW_FILE = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
+_CREATE_FLAGS = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 class CopyingSource(TarSource, Protocol):
@@ -43,15 +43,15 @@ class CopyingSource(TarSource, Protocol):
 class LayerApplier:
     """Applies entries one by one; `finish` sets the times of directories.
 
-    `over_lower` is False for a base layer, where whiteouts are ignored because they hide nothing.
+    `has_lower_layers` is False for a base layer, whose whiteouts hide nothing and are ignored.
     With `ids` (`userns-remap`), the entries' owners are mapped to host ids.
     """
 
     def __init__(
-        self, source: CopyingSource, *, over_lower: bool, ids: IdMaps | None = None
+        self, source: CopyingSource, *, has_lower_layers: bool, ids: IdMaps | None = None
     ) -> None:
         self._source = source
-        self._over_lower = over_lower
+        self._has_lower_layers = has_lower_layers
         self._ids = ids
         self._root_owner = ids.root if ids else None
         self._directory_times: dict[bytes, int] = {}
@@ -87,7 +87,7 @@ class LayerApplier:
             except (FileNotFoundError, NotADirectoryError):
                 continue
 
-    def unlisted(self) -> Iterator[bytes]:
+    def iter_implicit_parents(self) -> Iterator[bytes]:
         """Yield the implicit parent directories, except those inside an opaque directory."""
         for path in self._implicit_parents - self._directory_times.keys():
             if not any(ancestor in self._opaque for ancestor in _ancestors(path)):
@@ -134,10 +134,10 @@ class LayerApplier:
 
     def _create_file(self, path: bytes, entry: TarEntry) -> None:
         try:
-            fd = os.open(path, _NEW_FILE, 0o600)
+            fd = os.open(path, _CREATE_FLAGS, 0o600)
         except FileExistsError:
-            remove(path)
-            fd = os.open(path, _NEW_FILE, 0o600)
+            _remove_all(path)
+            fd = os.open(path, _CREATE_FLAGS, 0o600)
         try:
             if entry.regions is None:
                 if entry.size:
@@ -161,10 +161,10 @@ class LayerApplier:
             os.mkdir(path, 0o700)
         except FileExistsError:
             if not stat.S_ISDIR(os.lstat(path).st_mode):
-                remove(path)
+                _remove_all(path)
                 os.mkdir(path, 0o700)
                 # The replaced whiteout or file hid the lower directory, so keep it hidden.
-                if self._over_lower:
+                if self._has_lower_layers:
                     self._set_opaque(path)
         os.chown(path, entry.uid, entry.gid)
         os.chmod(path, entry.mode)
@@ -183,7 +183,7 @@ class LayerApplier:
     def _apply_whiteout(self, path: bytes, base: bytes) -> None:
         parent = path.rpartition(b"/")[0] or b"."
         if base == _WHITEOUT_OPAQUE_DIR:
-            if self._over_lower:
+            if self._has_lower_layers:
                 self._create_parents(path)
                 self._set_opaque(parent)
             return
@@ -192,7 +192,7 @@ class LayerApplier:
         name = base[len(_WHITEOUT_PREFIX) :]
         if name in {b"", b".", b".."}:
             raise TarError(f"invalid whiteout name: {_printable(path)}")
-        if self._over_lower:
+        if self._has_lower_layers:
             self._create_parents(path)
             self._create_whiteout(parent + b"/" + name if parent != b"." else name)
 
@@ -253,7 +253,7 @@ def _ancestors(path: bytes) -> Iterator[bytes]:
         position = path.find(b"/", position + 1)
 
 
-def remove(path: bytes) -> None:
+def _remove_all(path: bytes) -> None:
     """Delete the file or tree at a path, if it exists.
 
     Subdirectories are renamed into the root before they are emptied, so PATH_MAX does not limit
@@ -281,7 +281,7 @@ def _remove_tree(path: bytes) -> None:
                     while os.path.lexists(moved_path):
                         count += 1
                         moved_path = b".skep-removed-%d" % count
-                    pending.append(_move(item.path, moved_path))
+                    pending.append(_try_rename(item.path, moved_path))
                     moved = True
                 else:
                     os.unlink(item.path)
@@ -290,7 +290,7 @@ def _remove_tree(path: bytes) -> None:
             pending.pop()
 
 
-def _move(directory: bytes, moved_path: bytes) -> bytes:
+def _try_rename(directory: bytes, moved_path: bytes) -> bytes:
     """Rename a directory and return its new path.
 
     If overlayfs refuses the rename (EXDEV), the old path is returned.
@@ -337,7 +337,7 @@ def _create_or_replace(path: bytes, create: object) -> None:
     try:
         create()
     except FileExistsError:
-        remove(path)
+        _remove_all(path)
         create()
 
 
@@ -352,7 +352,7 @@ def _create_node(path: bytes, entry: TarEntry) -> None:
 
 def _set_xattrs(file: int | bytes, entry: TarEntry) -> None:
     for name, value in entry.xattrs.items():
-        if name.startswith(_OVERLAY_XATTRS):
+        if name.startswith(_OVERLAY_XATTR_PREFIXES):
             continue  # these would control overlayfs itself
         try:
             if isinstance(file, int):

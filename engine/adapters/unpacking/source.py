@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from hashlib import _Hash
     from typing import Any
 
-CHUNK = 1 << 20
+CHUNK_BYTES = 1 << 20
 MAGIC_BYTES = 6  # the longest magic number that `detect_compression` checks
 _WINDOW_BYTES = 128 << 20
 _UNEXPECTED_EOF = "unexpected end of the tar"
@@ -65,7 +65,7 @@ class MappedFileSource:
         end = self._position + count
         while self._position < end:
             self._position += os.write(
-                fd, self._view[self._position : min(end, self._position + CHUNK)]
+                fd, self._view[self._position : min(end, self._position + CHUNK_BYTES)]
             )
 
     def drain(self) -> None:
@@ -158,70 +158,72 @@ def detect_compression(head: bytes) -> str:
     return "xz" if head.startswith(b"\xfd7zXZ\0") else ""
 
 
-def load_decompressor(kind: str, zstd_path: str) -> None:
+def load_decompressor(compression: str, zstd_path: str) -> None:
     """Import the decompressor's module, which must happen before the process calls chroot(2)."""
     modules = {"gzip": "zlib", "bzip2": "bz2", "xz": "lzma", "zstd": "zstandard"}
-    if kind == "zstd" and zstd_path:
+    if compression == "zstd" and zstd_path:
         sys.path.append(zstd_path)
-    if kind:
-        importlib.import_module(modules[kind])
+    if compression:
+        importlib.import_module(modules[compression])
 
 
-def decompressed(read: Callable[[int], bytes], zstd_path: str = "") -> Iterator[bytes]:
+def decompress_stream(read: Callable[[int], bytes], zstd_path: str = "") -> Iterator[bytes]:
     """Yield a stream's uncompressed chunks, at most 1 MiB each; `read` returns b"" at the end.
 
     `zstd_path` is the directory of the zstandard package, if sys.path lacks it.
     Errors:  TarError if the compressed data is corrupt.
     """
     head = b""
-    while len(head) < MAGIC_BYTES and (more := read(CHUNK)):
+    while len(head) < MAGIC_BYTES and (more := read(CHUNK_BYTES)):
         head += more
-    kind = detect_compression(head)
-    if kind == "":
+    compression = detect_compression(head)
+    if compression == "":
         yield head
-        while chunk := read(CHUNK):
+        while chunk := read(CHUNK_BYTES):
             yield chunk
-    elif kind == "zstd":
+    elif compression == "zstd":
         yield from _decompress_zstd(head, read, zstd_path)
     else:
-        yield from _decompress_members(head, read, kind)
+        yield from _decompress_members(head, read, compression)
 
 
-def _decompress_members(head: bytes, read: Callable[[int], bytes], kind: str) -> Iterator[bytes]:
+def _decompress_members(
+    head: bytes, read: Callable[[int], bytes], compression: str
+) -> Iterator[bytes]:
     """Decompress concatenated gzip, bzip2 or xz streams, ignoring zero padding."""
     data = head
     while data:
-        decompressor = _new_decompressor(kind)
+        decompressor = _new_decompressor(compression)
         while not decompressor.eof:
-            out = _decompress_chunk(decompressor, data, kind)
+            out = _decompress_chunk(decompressor, data, compression)
             if out:
                 yield out
             data = getattr(decompressor, "unconsumed_tail", b"")
             if not data and not decompressor.eof and getattr(decompressor, "needs_input", True):
-                data = read(CHUNK)
+                data = read(CHUNK_BYTES)
                 if not data and not out:
-                    raise TarError(f"unexpected end of the {kind} data")
+                    raise TarError(f"unexpected end of the {compression} data")
         data = decompressor.unused_data.lstrip(b"\0")
-        while not data and (more := read(CHUNK)):
+        while not data and (more := read(CHUNK_BYTES)):
             data = more.lstrip(b"\0")
 
 
-def _decompress_chunk(decompressor: Any, data: bytes, kind: str) -> bytes:
+def _decompress_chunk(decompressor: Any, data: bytes, compression: str) -> bytes:
     """Decompress a chunk, and convert the errors of zlib, bz2 and lzma to TarError."""
     try:
-        return bytes(decompressor.decompress(data, CHUNK))
+        return bytes(decompressor.decompress(data, CHUNK_BYTES))
     except (zlib.error, OSError, EOFError) as error:
-        raise TarError(f"damaged {kind} data: {error}") from error
+        raise TarError(f"damaged {compression} data: {error}") from error
     except Exception as error:
         if type(error).__name__ != "LZMAError":
             raise
-        raise TarError(f"damaged {kind} data: {error}") from error
+        raise TarError(f"damaged {compression} data: {error}") from error
 
 
-def _new_decompressor(kind: str) -> Any:
-    if kind == "gzip":
+def _new_decompressor(compression: str) -> Any:
+    if compression == "gzip":
         return zlib.decompressobj(16 + zlib.MAX_WBITS)  # 16 selects the gzip format
-    if kind == "bzip2":
+    if compression == "bzip2":
         import bz2  # noqa: PLC0415 rare, and slow to import
 
         return bz2.BZ2Decompressor()
@@ -242,7 +244,7 @@ class _PrefixedReader:
         if self._head:
             head, self._head = self._head, b""
             return head
-        return self._read(count if count > 0 else CHUNK)
+        return self._read(count if count > 0 else CHUNK_BYTES)
 
 
 def _decompress_zstd(head: bytes, read: Callable[[int], bytes], path: str) -> Iterator[bytes]:
@@ -253,7 +255,7 @@ def _decompress_zstd(head: bytes, read: Callable[[int], bytes], path: str) -> It
     decompressor = zstandard.ZstdDecompressor(max_window_size=_WINDOW_BYTES)
     reader = decompressor.stream_reader(_PrefixedReader(head, read), read_across_frames=True)  # type: ignore[arg-type]  # only read() is called
     try:
-        while chunk := reader.read(CHUNK):
+        while chunk := reader.read(CHUNK_BYTES):
             yield chunk
     except zstandard.ZstdError as error:
         raise TarError(f"damaged zstd data: {error}") from error

@@ -23,11 +23,11 @@ MAX_SPARSE_REGIONS = 100_000
 
 REGULAR, HARD_LINK, SYMLINK, CHAR, BLOCK_DEVICE, DIRECTORY, FIFO = b"0", b"1", b"2", b"3", b"4", b"5", b"6"  # fmt: skip  # noqa: E501 one row of the standard's table
 _SPARSE, _LONG_NAME, _LONG_LINK = b"S", b"L", b"K"
-_PAX, _PAX_OLD, _PAX_GLOBAL, _VOLUME = b"x", b"X", b"g", b"V"
+_PAX, _PAX_OLD, _PAX_GLOBAL, _VOLUME_LABEL = b"x", b"X", b"g", b"V"
 _HEADER_ONLY_KINDS = frozenset((HARD_LINK, SYMLINK, CHAR, BLOCK_DEVICE, DIRECTORY, FIFO))
 
 _HEADER = struct.Struct("100s8s8s8s12s12s8s1s100s6s2s32s32s8s8s155s12x")
-_ZEROS = bytes(BLOCK)
+_ZERO_BLOCK = bytes(BLOCK)
 _PAX_XATTR_PREFIX = b"SCHILY.xattr."
 _MAX_SECONDS = 1 << 40
 _MAX_ID = (1 << 32) - 2
@@ -99,7 +99,7 @@ def entries(source: TarSource) -> Iterator[TarEntry]:
     extensions: dict[bytes, bytes] = {}
     while True:
         header = source.read_some(BLOCK)
-        if not header or header == _ZEROS:
+        if not header or header == _ZERO_BLOCK:
             return
         if len(header) < BLOCK:
             raise TarError("unexpected end of the tar")
@@ -107,7 +107,7 @@ def entries(source: TarSource) -> Iterator[TarEntry]:
         if entry.kind in {_LONG_NAME, _LONG_LINK, _PAX, _PAX_OLD, _PAX_GLOBAL}:
             _add_extension(extensions, entry.kind, _read_extension(source, entry.size))
             continue
-        if entry.kind == _VOLUME:
+        if entry.kind == _VOLUME_LABEL:
             extensions = {}
             source.skip(_round_up_to_block(entry.size))
             continue

@@ -1,7 +1,7 @@
-"""The worker that unpacks one layer: `unpack DIRECTORY OVER_LOWER IDS PATH HASH`.
+"""The worker that unpacks one layer: `unpack DIRECTORY HAS_LOWER IDS PATH HASH`.
 
 DIRECTORY    the empty target directory; the worker chroots into it before it parses the tar
-OVER_LOWER   1 if the layer has lower layers, 0 for a base layer
+HAS_LOWER    1 if the layer has lower layers, 0 for a base layer
 IDS          the serialized uid and gid maps of `userns-remap`, or ""
 PATH         the directory that contains the zstandard package, or "" if it is not installed
 HASH         1 to compute the diff id, 0 if it is known because the blob is uncompressed
@@ -35,7 +35,7 @@ _INVALID_LAYER_ERRNOS = frozenset((
 _NO_SPACE_ERRNOS = frozenset((errno.ENOSPC, errno.EDQUOT))
 
 
-def send(**fields: object) -> None:
+def _send_message(**fields: object) -> None:
     """Write one line to the daemon; exit if the daemon has exited."""
     try:
         os.write(1, json.dumps(fields).encode() + b"\n")
@@ -45,7 +45,7 @@ def send(**fields: object) -> None:
 
 def main(arguments: list[str]) -> str | None:
     """Unpack and report the result; return the error, if any."""
-    directory, over_lower, ids, zstd_path, with_hash = arguments
+    directory, has_lower_layers, ids, zstd_path, with_hash = arguments
     from engine.adapters.unpacking import applier  # noqa: PLC0415 must be loaded before chroot
     from engine.adapters.unpacking import source as sources  # noqa: PLC0415 needs sys.path
     from engine.adapters.unpacking.tar import TarError  # noqa: PLC0415 needs sys.path
@@ -71,21 +71,21 @@ def main(arguments: list[str]) -> str | None:
         if digest is None and head:
             source = sources.MappedFileSource(0)
         else:
-            source = sources.StreamSource(sources.decompressed(_ProgressReader().read), digest)
+            source = sources.StreamSource(sources.decompress_stream(_ProgressReader().read), digest)
         layer_applier = applier.LayerApplier(
-            source, over_lower=over_lower == "1", ids=IdMaps.from_text(ids)
+            source, has_lower_layers=has_lower_layers == "1", ids=IdMaps.from_text(ids)
         )
         _unpack(source, layer_applier, report_progress=digest is None)
-        if over_lower == "1":
+        if has_lower_layers == "1":
             with open(unlisted_fd, "wb") as file:
-                file.writelines(name + b"\0" for name in layer_applier.unlisted())
+                file.writelines(name + b"\0" for name in layer_applier.iter_implicit_parents())
     except TarError as error:
         return _format_error("invalid", str(error))
     except MemoryError:
         return _format_error("invalid", "the layer needs too much memory to unpack")
     except OSError as error:
         return _format_error(_classify_error(error), _describe_error(error))
-    send(diff_id=digest.hexdigest() if digest else "", size=layer_applier.size)
+    _send_message(diff_id=digest.hexdigest() if digest else "", size=layer_applier.size)
     return None
 
 
@@ -104,7 +104,7 @@ class _ProgressReader:
         chunk = os.read(0, count)
         self._position += len(chunk)
         if self._position % _PROGRESS_BYTES < len(chunk):
-            send(read=self._position)
+            _send_message(read=self._position)
         return chunk
 
 
@@ -119,7 +119,7 @@ def _unpack(
         layer_applier.apply(entry)
         if report_progress and source.tell() >= next_report:
             next_report = source.tell() + _PROGRESS_BYTES
-            send(read=source.tell())
+            _send_message(read=source.tell())
     layer_applier.finish()
     source.drain()
 
@@ -144,4 +144,4 @@ if __name__ == "__main__":
     # Compatibility entry point for a running 0.2.0 daemon; see docs/formats.md.
     sys.path.insert(0, __file__.removesuffix("/engine/adapters/unpacking/worker.py"))
     if failure := main(sys.argv[1:]):
-        send(kind=failure.partition(" ")[0], error=failure.partition(" ")[2])
+        _send_message(kind=failure.partition(" ")[0], error=failure.partition(" ")[2])

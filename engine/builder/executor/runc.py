@@ -20,9 +20,9 @@ from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.cgroup import MigrationWarmup
 from engine.adapters.runtime.runtime_command import (
+    build_global_arguments,
     find_binary,
     get_runtime_name,
-    global_arguments,
     state_root,
 )
 from engine.core.errors import RuntimeFailed
@@ -112,7 +112,7 @@ class ForegroundRunner:
         state_root(exec_root, request.runtime).mkdir(mode=0o700, parents=True, exist_ok=True)
         arguments = [
             find_binary(request.runtime.path),
-            *global_arguments(exec_root, request.runtime, request.bundle / _LOG_FILE),
+            *build_global_arguments(exec_root, request.runtime, request.bundle / _LOG_FILE),
             *("run", "--bundle", str(request.bundle)),
             *("--pid-file", str(request.bundle / _PID_FILE)),
             request.container_id,

@@ -17,7 +17,7 @@ from engine.adapters.trees.extract import extract
 from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.source import (
     StreamSource,
-    decompressed,
+    decompress_stream,
     detect_compression,
     load_decompressor,
 )
@@ -52,7 +52,7 @@ def _is_archive(fd: int) -> bool:
     """Return whether an open file is a non-empty tar, compressed or not."""
     os.lseek(fd, 0, os.SEEK_SET)
     try:
-        source = StreamSource(decompressed(lambda count: os.read(fd, count)))
+        source = StreamSource(decompress_stream(lambda count: os.read(fd, count)))
         return next(tar.entries(source), None) is not None
     except tar.TarError:
         return False
@@ -114,7 +114,7 @@ class ArchiveUnpacker:
             load_decompressor(detect_compression(os.pread(archive_fd, _SIGNATURE_BYTES, 0)), "")
             resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
             self._chroot()
-            chunks = decompressed(lambda count: os.read(archive_fd, count))
+            chunks = decompress_stream(lambda count: os.read(archive_fd, count))
             extract(
                 StreamSource(chunks),
                 directory,

@@ -36,8 +36,8 @@ class MemberConfig:
     max_uncommitted_bytes:  proposals of this leader that are not committed; more are dropped.
     max_apply_bytes:     committed entries returned in a `Ready` and not applied yet.
     max_entry_bytes:     data of one proposal.
-    is_async_storage:    etcd's AsyncStorageWrites: send storage work to workers as messages, so
-                         that a leader writes to disk and replicates in parallel.
+    async_storage_writes:  etcd's AsyncStorageWrites: send storage work to workers as messages, so
+                           that a leader writes to disk and replicates in parallel.
     """
 
     id: int
@@ -54,10 +54,10 @@ class MemberConfig:
     check_quorum: bool = True
     pre_vote: bool = True
     read_mode: ReadMode = ReadMode.SAFE
-    is_async_storage: bool = False
-    forwards_proposals: bool = True
-    validates_conf_changes: bool = True
-    steps_down_on_removal: bool = True
+    async_storage_writes: bool = False
+    forward_proposals: bool = True
+    validate_conf_changes: bool = True
+    step_down_on_removal: bool = True
 
     def __post_init__(self) -> None:
         """Reject settings that cannot work. Errors: InvalidArgument."""

@@ -105,7 +105,7 @@ def forward(state: RaftState, message: Message) -> None:
 
 
 def _forward_proposal(state: RaftState, message: Message) -> None:
-    if not state.config.forwards_proposals:
+    if not state.config.forward_proposals:
         raise ProposalDropped("this manager is not the leader, and proposal forwarding is disabled")
     forwarded = Message(
         kind=MessageKind.PROPOSE,

@@ -100,7 +100,7 @@ def on_conf_change_applied(state: RaftState) -> None:
     """Handle an applied conf change: step down if removed, otherwise commit and replicate."""
     configuration = state.tracker.config
     if state.id not in configuration.all_members() or state.id in configuration.learners:
-        if state.config.steps_down_on_removal:
+        if state.config.step_down_on_removal:
             follower.become_follower(state, state.term, NONE)
         return
     if maybe_commit(state):
@@ -130,8 +130,8 @@ def _on_append_reply(state: RaftState, message: Message) -> None:
     if message.reject:
         _on_rejection(state, peer, message)
         return
-    was_probed = peer.state is ProgressState.PROBE and peer.match == message.index
-    if not peer.maybe_update(message.index) and not was_probed:
+    is_probe_ack = peer.state is ProgressState.PROBE and peer.match == message.index
+    if not peer.maybe_update(message.index) and not is_probe_ack:
         return
     _resume_replication(state, peer, message.index)
     if maybe_commit(state):

@@ -115,7 +115,7 @@ def _drop_invalid_conf_changes(state: RaftState, proposals: tuple[Entry, ...]) -
     entries: list[Entry] = []
     has_conf_change = False
     for entry in proposals:
-        if entry.kind is EntryKind.CONF_CHANGE and state.config.validates_conf_changes:
+        if entry.kind is EntryKind.CONF_CHANGE and state.config.validate_conf_changes:
             is_valid = not has_conf_change and _is_valid_conf_change(state, entry)
             has_conf_change = has_conf_change or is_valid
             entries.append(entry if is_valid else Entry(key=entry.key))

@@ -94,7 +94,7 @@ class Raft:
         Errors:  also ChangeRefused, if this is the leader and the change is invalid. An invalid
                  change that was forwarded is committed as an empty entry with its key.
         """
-        if self._state.role is RaftRole.LEADER and self._config.validates_conf_changes:
+        if self._state.role is RaftRole.LEADER and self._config.validate_conf_changes:
             proposing.check_conf_change(self._state, change)
         return self._propose(
             Entry(kind=EntryKind.CONF_CHANGE, data=encode_conf_change(change), key=key)

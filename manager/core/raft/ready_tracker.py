@@ -45,7 +45,7 @@ class ReadyTracker:
         assert not self._steps_on_advance, "advance() was not called for the previous Ready"
         state = self._state
         ready = self._collect()
-        if state.config.is_async_storage:
+        if state.config.async_storage_writes:
             messages = self._build_async_messages(ready)
         else:
             messages = self._build_sync_messages(ready)
@@ -71,7 +71,7 @@ class ReadyTracker:
 
         A synchronous driver persists them first anyway. Asynchronous workers run in any order.
         """
-        return not self._state.config.is_async_storage
+        return not self._state.config.async_storage_writes
 
     def _collect(self) -> Ready:
         state = self._state

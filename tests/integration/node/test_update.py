@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from engine.adapters.runtime.stats_files import cgroup_files
+from engine.adapters.runtime.stats_files import parse_counter_paths
 from tests.integration.node.node import Node
 
 SLEEPER = ("busybox", "sleep", "1000")
@@ -18,7 +18,7 @@ def limits_of(daemon: Node, ref: str) -> dict[str, str]:
     container = daemon.inspect(ref)
     state: Any = container["State"]
     membership = Path(f"/proc/{state['Pid']}/cgroup").read_text()
-    files = cgroup_files(membership, str(container["Id"]))
+    files = parse_counter_paths(membership, str(container["Id"]))
     memory = files.get("memory.limit_in_bytes") or files["memory.max"]
     return {
         "memory": memory.read_text().strip(),

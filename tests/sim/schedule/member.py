@@ -101,8 +101,8 @@ class Member:
             applied=snapshot.meta.index,
             max_message_bytes=200,
             max_inflight_messages=4,
-            is_async_storage=self.driver.is_async,
-            steps_down_on_removal=False,
+            async_storage_writes=self.driver.is_async,
+            step_down_on_removal=False,
         )
         self._raft = Raft(config, self._stable)
         self._may_have_work = True

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from manager.adapters.backup_file import (
-    BackupFiles,
+    AesGcmBackupCodec,
     BadBackup,
     BadBackupKey,
     format_key,
@@ -50,7 +50,7 @@ def test_backup_contains_no_plaintext(tmp_path: Path) -> None:
 
 def test_one_key_opens_two_backups(tmp_path: Path) -> None:
     """A job that backs up every night keeps one key, and each file differs from the others."""
-    files = BackupFiles()
+    files = AesGcmBackupCodec()
     key, first = files.seal(ABOUT, CHUNKS)
     again, second = files.seal(ABOUT, CHUNKS, key)
     for name, sealed in (("mon", first), ("tue", second)):

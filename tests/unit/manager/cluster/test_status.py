@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.errors import Unavailable
-from manager.adapters.backup_file import BackupFiles
+from manager.adapters.backup_file import AesGcmBackupCodec
 from manager.adapters.prometheus import PrometheusMetrics
 from manager.cluster.manager_env import ManagerEnv
 from manager.cluster.status import ClusterStatus, get_cluster_status
@@ -50,7 +50,7 @@ async def _get_status(cluster: SmallCluster, statuses: FakeStatusSource) -> Clus
         members=cluster.members,
         statuses=statuses,
         store=cluster.store,
-        backups=BackupFiles(),
+        backups=AesGcmBackupCodec(),
         metrics=PrometheusMetrics(lambda: ()),
         clock=FakeClock(),
     )

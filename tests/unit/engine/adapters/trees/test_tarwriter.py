@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from engine.adapters.trees import tarwriter
 from engine.adapters.trees.tarwriter import (
-    MemoryOutput,
+    MemoryTarWriter,
     SizeLimitExceeded,
     TarMember,
     encode_header,
@@ -81,7 +81,7 @@ def test_device_keeps_major_and_minor() -> None:
 
 def test_memory_output_raises_beyond_its_limit() -> None:
     """The caller then hands the job to a worker process."""
-    output = MemoryOutput(10_000)
+    output = MemoryTarWriter(10_000)
     for _ in range(20):
         output.add(member(b"x"))
 

@@ -177,7 +177,7 @@ def test_follower_keeps_the_lease_that_it_granted() -> None:
 
 def test_removed_leader_does_not_serve_reads_for_a_single_voter() -> None:
     """The remaining voter decides; the leader is no longer a voter."""
-    lone = SingleMember(initial_log((1, 2)), steps_down_on_removal=False)
+    lone = SingleMember(initial_log((1, 2)), step_down_on_removal=False)
     lone.become_leader()
     lone.step(message(MessageKind.APPEND_REPLY, term=2, index=2))
     members = lone.raft._state.tracker.config

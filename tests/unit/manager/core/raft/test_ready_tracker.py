@@ -30,7 +30,7 @@ def _finish_write(member: Raft, log_message: Message) -> None:
 
 
 def _follower() -> Raft:
-    return make_member(log=initial_log((1, 2, 3)), is_async_storage=True)
+    return make_member(log=initial_log((1, 2, 3)), async_storage_writes=True)
 
 
 def test_new_member_has_no_ready() -> None:
@@ -96,7 +96,7 @@ def test_acknowledgements_are_responses_of_the_storage_append() -> None:
 def test_entries_are_applied_only_once_they_are_stored() -> None:
     """The worker that applies may be faster than the one that stores."""
     log = initial_log((1, 2, 3))
-    member = make_member(log=log, is_async_storage=True)
+    member = make_member(log=log, async_storage_writes=True)
     member.step(append((1, 1), 2, commit=2))
     first = member.ready()
     log.append(first.entries)
@@ -146,7 +146,7 @@ def test_write_of_an_older_term_still_confirms_a_snapshot() -> None:
 
 def test_leader_sends_before_it_has_written() -> None:
     """Its followers write at the same time as it does (thesis §10.2.1)."""
-    member = make_member(log=initial_log((1, 2, 3)), is_async_storage=True)
+    member = make_member(log=initial_log((1, 2, 3)), async_storage_writes=True)
     member.campaign()
     _finish_write(member, member.ready().messages[-1])
     member.step(message(MessageKind.VOTE_REPLY, term=2))

@@ -74,7 +74,7 @@ def test_proposal_without_a_leader_is_dropped() -> None:
 
 def test_forwarding_can_be_turned_off() -> None:
     """For a driver that forwards requests itself."""
-    cluster = RaftGroup(forwards_proposals=False)
+    cluster = RaftGroup(forward_proposals=False)
     cluster.elect(1)
 
     with pytest.raises(ProposalDropped, match="proposal forwarding is disabled"):

@@ -232,7 +232,7 @@ def test_removed_leader_steps_down_and_proposes_nothing() -> None:
 
 def test_removed_leader_that_stays_takes_no_proposals() -> None:
     """If it does not step down, it only replicates its log."""
-    cluster = RaftGroup(steps_down_on_removal=False)
+    cluster = RaftGroup(step_down_on_removal=False)
     cluster.elect(1)
     cluster[1].propose_conf_change(_change((ConfChangeKind.REMOVE, 1)))
     cluster.settle()
