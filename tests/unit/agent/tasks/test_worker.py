@@ -371,7 +371,7 @@ async def test_tasks_survive_restart_without_managers() -> None:
     after.executor.containers = before.executor.containers
 
     async with after.running(session=False):
-        await until(lambda: len(after.worker._run_tasks) == 1)
+        await until(lambda: len(after.worker._runner_tasks) == 1)
         after.container.finish(0)
         await until(lambda: after.records.tasks["t"].status.State is TaskState.COMPLETE)
 

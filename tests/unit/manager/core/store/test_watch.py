@@ -191,4 +191,4 @@ def test_removed_watcher_gets_no_events_and_leaks_nothing(
     feed.watchers.remove(remaining)
     assert not feed.watchers._by_kind
     assert not feed.watchers._by_key
-    assert {} == {kind: used for kind, used in feed.watchers._indexes.items() if used}
+    assert {} == {kind: used for kind, used in feed.watchers._index_refcounts.items() if used}
