@@ -57,7 +57,7 @@ class CertificateFiles:
             )
         return Credentials(roots=roots, chain=chain, key=key_to_pem(private_key))
 
-    def read_public(self) -> tuple[bytes, bytes]:
+    def read_certificates(self) -> tuple[bytes, bytes]:
         """Return roots and chain, which need no passphrase. Errors: FileNotFoundError."""
         with self._locked():
             return self._read(_ROOTS_FILE), self._read(_CHAIN_FILE)

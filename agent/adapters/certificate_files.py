@@ -23,9 +23,9 @@ class DiskCertificates:
         self._directory = directory
         self._files = CertificateFiles(directory)
 
-    async def read_public(self) -> tuple[bytes, bytes] | None:
+    async def read_certificates(self) -> tuple[bytes, bytes] | None:
         """Return the root CA certificates and the node's chain; None if it has no certificate."""
-        return await _run_in_thread(self._read_public)
+        return await _run_in_thread(self._read_certificates)
 
     async def load(self, passphrase: bytes | None) -> Credentials:
         """Read the node's credentials."""
@@ -55,8 +55,8 @@ class DiskCertificates:
         """Return the private key and the CSR for a join; both are stored to survive a crash."""
         return await _run_in_thread(lambda: load_or_create_join_csr(self._directory))
 
-    def _read_public(self) -> tuple[bytes, bytes] | None:
-        return self._files.read_public() if self._files.exist() else None
+    def _read_certificates(self) -> tuple[bytes, bytes] | None:
+        return self._files.read_certificates() if self._files.exist() else None
 
     def _replace(self, credentials: Credentials, passphrase: bytes | None) -> None:
         self._files.replace(credentials, passphrase)

@@ -62,7 +62,7 @@ class DiskNodeFile:
         """Replace the stored state."""
         await self._run_in_thread("write", lambda: self._save(state))
 
-    async def claim(self) -> None:
+    async def clear_leftovers(self) -> None:
         """Prepare the directory for a new swarm by deleting leftover state.
 
         Errors:  Conflict if the directory contains files that Skep did not create.

@@ -48,7 +48,7 @@ from api.versions import SKEP_COMPONENT
 from engine.settings import Settings
 from process.version import installed_version
 
-_FIRST_VERSION = 1
+_INITIAL_FORMAT_VERSION = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +119,12 @@ def _read_release(directory: Path | None) -> _Release:
         raise InvalidArgument(f"--release: {directory} has no source of Skep") from error
     path = directory / "api/formats.py"
     if not path.exists():  # release 0.1.0
-        return _Release(directory, version, _FIRST_VERSION, dict.fromkeys(FILES, _FIRST_VERSION))
+        return _Release(
+            directory,
+            version,
+            _INITIAL_FORMAT_VERSION,
+            dict.fromkeys(FILES, _INITIAL_FORMAT_VERSION),
+        )
     formats = runpy.run_path(str(path))
     return _Release(directory, version, formats["CLUSTER_SCHEMA"], formats["FILES"])
 
@@ -219,7 +224,7 @@ def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> Clu
     ]
     return ClusterUpgradeInfo(
         managers,
-        status.get("Schema") or _FIRST_VERSION,
+        status.get("Schema") or _INITIAL_FORMAT_VERSION,
         release.version,
         release.schema,
         is_autolock,
@@ -239,7 +244,7 @@ def _list_stored_files(root: Path, release: _Release) -> Iterator[StoredFile]:
 
 def _read_json_version(path: Path) -> int | None:
     try:
-        return int(json.loads(path.read_bytes()).get("version", _FIRST_VERSION))
+        return int(json.loads(path.read_bytes()).get("version", _INITIAL_FORMAT_VERSION))
     except (OSError, ValueError, AttributeError):
         return None
 

@@ -14,7 +14,7 @@ class NodeCertificateStore(Protocol):
     All calls raise Internal for a disk failure, BadCertificate or UnusableKey for corrupt files.
     """
 
-    async def read_public(self) -> tuple[bytes, bytes] | None:
+    async def read_certificates(self) -> tuple[bytes, bytes] | None:
         """Return the trusted roots and the chain in PEM; None if there is no certificate."""
         ...
 

@@ -24,7 +24,7 @@ class NodeFile(Protocol):
         """Replace the stored state durably. Errors: Internal."""
         ...
 
-    async def claim(self) -> None:
+    async def clear_leftovers(self) -> None:
         """Prepare the directory for `docker swarm init` or `join` by deleting leftover state.
 
         Errors:  Internal; Conflict if the directory contains unknown files.

@@ -211,7 +211,7 @@ class NodeCertificates:
         self._changed.notify()
 
     async def _load(self) -> None:
-        public = await self._store.read_public()
+        public = await self._store.read_certificates()
         if public is None:
             self._public_certificate = self._credentials = None
             return

@@ -66,7 +66,7 @@ async def init(
             Backup=backup,
             BackupKey=backup_key,
         )
-        await env.file.claim()
+        await env.file.clear_leftovers()
         node = await env.new_node(initial_state(addresses))
         env.membership.error = ""
         env.membership.node = node

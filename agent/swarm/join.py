@@ -16,7 +16,7 @@ from api.types.swarm import SwarmJoinRequest
 
 
 async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
-    """Join a swarm; return once this node is a member and its manager, if any, is ready.
+    """Join a swarm. Return once this node is a member and, as a manager, is ready to serve.
 
     Errors:  AlreadyInSwarm, BadAddress, InvalidArgument, or a rejection by the managers, all of
              which leave no state behind; JoinTimedOut, after which the join continues in the
@@ -30,13 +30,13 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
         host_interfaces = await env.host_interfaces()
         advertise = request.AdvertiseAddr
         if not advertise and not host_interfaces.default_advertise:
-            # Of several addresses, the one that routes to the managers is the most likely to be
-            # reachable from them.
+            # Advertise the source address of the route to the managers: they can most likely
+            # reach it.
             advertise = await env.find_source_address(remotes)
         addresses = choose_addresses(
             host_interfaces, request.ListenAddr, advertise, request.DataPathAddr
         )
-        await env.file.claim()
+        await env.file.clear_leftovers()
         state = initial_state(
             addresses,
             PendingJoin(

@@ -160,7 +160,7 @@ class LogForwarder:
     async def _send_next(self, cursor: LogCursor, encode: LineEncoder) -> bool:
         """Send the next block, or wait for one; return False when the log is complete."""
         exited = self._env.live.get_or_create(self._record.id).exited.subscribe()
-        grown = self._delivery.watch_growth(self._path)
+        grown = self._delivery.watch_next_write(self._path)
         try:
             self._may_grow = self._is_running()
             if await self._send_block(cursor, encode):

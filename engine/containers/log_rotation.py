@@ -76,7 +76,7 @@ async def _wait_for_limit(env: ContainersEnv, path: Path, rotation: Rotation) ->
     rotator = env.log_rotator
     while True:
         # Start watching before checking the size, so that no write is missed.
-        grown = rotator.watch_growth(path)
+        grown = rotator.watch_next_write(path)
         try:
             remaining_bytes = rotation.max_bytes - await rotator.size(path)
             if remaining_bytes <= 0:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from engine.gateway.core.plan import RoutePlan
 from engine.gateway.core.route import ProxyRoute
-from engine.gateway.core.tables import RouteRules, build_host_name_rules, build_route_rules
+from engine.gateway.core.tables import RouteElements, build_host_port_elements, build_route_elements
 from engine.gateway.host_ports import HostNamePorts
 from engine.gateway.proxy import Proxy
 from engine.gateway.sandbox import get_gwbridge_addresses
@@ -91,17 +91,17 @@ class ServedRoutes:
             if plan.route.http.hosts:
                 self._keys_with_hosts.add(key)
 
-    def _build_rules(self, key: str) -> RouteRules | None:
+    def _build_rules(self, key: str) -> RouteElements | None:
         port = self._proxy.get_route_port(key) if key in self._plans else 0
-        return build_route_rules(self._plans[key], port) if port else None
+        return build_route_elements(self._plans[key], port) if port else None
 
-    def _sync_host_name_ports(self) -> RouteRules | None:
+    def _sync_host_name_ports(self) -> RouteElements | None:
         """Reserve or release ports 80 and 443, and return the rules for the reserved ports."""
         if not self._keys_with_hosts:
             self._ports.release()
             return None
         self._ports.reserve()
-        return build_host_name_rules(get_gwbridge_addresses(self._env), self._ports.reserved)
+        return build_host_port_elements(get_gwbridge_addresses(self._env), self._ports.reserved)
 
 
 def _get_route(plan: RoutePlan | None) -> ProxyRoute | None:

@@ -18,7 +18,7 @@ from engine.gateway.core.tables import (
     OPEN_PORTS_TABLE,
     Elements,
     GatewayTable,
-    RouteRules,
+    RouteElements,
     build_host_table,
 )
 from engine.gateway.sandbox import has_sandbox, sandbox_path
@@ -38,12 +38,12 @@ class GatewayDnat:
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
         self._host_table = build_host_table(env.settings.current.firewall_table)
-        self._rules: dict[str, RouteRules] = {}
+        self._rules: dict[str, RouteElements] = {}
         # The containers whose tables are in sync with `_rules`.
         self._clients: set[str] = set()
         self._lock = asyncio.Lock()
 
-    async def rebuild(self, rules: Mapping[str, RouteRules]) -> None:
+    async def rebuild(self, rules: Mapping[str, RouteElements]) -> None:
         """Replace all tables. Errors: Internal."""
         async with self._lock:
             self._rules = dict(rules)
@@ -53,7 +53,7 @@ class GatewayDnat:
             finally:
                 await self._rebuild_clients(list_client_sandboxes(self._env))
 
-    async def update_rules(self, changes: Mapping[str, RouteRules | None]) -> None:
+    async def update_rules(self, changes: Mapping[str, RouteElements | None]) -> None:
         """Add or update rules by route key; None removes a route's rules. Errors: Internal."""
         async with self._lock:
             keys = [key for key, rules in changes.items() if self._rules.get(key) != rules]
@@ -111,7 +111,7 @@ class GatewayDnat:
         return format_differences(desired, present)
 
     async def _update_gateway(
-        self, before: Iterable[RouteRules], after: Iterable[RouteRules]
+        self, before: Iterable[RouteElements], after: Iterable[RouteElements]
     ) -> None:
         script = OPEN_PORTS_TABLE.update(
             _merge(route_rules.gateway for route_rules in before),
@@ -120,7 +120,9 @@ class GatewayDnat:
         if not await self._try_update(GATEWAY_SANDBOX, sandbox_path(self._env), script):
             await self._rebuild_gateway()
 
-    async def _update_host(self, before: Iterable[RouteRules], after: Iterable[RouteRules]) -> None:
+    async def _update_host(
+        self, before: Iterable[RouteElements], after: Iterable[RouteElements]
+    ) -> None:
         if not self._env.settings.current.iptables:
             return
         script = self._host_table.update(
@@ -131,7 +133,7 @@ class GatewayDnat:
             await self._rebuild_host()
 
     async def _update_clients(
-        self, before: Collection[RouteRules], after: Collection[RouteRules]
+        self, before: Collection[RouteElements], after: Collection[RouteElements]
     ) -> None:
         networks = {rules.network_id for rules in (*before, *after) if rules.client}
         if not networks:
@@ -223,7 +225,7 @@ def list_client_sandboxes(
     ]
 
 
-def _select_client_elements(record: SandboxRecord, all_rules: Iterable[RouteRules]) -> Elements:
+def _select_client_elements(record: SandboxRecord, all_rules: Iterable[RouteElements]) -> Elements:
     networks = {endpoint.network_id for endpoint in record.endpoints}
     return _merge(rules.client for rules in all_rules if rules.network_id in networks)
 

@@ -31,7 +31,7 @@ class LogDelivery(Protocol):
     async def connect(self, servers: Sequence[LogServer]) -> LogConnection:
         """Connect to the first reachable server. Errors: Unavailable, with the last failure."""
 
-    def watch_growth(self, log: Path) -> asyncio.Future[None]:
+    def watch_next_write(self, log: Path) -> asyncio.Future[None]:
         """Return a future that completes when the log grows or rotates. It may complete spuriously.
 
         Each log can have only one such future; cancel it to stop waiting.

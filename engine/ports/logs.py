@@ -64,7 +64,7 @@ class LogRotator(Protocol):
     `is_reopen_pending` shows where to resume.
     """
 
-    def watch_growth(self, path: Path) -> asyncio.Future[None]:
+    def watch_next_write(self, path: Path) -> asyncio.Future[None]:
         """Return a future that completes when the log grows, or spuriously; cancel it to stop."""
 
     async def size(self, path: Path) -> int:

@@ -37,7 +37,7 @@ from manager.loops.service_views import (
     build_service_view,
     default_rebalance_policy,
     get_abort_time_ns,
-    is_rebalanced,
+    should_rebalance,
 )
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
@@ -275,7 +275,7 @@ class OrchestrateLoop:
         for service in view.services:
             mode = service.spec.Mode
             is_global = mode.Global is not None or mode.GlobalJob is not None
-            if is_global or is_rebalanced(view, service):
+            if is_global or should_rebalance(view, service):
                 self._queue.add(service.id)
 
 
@@ -302,7 +302,7 @@ def _is_updating(view: View, service: Service | None) -> bool:
     status = service.update_status
     if status is not None and status.State not in _FINISHED_STATES and not status.CompletedAt:
         return True
-    return bool(get_abort_time_ns(view, service)) or is_rebalanced(view, service)
+    return bool(get_abort_time_ns(view, service)) or should_rebalance(view, service)
 
 
 def _chunks(actions: list[Action]) -> Iterator[list[Action]]:

@@ -21,7 +21,7 @@ DEFAULT_HISTORY_LIMIT = 5
 def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -> ServiceView:
     """Return a service with its tasks, its rollout and the cluster's defaults.
 
-    A deleted service that still has tasks is shown as being removed.
+    A deleted service that still has tasks is returned with `is_removed` set.
     """
     cluster = next(iter(view.clusters), None)
     limit = None if cluster is None else cluster.spec.Orchestration.TaskHistoryRetentionLimit
@@ -33,7 +33,7 @@ def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -
         nodes=nodes,
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
         history_limit=DEFAULT_HISTORY_LIMIT if limit is None else limit,
-        is_rebalanced=rollout is None and is_rebalanced(view, service),
+        should_rebalance=rollout is None and should_rebalance(view, service),
         unmet_dependencies="" if service.is_removed else describe_unmet_dependencies(view, service),
         rollout=rollout,
         stable=None if rollout is None else stable_service(view, service, rollout),
@@ -52,7 +52,7 @@ def get_abort_time_ns(view: View, service: Service) -> int:
     return rollout.since_ns if is_latest_update(service, rollout) else 0
 
 
-def is_rebalanced(view: View, service: Service) -> bool:
+def should_rebalance(view: View, service: Service) -> bool:
     """Return whether automatic rebalancing is enabled, by the service's or the cluster's label."""
     cluster = next(iter(view.clusters), None)
     default = "" if cluster is None else default_rebalance_policy(cluster)

@@ -111,7 +111,7 @@ class CertificateRenewer:
             await wait_first(self._renewal_requested.wait(), self._clock.sleep(_CHECK_INTERVAL_S))
 
     async def _is_renewal_due(self) -> bool:
-        _, chain = await asyncio.to_thread(self._state.certificates.read_public)
+        _, chain = await asyncio.to_thread(self._state.certificates.read_certificates)
         leaf = load_certificate(chain)
         renew_at = compute_renewal_time(
             leaf.not_valid_before_utc, leaf.not_valid_after_utc, self._jitter

@@ -1,7 +1,7 @@
 """Remove the stale node that a standalone manager left behind when it lost its state.
 
 The stale node is the node that has this manager's address. After `--force-new-cluster` it is
-instead an engineless node that has this host name and is no longer a Raft member.
+instead a node with the same host name and no engine, which is no longer a Raft member.
 
 Removal takes two steps: demote and label the node, then delete it once it has left Raft. The next
 step is derived from the cluster state, so a crash between the steps is harmless.
@@ -23,7 +23,7 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-REPLACED_AT_LABEL = "skep.replaced-at"
+STALE_ADDRESS_LABEL = "skep.replaced-at"
 _RETRY_INTERVAL_S = 1.0
 _HTTP_OK = 200
 _JSON_HEADERS = ((b"content-type", b"application/json"),)
@@ -35,7 +35,7 @@ class NodeListFailed(SkepError):
 
 
 class StaleNodeRemover:
-    """Removes one manager's former nodes; `call_api` sends a request to its own API."""
+    """Removes this manager's stale nodes; `call_api` sends a request to its own API."""
 
     def __init__(
         self,
@@ -73,7 +73,7 @@ class StaleNodeRemover:
             elif node.ManagerStatus.Reachability == Reachability.REACHABLE:
                 continue  # After a quick restart, the leader still counts it as reachable.
             else:
-                labels = {**node.Spec.Labels, REPLACED_AT_LABEL: self._address}
+                labels = {**node.Spec.Labels, STALE_ADDRESS_LABEL: self._address}
                 spec = replace(node.Spec, Role=NodeRole.WORKER.value, Labels=labels)
                 query = b"version=%d" % node.Version.Index
                 body = msgspec.json.encode(spec)
@@ -88,7 +88,7 @@ class StaleNodeRemover:
     def _is_stale(self, node: Node) -> bool:
         if node.ManagerStatus is not None:
             return node.ManagerStatus.Addr == self._address
-        return node.Spec.Labels.get(REPLACED_AT_LABEL) == self._address or (
+        return node.Spec.Labels.get(STALE_ADDRESS_LABEL) == self._address or (
             node.Description.Hostname == self._hostname
             and not has_engine(node.Description)
             and node.Status.State != NodeState.READY

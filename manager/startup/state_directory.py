@@ -84,7 +84,7 @@ class StateDirectory:
         Errors:  Conflict if the node has no certificate.
         """
         try:
-            _, chain = await asyncio.to_thread(self.certificates.read_public)
+            _, chain = await asyncio.to_thread(self.certificates.read_certificates)
         except FileNotFoundError as error:
             raise Conflict(
                 f"{self.directory} holds no certificate: this node is no manager of a cluster"

@@ -67,7 +67,7 @@ async def test_swarm_directory_with_docker_files_is_refused(tmp_path: Path) -> N
     _create_files(tmp_path, *DOCKER_FILES)
 
     with pytest.raises(Conflict, match=r"not Skep's \(certificates, docker-state.json, raft\)"):
-        await DiskNodeFile(tmp_path).claim()
+        await DiskNodeFile(tmp_path).clear_leftovers()
 
     assert sorted(DOCKER_FILES) == _list_files(tmp_path)
 
@@ -76,7 +76,7 @@ async def test_swarm_directory_with_stale_skep_files_is_reused(tmp_path: Path) -
     file = DiskNodeFile(tmp_path / "swarm")
     _create_files(tmp_path / "swarm", *SKEP_FILES)
 
-    await file.claim()
+    await file.clear_leftovers()
     await file.save(SavedNodeState(listen="127.0.0.1:1", advertise="127.0.0.1:1", local=""))
 
     assert ["node.json"] == _list_files(tmp_path / "swarm")

@@ -206,15 +206,15 @@ async def test_the_tail_counts_a_line_across_two_files_once(
     assert tail == expected
 
 
-async def test_watch_growth_fires_on_append(
+async def test_write_watch_fires_on_append(
     files: tuple[DiskLogFiles, DiskLogRotator], tmp_path: Path
 ) -> None:
     """A cancelled watch does not affect the next watch."""
     _, rotator = files
     path = tmp_path / "x.log"
     path.touch()
-    rotator.watch_growth(path).cancel()
-    growth = rotator.watch_growth(path)
+    rotator.watch_next_write(path).cancel()
+    growth = rotator.watch_next_write(path)
 
     with path.open("a") as log:
         log.write("x")

@@ -25,7 +25,7 @@ class FakeNodeFile:
         self.history.append("save")
         self.state = state
 
-    async def claim(self) -> None:
+    async def clear_leftovers(self) -> None:
         """Delete leftover state."""
         await self.clear()
 

@@ -41,7 +41,7 @@ class RemoteLogDelivery:
                 continue
         return await self._connect(servers[-1])
 
-    def watch_growth(self, log: Path) -> asyncio.Future[None]:
+    def watch_next_write(self, log: Path) -> asyncio.Future[None]:
         """Return a future that completes at the log's next write or rotation."""
         return self._write_watcher.watch_next_write(log)
 

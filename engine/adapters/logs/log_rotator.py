@@ -1,8 +1,8 @@
 """Rotate log files on disk: rename `X` to `X.1`, `X.1` to `X.2` and so on, then prune and compress.
 
-To reopen its log, conmon opens or creates `X.tmp` and renames it to `X`. The rotator creates
-`X.tmp` before it renames `X`, for two reasons: a full disk then cannot kill the monitor, and a
-leftover `X.tmp` identifies an interrupted rotation.
+To reopen its log, the container's monitor (conmon) opens or creates `X.tmp` and renames it to `X`.
+The rotator creates `X.tmp` before it renames `X`, for two reasons: a full disk then cannot kill the
+monitor, and a leftover `X.tmp` identifies an interrupted rotation.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class DiskLogRotator:
         self._fast_executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="log-size")
         self._slow_executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="log-fold")
 
-    def watch_growth(self, path: Path) -> asyncio.Future[None]:
+    def watch_next_write(self, path: Path) -> asyncio.Future[None]:
         """Return a future that completes at the next write to the log."""
         return self._write_watcher.watch_next_write(path)
 
@@ -88,12 +88,13 @@ class DiskLogRotator:
 
     def _finish(self, path: Path, max_files: int) -> None:
         with self._rename_lock:
-            # Rename as the monitor would, unless the empty file would displace the only log file.
+            # Rename as the monitor would. Skip this if `max_files` is 1: the empty file would be
+            # kept, and the real log deleted.
             if max_files > 1 and _is_reopen_pending(path):
                 _temporary_path(path).rename(path)
         for temporary in path.parent.glob(f"{path.name}*.tmp"):
             temporary.unlink(missing_ok=True)
-        self._delete_oldest(path, max_files - path.exists())
+        self._delete_oldest(path, max_files - 1 if path.exists() else max_files)
 
     def _delete_oldest(self, path: Path, keep: int) -> list[Path]:
         """Delete all but the newest `keep` rotated files, and return those that remain."""

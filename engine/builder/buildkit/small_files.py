@@ -28,7 +28,7 @@ async def read_files(call: Call, paths: Sequence[str]) -> dict[str, bytes]:
     async with aclosing(_read_packets(call)) as packets:
         listing = _FileList()
         async for packet in packets:
-            if not packet.HasField("stat"):
+            if not packet.HasField("stat"):  # marks the end of the list
                 break
             listing.add(packet.stat)
         file_ids = {path: file_id for path in paths if (file_id := listing.find(path)) is not None}
@@ -46,7 +46,7 @@ class _FileList:
     """The regular files and symlinks of a transfer's file list."""
 
     def __init__(self) -> None:
-        self._count = 0
+        self._next_id = 0
         self._files: dict[str, int] = {}
         self._links: dict[str, str] = {}
 
@@ -56,8 +56,9 @@ class _FileList:
         if stat.S_ISLNK(mode):
             self._links[path] = _decode_path(entry.linkname)
         elif stat.S_ISREG(mode):
-            self._files[path] = self._files.get(_decode_path(entry.linkname), self._count)
-        self._count += 1
+            # A hard link shares the file ID of its target.
+            self._files[path] = self._files.get(_decode_path(entry.linkname), self._next_id)
+        self._next_id += 1
 
     def find(self, path: str) -> int | None:
         """Return the file ID that a path resolves to. Symlinks cannot leave the directory."""
@@ -83,7 +84,8 @@ async def _receive_contents(
             raise InvalidArgument("the client ended the transfer of a file too early")
         if packet.type == Packet.PACKET_DATA and packet.ID in contents:
             contents[packet.ID].append(packet.data)
-            remaining_files -= not packet.data
+            if not packet.data:  # marks the end of a file
+                remaining_files -= 1
             size += len(packet.data)
             if size > SMALL_FILE_BYTES:
                 raise InvalidArgument(

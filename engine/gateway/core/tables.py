@@ -1,15 +1,15 @@
 """The nftables tables that redirect connections to the gateway, and isolate its networks.
 
 Each map and set exists for IPv4 and for IPv6. In nftables syntax, `.` concatenates the parts of a
-key. These are the IPv4 elements:
+key. These are the IPv4 elements, by network namespace (a client is a container):
 
     in a client     routes4   VIP . port -> the gateway's address . the route's port
                     held4     VIP . port whose SYNs are dropped (held) until the gateway is ready
-    on the host     routes4   published port, 80 or 443 -> the gateway's address . port
+    on the host     routes4   a published port, or port 80 or 443 -> the gateway's address . port
     in the gateway  open4     address . port that accepts connections
 
-DNAT applies only once per connection, and these tables run before the connection-level load
-balancer. A service without an element here therefore falls back to that load balancer.
+DNAT applies only once per connection, and these tables run before the L4 load balancer.
+A service without an element here therefore falls back to that load balancer.
 """
 
 from __future__ import annotations
@@ -139,7 +139,7 @@ def build_host_table(firewall_table: str) -> GatewayTable:
     return GatewayTable(f"{firewall_table}-gateway", _HOST_RULES)
 
 
-class RouteRules(Struct, frozen=True, kw_only=True):
+class RouteElements(Struct, frozen=True, kw_only=True):
     """The nftables elements of one route, for the client, host and gateway tables."""
 
     network_id: str = ""
@@ -148,10 +148,10 @@ class RouteRules(Struct, frozen=True, kw_only=True):
     gateway: Elements = {}
 
 
-def build_route_rules(plan: RoutePlan, port: int) -> RouteRules:
+def build_route_elements(plan: RoutePlan, port: int) -> RouteElements:
     """Return the elements that redirect connections to a route's `port` in the proxy."""
     targets = {get_ip_version(address): f"{address} . {port}" for address in plan.route.addresses}
-    return RouteRules(
+    return RouteElements(
         network_id=plan.network_id,
         client={
             (f"routes{family}", f"{address} . {plan.route.http.port}"): targets[family]
@@ -167,12 +167,12 @@ def build_route_rules(plan: RoutePlan, port: int) -> RouteRules:
     )
 
 
-def build_host_name_rules(gwbridge_ips: Iterable[str], ports: Iterable[int]) -> RouteRules:
+def build_host_port_elements(gwbridge_ips: Iterable[str], ports: Iterable[int]) -> RouteElements:
     """Return the elements that redirect ports of the host to the same ports of the gateway."""
     targets = [
         (get_ip_version(ip), port, f"{ip} . {port}") for port in ports for ip in gwbridge_ips
     ]
-    return RouteRules(
+    return RouteElements(
         host={(f"routes{family}", str(port)): target for family, port, target in targets},
         gateway={(f"open{family}", target): "" for family, _, target in targets},
     )

@@ -16,7 +16,7 @@ def is_move_in_progress(draft: ServiceDraft, tasks: list[Task]) -> bool:
 
     `tasks` are the runnable tasks of one slot (replica).
     """
-    if not draft.view.is_rebalanced or len(tasks) != 2:
+    if not draft.view.should_rebalance or len(tasks) != 2:
         return False
     old, new = sorted(tasks, key=creation_order)
     return (

@@ -37,7 +37,7 @@ def rebalance(draft: ServiceDraft) -> None:
 
     Updates and rollbacks take precedence: they replace tasks anyway.
     """
-    if not draft.view.is_rebalanced:
+    if not draft.view.should_rebalance:
         return
     for tasks in _group_runnable_by_slot(draft):
         if len(tasks) > 1:

@@ -22,7 +22,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
 
     log_driver:          the cluster's default log driver.
     history_limit:       ended tasks kept per slot; a negative number keeps all.
-    is_rebalanced:       running tasks may be moved to balance the load.
+    should_rebalance:    running tasks may be moved to balance the load.
     unmet_dependencies:  describes the dependencies that block all task starts; "" if none.
     rollout, stable:     during a rollout, its state and the service with its stable spec.
     aborted_ns:          when a global service's rollout was aborted, if that was its last update.
@@ -33,7 +33,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     nodes: Mapping[str, Node] = field(default_factory=dict)
     log_driver: Driver | None = None
     history_limit: int = 5
-    is_rebalanced: bool = False
+    should_rebalance: bool = False
     unmet_dependencies: str = ""
     rollout: Rollout | None = None
     stable: Service | None = None

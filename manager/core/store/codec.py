@@ -1,9 +1,10 @@
 """Encode and decode objects field by field.
 
-Only differences are written: from the previous object in an update, and from a blank object in a
-creation. A new task status therefore costs one field, not a whole task. Fields that have equal
-values in many objects (`Table.shared`) are deduplicated, both in a command and in memory. All
-other fields are an object's *own* fields, and are encoded inline.
+An update stores the changed fields, and a create the fields that differ from their defaults. A new
+task status therefore costs one field, not a whole task. Fields that have equal values in many
+objects (`Table.shared`) are deduplicated, both in a command and in memory. All other fields (`own`)
+are encoded inline. For those in `Table.repeated`, a reader reuses the previous object's value if
+the encoding is the same.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from manager.core.store.errors import UnreadableState
 from manager.core.store.tables import TABLES, T, Table
 
 MAX_CACHED_VALUES: Final = 4096
-"""Shared values that a reader caches. Beyond this, equal values may be duplicated."""
+"""The size of a reader's cache of shared values. Beyond it, equal values may be duplicated."""
 
 _FIELD_OVERHEAD_BYTES: Final = 8
 _ENCODER: Final = Encoder()

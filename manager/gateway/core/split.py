@@ -58,7 +58,7 @@ def current_period(rollout: Rollout) -> str:
 
 
 def is_period_of(rollout: Rollout, period: str) -> bool:
-    """Return whether a period belongs to this rollout, and not to another one of its service."""
+    """Return whether a period belongs to this rollout, rather than to an earlier one."""
     return period.startswith(f"{rollout.canary}-")
 
 

@@ -71,7 +71,7 @@ def worker(cluster: ManagerProcess, tmp_path_factory: pytest.TempPathFactory) ->
 def token_credentials(cluster: ManagerProcess) -> Credentials:
     """Return the credentials that any holder of the manager join token can derive."""
     token = parse_join_token(cluster.get("/swarm")["JoinTokens"]["Manager"])
-    return derive_join_credentials(token, CertificateFiles(cluster.state).read_public()[0])
+    return derive_join_credentials(token, CertificateFiles(cluster.state).read_certificates()[0])
 
 
 async def send(address: str, credentials: Credentials, method: str, message: bytes = b"") -> bytes:
@@ -103,7 +103,7 @@ def test_certificate_of_another_ca_cannot_call_any_method(
     cluster: ManagerProcess, method: str
 ) -> None:
     """The client presents a manager certificate from another CA, valid or expired."""
-    roots, _ = CertificateFiles(cluster.state).read_public()
+    roots, _ = CertificateFiles(cluster.state).read_certificates()
     foreign = Authority("swarm-ca")
     identity = Identity("m1", CertificateRole.MANAGER, cluster.get("/swarm")["ID"])
     for issued in (foreign.issue(identity), foreign.issue(identity, -DAY)):

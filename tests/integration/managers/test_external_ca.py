@@ -85,7 +85,7 @@ def test_external_ca_signs_manager_and_worker_certificates(
     root = load_certificate(external_ca.root.certificate.encode())
     assert external_ca.root.certificate == manager.get("/swarm")["TLSInfo"]["TrustRoot"]
     for member in (manager, node):
-        _, chain = CertificateFiles(member.state).read_public()
+        _, chain = CertificateFiles(member.state).read_certificates()
         assert is_issued_by(load_certificate(chain), root)
     assert {"manager", "worker"} == {node["Spec"]["Role"] for node in manager.get("/nodes")}
 

@@ -15,10 +15,10 @@ from tests.unit.manager.core.scheduler.samples import node
 S = TaskState
 
 
-def unbalanced_world(is_rebalanced: bool = True) -> World:
+def unbalanced_world(should_rebalance: bool = True) -> World:
     """Return six tasks on two nodes, and a third node that is new."""
     world = World(spec(replicas(6)), names="ab")
-    world.is_rebalanced = is_rebalanced
+    world.should_rebalance = should_rebalance
     world.settle()
     world.nodes["c"] = node("c")
     return world
@@ -48,7 +48,7 @@ def test_a_new_node_gets_its_share() -> None:
 
 def test_nothing_moves_without_the_rebalance_label() -> None:
     """Docker never moves running tasks, so that is the default."""
-    world = unbalanced_world(is_rebalanced=False)
+    world = unbalanced_world(should_rebalance=False)
 
     world.settle()
 
@@ -122,7 +122,7 @@ def test_spread_preferences_take_precedence_over_balance() -> None:
     )
     mode = ServiceMode(Replicated=ReplicatedService(6))
     world = World(spec(mode, Placement=placement), names="")
-    world.is_rebalanced = True
+    world.should_rebalance = True
     world.nodes["a"] = node("a", labels={"zone": "east"})
     world.settle()
     world.nodes["b"] = node("b", labels={"zone": "west"})

@@ -46,15 +46,15 @@ class Faults(RuleBasedStateMachine):
         is_global=st.booleans(),
         number=st.integers(0, 4),
         config=CONFIGS,
-        is_rebalanced=st.booleans(),
+        should_rebalance=st.booleans(),
     )
     def create(
-        self, *, is_global: bool, number: int, config: UpdateConfig, is_rebalanced: bool
+        self, *, is_global: bool, number: int, config: UpdateConfig, should_rebalance: bool
     ) -> None:
         self.mode = GLOBAL if is_global else replicas(number)
         self.config = config
         self.world = World(self._spec(), names="abcd", history_limit=number % 3)
-        self.world.is_rebalanced = is_rebalanced
+        self.world.should_rebalance = should_rebalance
 
     @rule(number=st.integers(0, 5))
     def scale(self, number: int) -> None:

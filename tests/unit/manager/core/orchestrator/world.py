@@ -97,7 +97,7 @@ class World:
         self.tasks: dict[str, Task] = {}
         self.now_ns = 1_000 * SECOND_NS
         self.history_limit = history_limit
-        self.is_rebalanced = False
+        self.should_rebalance = False
         self.wake_ns = 0
         self.fails: Callable[[Task], bool] = lambda _: False
         self._ids = count(1)
@@ -139,7 +139,7 @@ class World:
             tasks=list(self.tasks.values()),
             nodes=self.nodes,
             history_limit=self.history_limit,
-            is_rebalanced=self.is_rebalanced,
+            should_rebalance=self.should_rebalance,
         )
 
     def orchestrate(self) -> list[Action]:
