@@ -46,8 +46,8 @@ test-environment:
 test: test-environment ## run all tests; TESTS=tests/unit for some
 	@$(WITH_DOCKER) timeout --foreground -s INT -k 60 5100 $(BIN)/pytest $(SPREAD) $(TESTS)
 
-test-quick: environment ## run the unit tests, without root
-	@$(BIN)/pytest -q -n auto --dist worksteal tests/unit
+test-quick: environment ## run the unit tests, except the property tests; needs no root
+	@$(BIN)/pytest -q -n auto --dist worksteal -m "not hypothesis" tests/unit
 
 test-long: test-environment ## run the property tests with fresh seeds and FACTOR=20 times the examples; TESTS=...
 	@$(WITH_DOCKER) SKEP_EXAMPLES_FACTOR=$(or $(FACTOR),20) \
