@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.manual.pages import ROOT
+from tests.source_packages import PACKAGES
 
-PACKAGES = ("agent", "api", "engine", "manager", "pki", "process", "protos")
 DESIGN_PAGES = [page for package in PACKAGES for page in (ROOT / package).rglob("DESIGN.md")]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *DESIGN_PAGES])
 _SOURCE_PATH = re.compile(rf"`((?:{'|'.join(PACKAGES)}|tests|bench|packaging)/[\w/.-]+)`")

@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+from tests.source_packages import PACKAGES
+
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("agent", "api", "engine", "manager", "pki", "process")
 _UNGUARDED_POSSESSIVE_GROUP = re.compile(r"(?<!\|\(\?!\))\)(?:[*+?]|\{[\d,]+\})\+")
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from api.errors import NotFound, SkepError, Unavailable
 from process.error_groups import first_error, unwrap_group
+from tests.source_packages import PACKAGES
 
 _ROOT = Path(__file__).parents[3]
 
@@ -26,9 +27,7 @@ def test_first_error_is_none_if_the_group_has_another_type() -> None:
     assert first_error(ExceptionGroup("all", [NotFound("a"), ValueError("b")]), SkepError) is None
 
 
-@pytest.mark.parametrize(
-    "package", ["agent", "api", "bench", "engine", "manager", "pki", "process", "protos"]
-)
+@pytest.mark.parametrize("package", [*PACKAGES, "bench"])
 def test_nothing_is_raised_in_except_star(package: str) -> None:
     """Python before 3.11.4 wraps it into a group (cpython issue 103590)."""
     wrapped = [
