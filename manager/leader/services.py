@@ -28,6 +28,7 @@ from manager.ports.issuer import Issuer
 from manager.ports.manager_status import StatusSource
 from manager.ports.members import RaftMembers
 from manager.ports.metrics_provider import MetricsProvider
+from manager.stats.core.store import StatsStore
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
@@ -64,6 +65,7 @@ class LeaderServices:
     overlays: OverlayLoop
     network_keys: NetworkKeyLoop
     monitor: RolloutMonitor
+    stats: StatsStore
     loops: Mapping[str, Loop]
 
 
@@ -108,6 +110,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         overlays=overlays,
         network_keys=network_keys,
         monitor=monitor,
+        stats=sessions.stats,
         loops={
             "sessions": sessions.run,
             "roles": RoleLoop(env.node_id, store, env.members).run,

@@ -9,6 +9,7 @@ import structlog
 
 from api.errors import NotFound, SkepError
 from api.ids import new_object_id
+from api.types.usage import UsageReport
 from manager.core.dispatcher.node_status import (
     Registration,
     is_live,
@@ -37,6 +38,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.core.swarm_spec import DEFAULT_HEARTBEAT_NS
 from manager.ports.outcomes import NotLeader
+from manager.stats.core.store import StatsStore
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.error_groups import first_error
@@ -89,6 +91,7 @@ class AgentSessions:
         self._mailboxes: dict[str, _Mailbox] = {}
         self._cluster_info_cache: tuple[object, ClusterSessionInfo] | None = None
         self.connections = ConnectionReports()
+        self.stats = StatsStore(clock.now_s(), lambda: self.period_s)
 
     def __len__(self) -> int:
         return len(self._table)
@@ -135,6 +138,10 @@ class AgentSessions:
         if not self._table.heartbeat(node_id, session_id, self._clock.now_s()):
             raise NoSession
         return self._table.period_s
+
+    def record_usage(self, node_id: str, report: UsageReport | None) -> None:
+        """Store the samples that came with a node's heartbeat."""
+        self.stats.record(self._store.view(), node_id, report, self._clock.now_s())
 
     def mark_disconnected(self, node_id: str, session_id: str) -> None:
         """Record that a session's connection broke; the agent must reconnect within a grace period.

@@ -40,6 +40,7 @@ from protos.skep.v1.dispatcher_pb2 import (
     UpdateTaskStatusResponse,
 )
 from protos.skep.v1.dispatcher_pb2_grpc import DispatcherServicer
+from protos.usage import from_wire as usage_from_wire
 
 T = TypeVar("T")
 Context = grpc.aio.ServicerContext[Any, Any]
@@ -99,6 +100,7 @@ class DispatcherService(DispatcherServicer):
         node_id = caller().node_id
         period_s = sessions.heartbeat(node_id, request.session_id)
         sessions.connections.record(node_id, connections_from_wire(request))
+        sessions.record_usage(node_id, usage_from_wire(request))
         return HeartbeatResponse(
             period_ms=round(period_s * 1000), counted_services=sessions.connections.services
         )

@@ -95,12 +95,14 @@ class Manager(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., address: _Optional[str] = ..., weight: _Optional[int] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ("session_id", "connections")
+    __slots__ = ("session_id", "connections", "usage")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
+    USAGE_FIELD_NUMBER: _ClassVar[int]
     session_id: str
     connections: ConnectionCounts
-    def __init__(self, session_id: _Optional[str] = ..., connections: _Optional[_Union[ConnectionCounts, _Mapping]] = ...) -> None: ...
+    usage: UsageReport
+    def __init__(self, session_id: _Optional[str] = ..., connections: _Optional[_Union[ConnectionCounts, _Mapping]] = ..., usage: _Optional[_Union[UsageReport, _Mapping]] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
     __slots__ = ("period_ms", "counted_services")
@@ -129,6 +131,32 @@ class ConnectionCount(_message.Message):
     refused: int
     unanswered: int
     def __init__(self, task_id: _Optional[str] = ..., port: _Optional[int] = ..., begun: _Optional[int] = ..., refused: _Optional[int] = ..., unanswered: _Optional[int] = ...) -> None: ...
+
+class UsageReport(_message.Message):
+    __slots__ = ("age_s", "node", "tasks")
+    AGE_S_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    TASKS_FIELD_NUMBER: _ClassVar[int]
+    age_s: float
+    node: UsageSample
+    tasks: _containers.RepeatedCompositeFieldContainer[UsageSample]
+    def __init__(self, age_s: _Optional[float] = ..., node: _Optional[_Union[UsageSample, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[UsageSample, _Mapping]]] = ...) -> None: ...
+
+class UsageSample(_message.Message):
+    __slots__ = ("task_id", "window_s", "cpu_cores", "memory_bytes", "receive_bytes_per_s", "transmit_bytes_per_s")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    WINDOW_S_FIELD_NUMBER: _ClassVar[int]
+    CPU_CORES_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    RECEIVE_BYTES_PER_S_FIELD_NUMBER: _ClassVar[int]
+    TRANSMIT_BYTES_PER_S_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    window_s: float
+    cpu_cores: float
+    memory_bytes: float
+    receive_bytes_per_s: float
+    transmit_bytes_per_s: float
+    def __init__(self, task_id: _Optional[str] = ..., window_s: _Optional[float] = ..., cpu_cores: _Optional[float] = ..., memory_bytes: _Optional[float] = ..., receive_bytes_per_s: _Optional[float] = ..., transmit_bytes_per_s: _Optional[float] = ...) -> None: ...
 
 class PauseRequest(_message.Message):
     __slots__ = ("session_id",)

@@ -1,0 +1,14 @@
+"""Statistics: the last hour of CPU, memory and network usage, in the leader's memory.
+
+    heartbeat ─► core/store ◄─ loop.py     sums the tasks of each service, forgets removed objects
+                     │
+                     ├─► listing.py, metrics.py ─► routes
+                     └─► the autoscaler
+
+Invariants:
+- Samples never enter Raft. The store belongs to one term, so a new leader starts without history.
+- All times are on the leader's monotonic clock. Nodes report durations only.
+- A node can report only on itself and on its own tasks.
+- Queries start from the cluster's objects, so a removed object disappears before it is forgotten.
+- Work on all tasks is done in batches, between which the event loop runs.
+"""

@@ -1,0 +1,146 @@
+"""Time series of usage, packed into one `bytearray` for each object.
+
+    header: newest sample, totals │ oldest point │ … │ newest point
+
+A point is the mean usage in one step of time, as four 32-bit floats, or NaNs for a step without
+samples. A series grows by a point each step until it covers an hour. Python objects for the same
+numbers would take eight times the memory.
+"""
+
+from __future__ import annotations
+
+import math
+import struct
+from typing import Final
+
+from msgspec import Struct
+
+from api.types.usage import Usage, UsageSample
+
+RETENTION_S: Final = 3600
+
+# The newest sample's time, window and usage; the seconds of samples in the newest point; totals.
+_HEADER = struct.Struct("=df4ff3d")
+_SAMPLE = struct.Struct("=df4f")
+_POINT = struct.Struct("=4f")
+_GAP = _POINT.pack(*[math.nan] * 4)
+
+
+class Sample(Struct, frozen=True, gc=False):
+    """Usage in the `window_s` seconds before `time_s`, which is on the leader's monotonic clock."""
+
+    usage: Usage
+    time_s: float
+    window_s: float
+
+
+class Totals(Struct, frozen=True, gc=False):
+    """The CPU time and traffic of all samples of a series."""
+
+    cpu_s: float
+    receive_bytes: float
+    transmit_bytes: float
+
+
+class SeriesTable:
+    """Time series with one resolution, by object id."""
+
+    def __init__(self, step_s: int) -> None:
+        self.step_s = step_s
+        # The newest point is incomplete, so an hour needs one more.
+        self._max_points = RETENTION_S // step_s + 1
+        self._rows: dict[str, bytearray] = {}
+
+    def list_ids(self) -> list[str]:
+        """Return the ids of all series."""
+        return list(self._rows)
+
+    def add(self, object_id: str, sample: UsageSample, time_s: float) -> None:
+        """Add a sample that was taken at `time_s`, unless the series has a later one."""
+        usage, window_s = sample.usage, sample.window_s
+        cpu, memory = usage.cpu_cores, usage.memory_bytes
+        receive, transmit = usage.receive_bytes_per_s, usage.transmit_bytes_per_s
+        row = self._rows.get(object_id)
+        if row is None:
+            row = self._rows[object_id] = bytearray(_HEADER.size + _POINT.size)
+            weight_s = cpu_s = received = transmitted = 0.0
+        else:
+            last_s, _, _, _, _, _, weight_s, cpu_s, received, transmitted = _HEADER.unpack_from(row)
+            if time_s <= last_s:
+                return
+            if steps := int(time_s // self.step_s - last_s // self.step_s):
+                row = self._rows[object_id] = self._advance(row, steps, sample)
+                weight_s = 0.0
+        weight_s += window_s
+        _HEADER.pack_into(
+            row, 0, time_s, window_s, cpu, memory, receive, transmit, weight_s,
+            cpu_s + cpu * window_s, received + receive * window_s, transmitted + transmit * window_s
+        )  # fmt: skip
+        share = window_s / weight_s
+        mean_cpu, mean_memory, mean_receive, mean_transmit = _POINT.unpack_from(row, -_POINT.size)
+        _POINT.pack_into(
+            row,
+            -_POINT.size,
+            mean_cpu + (cpu - mean_cpu) * share,
+            mean_memory + (memory - mean_memory) * share,
+            mean_receive + (receive - mean_receive) * share,
+            mean_transmit + (transmit - mean_transmit) * share,
+        )
+
+    def get_latest(self, object_id: str, not_before_s: float = -math.inf) -> Sample | None:
+        """Return the newest sample; None if there is none since `not_before_s`."""
+        row = self._rows.get(object_id)
+        if row is None:
+            return None
+        time_s, window_s, cpu, memory, receive, transmit = _SAMPLE.unpack_from(row)
+        if time_s < not_before_s:
+            return None
+        return Sample(Usage(cpu, memory, receive, transmit), time_s, window_s)
+
+    def get_totals(self, object_id: str) -> Totals | None:
+        """Return the totals since the series began."""
+        row = self._rows.get(object_id)
+        return None if row is None else Totals(*_HEADER.unpack_from(row)[-3:])
+
+    def get_history(
+        self, object_id: str, since_s: float, now_s: float
+    ) -> tuple[float, list[Usage | None]]:
+        """Return the start of the step that contains `since_s`, and each step's mean from then on.
+
+        Steps without samples are None. The history is at most an hour long.
+        """
+        last_step = int(now_s // self.step_s)
+        first_step = max(int(since_s // self.step_s), last_step - self._max_points + 1)
+        by_step: dict[int, Usage] = {}
+        if (row := self._rows.get(object_id)) is not None:
+            points = list(_POINT.iter_unpack(row[_HEADER.size :]))
+            oldest_step = int(_SAMPLE.unpack_from(row)[0] // self.step_s) - len(points) + 1
+            by_step = {
+                step: Usage(*point)
+                for step, point in enumerate(points, oldest_step)
+                if step >= first_step and not math.isnan(point[0])
+            }
+        steps = range(first_step, last_step + 1)
+        return first_step * self.step_s, [by_step.get(step) for step in steps]
+
+    def remove(self, object_id: str) -> None:
+        """Forget a series, if it exists."""
+        self._rows.pop(object_id, None)
+
+    def _advance(self, row: bytearray, steps: int, sample: UsageSample) -> bytearray:
+        """Return a copy of a row whose newest point is empty, and `steps` later.
+
+        Skipped steps get the sample's usage as far as its window reaches back.
+        """
+        skipped = min(steps - 1, self._max_points)
+        covered = min(skipped, int(sample.window_s // self.step_s))
+        usage = sample.usage
+        point = _POINT.pack(
+            usage.cpu_cores,
+            usage.memory_bytes,
+            usage.receive_bytes_per_s,
+            usage.transmit_bytes_per_s,
+        )
+        points = row[_HEADER.size :] + _GAP * (skipped - covered) + point * covered
+        points += bytes(_POINT.size)
+        return row[: _HEADER.size] + points[-self._max_points * _POINT.size :]

@@ -1,0 +1,98 @@
+"""The leader's store of samples: checks the nodes' reports, and answers queries."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import Enum, auto
+from typing import Final
+
+from api.types.usage import UsageReport, UsageSample
+from manager.core.store.query import View
+from manager.stats.core.series import RETENTION_S, Sample, SeriesTable
+
+STEP_S: Final = 30
+TASK_STEP_S: Final = 300
+
+# A sample is current for three heartbeat periods, and at least this long.
+_MIN_MAX_AGE_S = 15.0
+_MAX_AGE_PERIODS = 3
+_MIN_WINDOW_S = 0.001
+_MAX_WINDOW_S = 24 * 3600.0
+_MAX_VALUE = 1e15
+
+
+class ReportProblem(Enum):
+    """Why a node's last heartbeat had no usable report."""
+
+    UNSUPPORTED = auto()
+    MALFORMED = auto()
+
+
+class StatsStore:
+    """The samples of one leadership term. All times are on the leader's monotonic clock.
+
+    started_s:     when the term began.
+    get_period_s:  returns the heartbeat period.
+    """
+
+    def __init__(self, started_s: float, get_period_s: Callable[[], float] = float) -> None:
+        self.started_s = started_s
+        self.nodes = SeriesTable(STEP_S)
+        self.services = SeriesTable(STEP_S)
+        self.tasks = SeriesTable(TASK_STEP_S)
+        self.problems: dict[str, ReportProblem] = {}
+        self._get_period_s = get_period_s
+
+    @property
+    def max_age_s(self) -> float:
+        """How long a sample counts as current."""
+        return max(_MAX_AGE_PERIODS * self._get_period_s(), _MIN_MAX_AGE_S)
+
+    def record(self, view: View, node_id: str, report: UsageReport | None, now_s: float) -> None:
+        """Store the report in a node's heartbeat; None means that the heartbeat had none.
+
+        A malformed report is ignored as a whole. Samples of tasks that are not assigned to the node
+        are skipped: the node may not know yet that a task was removed.
+        """
+        if report is None or not _is_valid_report(report):
+            problem = ReportProblem.UNSUPPORTED if report is None else ReportProblem.MALFORMED
+            self.problems[node_id] = problem
+            return
+        self.problems.pop(node_id, None)
+        time_s = now_s - report.age_s
+        if report.node is not None:
+            self.nodes.add(node_id, report.node, time_s)
+        tasks = view.tasks
+        for task_id, sample in report.tasks.items():
+            task = tasks.get(task_id)
+            if task is not None and task.node_id == node_id:
+                # The stored task's id is the key, so that the report's copy can be freed.
+                self.tasks.add(task.id, sample, time_s)
+
+    def get_node(self, node_id: str, now_s: float) -> Sample | None:
+        """Return a node's current sample, if it has one."""
+        return self.nodes.get_latest(node_id, now_s - self.max_age_s)
+
+    def get_task(self, task_id: str, now_s: float) -> Sample | None:
+        """Return a task's current sample, if it has one."""
+        return self.tasks.get_latest(task_id, now_s - self.max_age_s)
+
+
+def _is_valid_report(report: UsageReport) -> bool:
+    return (
+        0 <= report.age_s <= RETENTION_S
+        and (report.node is None or _is_valid_sample(report.node))
+        and all(map(_is_valid_sample, report.tasks.values()))
+    )
+
+
+def _is_valid_sample(sample: UsageSample) -> bool:
+    """Return whether all values are in range; NaN fails every comparison."""
+    usage = sample.usage
+    return (
+        _MIN_WINDOW_S <= sample.window_s <= _MAX_WINDOW_S
+        and 0 <= usage.cpu_cores <= _MAX_VALUE
+        and 0 <= usage.memory_bytes <= _MAX_VALUE
+        and 0 <= usage.receive_bytes_per_s <= _MAX_VALUE
+        and 0 <= usage.transmit_bytes_per_s <= _MAX_VALUE
+    )
