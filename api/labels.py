@@ -46,6 +46,7 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.acme.ca": Label((LabelScope.SWARM,)),
     "skep.acme.directory": Label((LabelScope.SWARM,)),
     "skep.acme.email": Label((LabelScope.SWARM,)),
+    "skep.claim": Label((LabelScope.VOLUME,), is_internal=True),
     "skep.depends_on": Label(),
     "skep.http.certificate": Label(),
     "skep.http.drain": Label(),
@@ -92,6 +93,7 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.schedule.missed": Label(),
     "skep.schedule.overlap": Label(),
     "skep.schedule.timezone": Label(),
+    "skep.stateful": Label(),
     "skep.stop-delay": Label(),
     "skep.version-of": Label((LabelScope.SECRET,), is_internal=True),
 }

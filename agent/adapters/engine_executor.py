@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -29,6 +29,7 @@ from engine.images.credentials import parse_credentials
 from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
 from engine.overlay.state import OverlayState
+from engine.volumes.add_labels import add_labels
 
 log = structlog.get_logger(__name__)
 
@@ -66,6 +67,14 @@ class EngineExecutor:
             await asyncio.shield(pull_task)
         except SkepError as error:
             raise NotFound(error.message) from error
+
+    def has_volume(self, name: str) -> bool:
+        """Return whether the node has this volume."""
+        return self._env.volumes.store.find(name) is not None
+
+    async def label_volume(self, name: str, labels: Mapping[str, str]) -> None:
+        """Add labels to an existing volume."""
+        await add_labels(self._env.volumes, name, labels)
 
     def find(self, name: str) -> str | None:
         """Return the id of the container with this name."""

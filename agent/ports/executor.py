@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -32,6 +32,14 @@ class Executor(Protocol):
 
     async def ensure_image(self, reference: str, auth: str) -> None:
         """Pull the image if it is missing; `auth` has the form of X-Registry-Auth."""
+        ...
+
+    def has_volume(self, name: str) -> bool:
+        """Return whether the node has this volume."""
+        ...
+
+    async def label_volume(self, name: str, labels: Mapping[str, str]) -> None:
+        """Add labels to an existing volume."""
         ...
 
     def find(self, name: str) -> str | None:

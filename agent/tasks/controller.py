@@ -16,6 +16,7 @@ from agent.core.task_files import TaskFile
 from agent.core.task_to_container import TaskContainer, get_http_port, task_name
 from agent.ports.executor import Executor, ExitStatus, RunningContainer
 from agent.ports.task_files import TaskFiles
+from agent.tasks.claimed_volumes import check_claimed_volumes, label_claimed_volumes
 from api.errors import NotFound, SkepError
 from api.types.assignments import AssignedTask
 from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
@@ -87,10 +88,14 @@ class TaskController:
     async def prepare(self) -> None:
         """Create the container. Errors: SkepError, with a message for the user."""
         container = self._env.build_container(self._task)
-        if self.container_id is not None:
-            return
+        if self.container_id is None:
+            await self._create(container)
+        await label_claimed_volumes(self._env.executor, self._task, container)
+
+    async def _create(self, container: TaskContainer) -> None:
         files = self._env.build_files(self._task)
         await self._env.executor.ensure_image(container.request.Image, self._task.RegistryAuth)
+        check_claimed_volumes(self._env.executor, self._task, container)
         mounts = await self._env.files.write(self._task.ID, files)
         async with self._env.pin_networks(self._task):
             await self._env.executor.create(container, mounts)

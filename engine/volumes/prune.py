@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from api.errors import Conflict, NotFound
 from api.filters import Filters, passes_label_filters
+from api.types.claims import CLAIM_LABEL
 from api.types.volumes import VolumesPruneResponse
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.core.volume_filters import PRUNE_KEYS
@@ -17,7 +18,7 @@ async def prune(
     """Remove unused anonymous volumes, and with the filter `all` unused named volumes too.
 
     `all_by_default` is the default of that filter, which is true before API 1.42. A volume that a
-    container acquires during the prune is kept.
+    container acquires during the prune is kept, and so is the volume of a stateful service.
 
     Errors:  InvalidFilter.
     """
@@ -31,7 +32,7 @@ async def prune(
             record.labels or {}, filters
         ):
             continue
-        if env.store.references(record.name):
+        if env.store.references(record.name) or CLAIM_LABEL in (record.labels or {}):
             continue
         size = await env.disk.usage(record.name)
         try:

@@ -91,6 +91,7 @@ FEATURES: Final = (
         is_used=policy.uses_new_syntax,
     ),
     Feature(name="delayed stops", schema=3, label="skep.stop-delay"),
+    Feature(name="stateful services", schema=3, label="skep.stateful"),
     Feature(name="HTTP routes", schema=3, label="skep.http"),
     Feature(name="ACME settings", schema=3, label="skep.acme", spec_types=(SwarmSpec,)),
     Feature(name="canaries by header", schema=3, label="skep.rollout.header"),

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from api.errors import SkepError
 from api.types.tasks import TaskStatus
 from api.wire_version import supported_version
+from manager.claims.core.binding import record_status
 from manager.core.dispatcher.assign import AssignmentChange, NodeAssignments, must_notify_node
 from manager.core.dispatcher.statuses import apply_report, check_report
 from manager.core.objects.task import Task
@@ -167,5 +168,6 @@ def _build_status_change(
                 and (updated := apply_report(task, node_id, status, tx.now_ns)) is not task
             ):
                 tx.tasks.update(updated)
+                record_status(tx, task, updated)
 
     return change

@@ -8,6 +8,9 @@ import structlog
 from msgspec.structs import replace
 
 from api.types.tasks import TaskState, TaskStatus
+from manager.claims.core.binding import reserve_node
+from manager.claims.core.placement import explain_pending, pin_to_claim
+from manager.core.objects.claim import Claim
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.place import Assignment, Decision, Unschedulable
@@ -16,7 +19,7 @@ from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
-from manager.core.store.tables import NODES, TASKS, slot_key
+from manager.core.store.tables import CLAIMS, NODES, TASKS, slot_key
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
@@ -41,7 +44,8 @@ class ScheduleLoop:
 
     async def run(self) -> None:
         """Schedule until cancelled."""
-        await run_controller(self, self._store, self._clock, WatchFilter(NODES), WatchFilter(TASKS))
+        filters = (WatchFilter(NODES), WatchFilter(TASKS), WatchFilter(CLAIMS))
+        await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
         """Read all nodes and tasks."""
@@ -51,7 +55,7 @@ class ScheduleLoop:
         for node in view.nodes:
             self._scheduler.set_node(node)
         for task in view.tasks:
-            self._scheduler.set_task(task, now_ns)
+            self._scheduler.set_task(pin_to_claim(view, task), now_ns)
 
     def on_event(self, event: StoreEvent) -> None:
         """Update the scheduler's cache of nodes and tasks."""
@@ -64,7 +68,9 @@ class ScheduleLoop:
             case Task() as task if is_deleted:
                 self._scheduler.remove_task(task.id)
             case Task() as task if not holds_same_resources(event.old, task):
-                self._scheduler.set_task(task, self._now_ns())
+                self._scheduler.set_task(pin_to_claim(self._store.view(), task), self._now_ns())
+            case Claim() as claim:
+                self._requeue_slot(claim)
 
     async def reconcile(self) -> float:
         """Commit the next batch of decisions. Store events are processed between batches."""
@@ -76,6 +82,15 @@ class ScheduleLoop:
             return 0.0
         await self._commit(decisions)
         return 0.0
+
+    def _requeue_slot(self, claim: Claim) -> None:
+        """Schedule a slot's pending tasks again, since its claim has changed."""
+        view = self._store.view()
+        service = view.services.find(name=claim.service_name)
+        for task in view.tasks.by(slot=slot_key(service.id, claim.slot)) if service else ():
+            if task.status.State is TaskState.PENDING:
+                self._scheduler.remove_task(task.id)
+                self._scheduler.set_task(pin_to_claim(view, task), self._now_ns())
 
     def _tasks_in_slot(self, task: Task) -> list[Task]:
         if not task.service_id or not task.slot:
@@ -96,7 +111,7 @@ class ScheduleLoop:
             if task is None:
                 self._scheduler.remove_task(task_id)
             else:
-                self._scheduler.undo_decision(task)
+                self._scheduler.undo_decision(pin_to_claim(view, task))
 
 
 def _build_decisions_change(
@@ -114,16 +129,23 @@ def _build_decisions_change(
             task = tx.tasks.get(decision.task_id)
             if isinstance(decision, Unschedulable):
                 if task is not None and task.status.State is TaskState.PENDING:
-                    status = replace(task.status, Err=decision.reason)
-                    tx.tasks.update(replace(task, status=status))
-            elif validator.is_still_valid(task, tx.nodes.get(decision.node_id)):
-                assert task is not None, "a valid decision implies that the task exists"
-                tx.tasks.update(_assign(task, decision, tx.now_ns))
+                    _record_reason(tx, task, explain_pending(tx, task, decision.reason))
+            elif (
+                task is not None
+                and validator.is_still_valid(task, tx.nodes.get(decision.node_id))
+                and (assigned := reserve_node(tx, _assign(task, decision, tx.now_ns)))
+            ):
+                tx.tasks.update(assigned)
             else:
                 stale_ids.append(decision.task_id)
         return stale_ids
 
     return change
+
+
+def _record_reason(tx: Transaction, task: Task, reason: str) -> None:
+    if task.status.Err != reason:
+        tx.tasks.update(replace(task, status=replace(task.status, Err=reason)))
 
 
 def _assign(task: Task, decision: Assignment, now_ns: int) -> Task:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from manager.claims.core.labels import is_stateful
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
@@ -56,7 +57,7 @@ def should_rebalance(view: View, service: Service) -> bool:
     """Return whether automatic rebalancing is enabled, by the service's or the cluster's label."""
     cluster = next(iter(view.clusters), None)
     default = "" if cluster is None else default_rebalance_policy(cluster)
-    return service.spec.Labels.get(LABEL, default) == AUTO
+    return service.spec.Labels.get(LABEL, default) == AUTO and not is_stateful(service.spec)
 
 
 def default_rebalance_policy(cluster: Cluster) -> str:

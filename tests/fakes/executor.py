@@ -50,6 +50,15 @@ class FakeExecutor:
     pulling: asyncio.Event | None = None
     probed: bool = False
     removed: list[str] = field(default_factory=list)
+    volume_labels: dict[str, dict[str, str]] = field(default_factory=dict)
+
+    def has_volume(self, name: str) -> bool:
+        """Return whether the volume has an entry in `volume_labels`."""
+        return name in self.volume_labels
+
+    async def label_volume(self, name: str, labels: dict[str, str]) -> None:
+        """Add labels to a volume."""
+        self.volume_labels.setdefault(name, {}).update(labels)
 
     async def ensure_image(self, reference: str, auth: str) -> None:
         """Record the pull, and block on `pulling` if it is set."""

@@ -11,7 +11,7 @@ from api.errors import SkepError
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import NodeDescription
-from api.types.tasks import TaskState, TaskStatus
+from api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from manager.core.dispatcher.assign import AssignedObject, AssignmentKey
 from manager.core.dispatcher.node_status import Registration
 from process.tasks import wait_first
@@ -30,6 +30,7 @@ class Container:
     """A task's state on its node. files: its secrets and configs by name, as of its start."""
 
     state: TaskState = S.ASSIGNED
+    status: ContainerStatus | None = None
     files: dict[str, bytes] = field(default_factory=dict)
     timer: asyncio.TimerHandle | None = None
 
@@ -46,6 +47,7 @@ class Agent:
         self.overlays = NodeView()
         self.errors: list[str] = []
         self.is_cut_off = False
+        self.rejects_tasks = False
         self._crashes = crashes
         self._assigned: dict[AssignmentKey, AssignedObject] = {}
         self._unreported: dict[str, None] = {}
@@ -123,10 +125,11 @@ class Agent:
         while await self._has_reports.wait():
             self._has_reports.clear()
             task_ids, self._unreported = self._unreported, {}
-            states = [
-                (id_, self.containers[id_].state) for id_ in task_ids if id_ in self.containers
+            reports = [
+                (id_, TaskStatus(State=container.state, ContainerStatus=container.status))
+                for id_ in task_ids
+                if (container := self.containers.get(id_)) is not None
             ]
-            reports = [(id_, TaskStatus(State=state)) for id_, state in states]
             await leader.dispatch.report(self.node_id, session_id, reports)
 
     def _reconcile(self, task: AssignedTask) -> None:
@@ -135,6 +138,8 @@ class Agent:
             return
         if task.DesiredState > S.COMPLETE:
             self._enter(task.ID, max(state, S.ACCEPTED), then=(_STOP_S, S.SHUTDOWN))
+        elif self.rejects_tasks:
+            self._enter(task.ID, S.REJECTED)
         elif task.DesiredState is S.READY:
             self._enter(task.ID, S.READY)
         elif state < S.STARTING:
@@ -164,6 +169,8 @@ class Agent:
         if container.timer is not None:
             container.timer.cancel()
         container.state, container.timer = state, None
+        if state in (S.READY, S.STARTING):
+            container.status = ContainerStatus(ContainerID=task_id)
         if state is S.RUNNING and then is None:
             then = self._planned_exit(self._assigned[AssignedTask, task_id])
         if then is not None:

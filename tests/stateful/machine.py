@@ -28,6 +28,7 @@ from api.errors import Conflict, NotFound, SkepError
 from api.types.networks import NetworkCreateRequest
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
+from manager.claims.operations import ClaimInUse, release_claim
 from manager.cluster.networks.create import create_network
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.nodes.update import update_node
@@ -42,7 +43,7 @@ from manager.core.objects.service import Service
 from manager.core.revisions import revisions_of
 from manager.core.rollout.machine import RolloutCommand
 from manager.gateway.core.admission import HostTaken
-from tests.stateful import gateway, invariants
+from tests.stateful import claims, gateway, invariants
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.specs import (
     CONTENTS,
@@ -74,6 +75,7 @@ class ClusterMachine(RuleBasedStateMachine):
     """A cluster, and the model of the guarantees to its users.
 
     least_values: by service and name, the oldest value of a secret or config that it may still use.
+    data_nodes: by slot of a stateful service, the node that has its data.
     completed: by job, the slots with a completed task, and the tasks that they had at that time.
     """
 
@@ -83,6 +85,7 @@ class ClusterMachine(RuleBasedStateMachine):
         self.min_values: dict[str, dict[str, int]] = {}
         self.completed: dict[str, dict[int | str, set[str]]] = {}
         self.earlier_runs: set[str] = set()
+        self.data_nodes: dict[str, str] = {}
         self.numbers = count(1)
         self.requests: Counter[tuple] = Counter()
 
@@ -223,6 +226,15 @@ class ClusterMachine(RuleBasedStateMachine):
     @rule(pick=picks, pause_s=pauses)
     def remove_service(self, pick: int, pause_s: float) -> None:
         self.cluster.call(remove_service(self.cluster.env, self.pick(pick).id))
+        self.cluster.wait(pause_s)
+
+    @precondition(lambda self: len(self.cluster.view.claims))
+    @rule(pick=picks, pause_s=pauses)
+    def release_claim(self, pick: int, pause_s: float) -> None:
+        names = sorted(claim.name for claim in self.cluster.view.claims)
+        name = names[pick % len(names)]
+        if self.attempt(release_claim(self.cluster.env, name), ClaimInUse):
+            self.data_nodes.pop(name, None)
         self.cluster.wait(pause_s)
 
     # The gateway
@@ -378,6 +390,7 @@ class ClusterMachine(RuleBasedStateMachine):
         invariants.check_traffic(self.cluster)
         gateway.check_routes(self.cluster)
         gateway.check_addresses(self.cluster)
+        claims.check_slots_stay_with_their_data(self.cluster, self.data_nodes)
         self._check_rotations_last()
         self._check_jobs_stay_completed()
 

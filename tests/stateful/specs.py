@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from api.types.cluster_networks import NetworkAttachmentConfig
 from api.types.configs import ConfigReference
+from api.types.containers import Mount
 from api.types.secrets import FileTarget, SecretReference
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import TaskSpec
@@ -20,6 +21,13 @@ CONTENTS = {"password": SECRET, "token": SECRET, "settings": CONFIG}
 NETWORKS = ("front", "back")
 REFERENCES = (*CONTENTS, *NETWORKS)
 PORT, HOST = "skep.http.port", "skep.http.host"
+
+
+def with_container(service: ServiceSpec, **changes: Any) -> ServiceSpec:
+    """Return a spec with changed fields of its container."""
+    template = service.TaskTemplate
+    container = replace(template.ContainerSpec, **changes)
+    return replace(service, TaskTemplate=replace(template, ContainerSpec=container))
 
 
 def _rollout(**labels: str) -> ServiceSpec:
@@ -36,6 +44,10 @@ KINDS = {
         replicas(2),
         update=UpdateConfig(Parallelism=1, FailureAction="rollback", Order="start-first"),
     ),
+    "stateful": with_container(
+        replace(spec(replicas(2)), Labels={"skep.stateful": "true"}),
+        Mounts=[Mount(Type="volume", Source="data-{{.Task.Slot}}", Target="/data")],
+    ),
     "job": spec(job(1, 2)),
     "global": spec(GLOBAL),
     "global-canary": replace(_rollout(strategy="canary", steps="25:pause,50:5s,100"), Mode=GLOBAL),
@@ -46,13 +58,6 @@ KINDS = {
     ),
     "global-job": spec(GLOBAL_JOB),
 }
-
-
-def with_container(service: ServiceSpec, **changes: Any) -> ServiceSpec:
-    """Return a spec with changed fields of its container."""
-    template = service.TaskTemplate
-    container = replace(template.ContainerSpec, **changes)
-    return replace(service, TaskTemplate=replace(template, ContainerSpec=container))
 
 
 def with_route(service: ServiceSpec, host: str | None) -> ServiceSpec:

@@ -13,6 +13,7 @@ from api.ids import short_id
 from api.templates.limits import STEP_LIMIT, TEXT_LIMIT_BYTES, TOKEN_LIMIT, Budget
 from api.types.container_spec import ContainerSpec
 from api.types.tasks import TaskState
+from manager.claims.core.labels import is_stateful_task, list_slot_dns_names
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 
@@ -37,6 +38,8 @@ def list_dns_names(task: Task, network_id: str, node: Node) -> tuple[str, ...]:
         service_names = {name.lower() for name in (task.service_name, *_aliases(task, network_id))}
         if hostname.lower() not in service_names:
             names.append(hostname)
+    if has_slot_names(task):
+        names += list_slot_dns_names(task, _aliases(task, network_id))
     return tuple(dict.fromkeys(name for name in names if name))
 
 
@@ -54,6 +57,11 @@ def has_hostname(task: Task) -> bool:
     spec = task.spec.ContainerSpec
     is_current = task.desired_state in {TaskState.RUNNING, TaskState.COMPLETE}
     return is_current and spec is not None and bool(spec.Hostname)
+
+
+def has_slot_names(task: Task) -> bool:
+    """Return whether the stable names of a stateful service's slot resolve to this task."""
+    return task.desired_state is TaskState.RUNNING and is_stateful_task(task)
 
 
 def _aliases(task: Task, network_id: str) -> tuple[str, ...]:

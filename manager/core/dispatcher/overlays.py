@@ -21,7 +21,7 @@ from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService,
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.vips import list_service_networks
 from manager.core.cluster_network import network_to_api
-from manager.core.dispatcher.member_names import get_container_id, has_hostname
+from manager.core.dispatcher.member_names import get_container_id, has_hostname, has_slot_names
 from manager.core.dispatcher.network_members import (
     build_network_member,
     build_overlay_service,
@@ -319,7 +319,8 @@ def _overlay_fields(task: Task | None) -> tuple[object, ...]:
     if task is None or not is_member(task):
         return ()
     attachments = [(network.addresses, network.aliases) for network in task.networks]
-    return task.node_id, is_target(task), attachments, get_container_id(task), has_hostname(task)
+    names = get_container_id(task), has_hostname(task), has_slot_names(task)
+    return task.node_id, is_target(task), attachments, names
 
 
 def _diff_services(

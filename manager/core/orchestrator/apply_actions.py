@@ -7,6 +7,7 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from api.types.tasks import TaskState, TaskStatus
+from manager.claims.core.binding import adopt_slot
 from manager.core.allocator.tasks import allocate_task
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import (
@@ -60,6 +61,7 @@ def _create_task(tx: Transaction, task: Task) -> None:
     """Create a task. It goes directly to PENDING if it needs no addresses from the allocator."""
     service = tx.services.get(task.service_id)
     if service is not None:
+        adopt_slot(tx, task)
         tx.tasks.create(allocate_task(task, service))
 
 

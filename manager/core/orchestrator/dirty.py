@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from api.types.services import ServiceSpec
 from api.types.tasks import Placement, TaskSpec, TaskState
+from manager.claims.core.labels import is_stateful, is_stateful_task
 from manager.core.allocator.vips import needs_ingress_for_gateway
 from manager.core.content_references import secret_and_config_ids, without_versions
 from manager.core.objects.node import Node
@@ -20,12 +21,14 @@ _NO_PLACEMENT = Placement()
 def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
     """Return whether a task must be replaced: the task template or the endpoint changed.
 
-    Changes of the service's labels or mode do not matter. Changed placement matters only if the
-    task's node no longer meets the constraints.
+    Changes of the service's mode, and of most labels, do not matter. Changed placement matters only
+    if the task's node no longer meets the constraints.
     """
     if task.spec_version == service.spec_version:
         return False
-    if task.endpoint.Spec != (service.spec.EndpointSpec or NO_ENDPOINT):
+    # With the label `skep.stateful`, a slot gets or loses its claim and its DNS name.
+    has_stateful_changed = is_stateful_task(task) != is_stateful(service.spec)
+    if has_stateful_changed or task.endpoint.Spec != (service.spec.EndpointSpec or NO_ENDPOINT):
         return True
     if (
         not task.networks

@@ -9,6 +9,7 @@ from itertools import count, islice
 
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
+from manager.claims.core.labels import is_stateful
 from manager.core.objects.task import Task
 from manager.core.orchestrator.draft import ServiceDraft, SlotKey, slot_order
 from manager.core.orchestrator.restart import is_finished
@@ -70,7 +71,10 @@ def _sort_for_removal(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) ->
 
     Slots without a running task come first. The remaining slots are taken from the nodes with the
     most tasks, highest slot number first. In a rollout, slots with a canary task come last.
+    A stateful service loses its highest slots, so that its names and volumes have no gaps.
     """
+    if is_stateful(draft.service.spec):
+        return sorted(filled, key=slot_order, reverse=True)
     running: dict[str, list[SlotKey]] = {}
     idle: list[SlotKey] = []
     for key in sorted(filled, key=slot_order):

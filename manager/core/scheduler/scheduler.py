@@ -78,6 +78,7 @@ class Scheduler:
     def remove_node(self, node_id: str) -> None:
         """Remove a node and its tasks."""
         self._view.remove_node(node_id)
+        self._pending.retry_all()  # the reasons of waiting tasks may name the node
 
     def set_task(self, task: Task, now_ns: int) -> None:
         """Add or update a task. A failure counts against its node.

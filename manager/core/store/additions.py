@@ -32,7 +32,13 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
 }
 """The added fields and their schemas, by Struct (stored objects and Structs inside them)."""
 
-KINDS: Final[dict[str, int]] = {"revision": 2, "rollout": 2, "certificate": 3, "acme_account": 3}
+KINDS: Final[dict[str, int]] = {
+    "revision": 2,
+    "rollout": 2,
+    "certificate": 3,
+    "claim": 3,
+    "acme_account": 3,
+}
 """Added kinds of objects and their schemas."""
 
 

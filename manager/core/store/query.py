@@ -11,6 +11,7 @@ from manager.core.store.state import StoreState
 from manager.core.store.tables import (
     ACME_ACCOUNTS,
     CERTIFICATES,
+    CLAIMS,
     CLUSTERS,
     CONFIGS,
     EXTENSIONS,
@@ -158,6 +159,7 @@ class View:
     secrets = _RowsAttribute(SECRETS)
     configs = _RowsAttribute(CONFIGS)
     volumes = _RowsAttribute(VOLUMES)
+    claims = _RowsAttribute(CLAIMS)
     extensions = _RowsAttribute(EXTENSIONS)
     resources = _RowsAttribute(RESOURCES)
     revisions = _RowsAttribute(REVISIONS)

@@ -28,6 +28,7 @@ from api.cluster_errors import (
 from api.errors import NoSuchNetwork, NotFound
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.objects.certificate import AcmeAccount, Certificate
+from manager.core.objects.claim import Claim
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.config import Config
 from manager.core.objects.meta import StoredObject
@@ -272,6 +273,7 @@ CONFIGS: Table[Config] = Table(
     not_found_error=NoSuchConfig,
 )
 VOLUMES: Table[Volume] = Table("volume", Volume, _ANNOTATION_INDEXES, name=_annotated_name)
+CLAIMS: Table[Claim] = Table("claim", Claim, {})
 EXTENSIONS: Table[Extension] = Table(
     "extension", Extension, _ANNOTATION_INDEXES, name=_annotated_name
 )
@@ -294,7 +296,7 @@ ACME_ACCOUNTS: Table[AcmeAccount] = Table("acme_account", AcmeAccount, {})
 TABLES: Mapping[str, Table[Any]] = {
     table.kind: table
     for table in (
-        CLUSTERS, NODES, SERVICES, TASKS, NETWORKS,
+        CLUSTERS, NODES, SERVICES, TASKS, NETWORKS, CLAIMS,
         SECRETS, CONFIGS, VOLUMES, EXTENSIONS, RESOURCES, REVISIONS, ROLLOUTS,
         CERTIFICATES, ACME_ACCOUNTS,
     )

@@ -20,6 +20,7 @@ from manager.core.store.query import Rows
 from manager.core.store.tables import (
     ACME_ACCOUNTS,
     CERTIFICATES,
+    CLAIMS,
     CLUSTERS,
     CONFIGS,
     EXTENSIONS,
@@ -136,6 +137,7 @@ class Transaction:
     secrets = _EditableRowsAttribute(SECRETS)
     configs = _EditableRowsAttribute(CONFIGS)
     volumes = _EditableRowsAttribute(VOLUMES)
+    claims = _EditableRowsAttribute(CLAIMS)
     extensions = _EditableRowsAttribute(EXTENSIONS)
     resources = _EditableRowsAttribute(RESOURCES)
     revisions = _EditableRowsAttribute(REVISIONS)

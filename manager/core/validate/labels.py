@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from api.cluster_errors import InvalidSpec
 from api.labels import LabelScope, check_labels
 from api.types.services import ServiceSpec
+from manager.claims.core.admission import check_stateful_service
 from manager.core import cron_schedule, dependencies
 from manager.core.ingress_labels import check_ingress_labels
 from manager.core.rollout.policy import parse_rollout_policy, validate_labels
@@ -47,6 +48,7 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
     check_ingress_labels(spec)
     validate_labels(spec.Labels, *(old.Labels for old in stored))
     parse_rollout_policy(spec)
+    check_stateful_service(spec)
     for prefix, check in _VALIDATORS.items():
         try:
             check(spec)
