@@ -47,6 +47,21 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.acme.directory": Label((LabelScope.SWARM,)),
     "skep.acme.email": Label((LabelScope.SWARM,)),
     "skep.claim": Label((LabelScope.VOLUME,), is_internal=True),
+    "skep.autoscale.cpu": Label(),
+    "skep.autoscale.down-window": Label(),
+    "skep.autoscale.fallback": Label(),
+    "skep.autoscale.max": Label(),
+    "skep.autoscale.memory": Label(),
+    "skep.autoscale.min": Label(),
+    "skep.autoscale.paused": Label(),
+    "skep.autoscale.prometheus": Label(),
+    "skep.autoscale.prometheus.secret": Label(),
+    "skep.autoscale.query": Label(),
+    "skep.autoscale.query.target": Label(),
+    "skep.autoscale.requests": Label(),
+    "skep.autoscale.tolerance": Label(),
+    "skep.autoscale.up-window": Label(),
+    "skep.autoscale.warm-up": Label(),
     "skep.depends_on": Label(),
     "skep.http.certificate": Label(),
     "skep.http.drain": Label(),
@@ -99,7 +114,13 @@ LABELS: Final[Mapping[str, Label]] = {
 }
 
 # An unknown label under one of these prefixes is always rejected.
-_RESERVED_PREFIXES: Final = ("skep.acme.", "skep.http.", "skep.rollout.", "skep.schedule.")
+_RESERVED_PREFIXES: Final = (
+    "skep.acme.",
+    "skep.autoscale.",
+    "skep.http.",
+    "skep.rollout.",
+    "skep.schedule.",
+)
 _OFF_VALUES: Final = frozenset(
     {"off", "false", "no", "0", "never", "none", "manual", "disabled", ""}
 )

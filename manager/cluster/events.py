@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from itertools import chain
 from typing import Any
 
 import msgspec
 
 from api.errors import Unavailable
+from manager.autoscale.core.events import to_scaling_event
 from manager.cluster.manager_env import ManagerEnv
 from manager.core.object_events import ObjectEvent, to_object_event
 from manager.core.rollout.events import to_rollout_event
@@ -53,11 +55,11 @@ async def _catch_up(env: ManagerEnv) -> None:
 
 
 def _encode(env: ManagerEnv, events: list[StoreEvent]) -> bytes:
-    api_events = filter(None, (_to_api_event(env, event) for event in events))
+    api_events = filter(None, chain.from_iterable(_to_api_events(env, event) for event in events))
     return b"".join(msgspec.json.encode(event) + b"\n" for event in api_events)
 
 
-def _to_api_event(env: ManagerEnv, event: StoreEvent) -> ObjectEvent | None:
+def _to_api_events(env: ManagerEnv, event: StoreEvent) -> list[ObjectEvent | None]:
     if event.kind == ROLLOUTS.kind:
-        return to_rollout_event(env.store.view(), event)
-    return to_object_event(event)
+        return [to_rollout_event(env.store.view(), event)]
+    return [to_object_event(event), to_scaling_event(event)]

@@ -26,6 +26,7 @@ Raises a ValueError, which never quotes the data.
 """
 
 SECRET_LABELS: Final[Mapping[str, Validator]] = {
+    "skep.autoscale.prometheus.secret": lambda data, _: parse_credentials(data),
     "skep.rollout.notify.secret": parse_webhook_secret,
     "skep.rollout.prometheus.secret": lambda data, _: parse_credentials(data),
     "skep.rollout.webhook.secret": lambda data, _: parse_credentials(data),

@@ -23,6 +23,8 @@ _SECOND_NS = 1_000_000_000
 STOP_GRACE_PERIOD_NS = 10 * _SECOND_NS
 RESTART_DELAY_NS = 5 * _SECOND_NS
 MONITOR_NS = 5 * _SECOND_NS
+REPLICA_LIMIT = 100_000
+"""The maximum number of tasks per service. It is the size benchmarked with 5,000 nodes."""
 
 
 def normalize_spec(spec: ServiceSpec) -> ServiceSpec:

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from api.ids import new_object_id
 from api.types.services import ServiceCreateResponse, ServiceSpec
+from manager.autoscale.core.count import describe_ignored_count, keep_count
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import check_ports, check_references, resolve_networks
 from manager.core.cron_schedule import parse_schedule
@@ -32,13 +33,14 @@ async def create_service(
     Errors:  InvalidArgument, ServiceExists, ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
     """
     service_id = new_object_id()
+    sent = spec
     spec = normalize_spec(
         replace(spec, Name=spec.Name or f"service-{service_id[:_GENERATED_NAME_ID_LENGTH]}")
     )
     warnings = check_service_spec(spec)
 
     def change(tx: Transaction) -> list[str]:
-        resolved = resolve_networks(tx, spec)
+        resolved = keep_count(None, resolve_networks(tx, spec))
         check_references(tx, resolved)
         check_ports(tx, resolved, service_id)
         certificate_warnings = check_certificate(tx, resolved, None)
@@ -50,7 +52,7 @@ async def create_service(
         )
         check_cycles(tx, service)
         record_revision(tx, None, service, author)
-        return certificate_warnings
+        return [*certificate_warnings, *describe_ignored_count(sent, resolved)]
 
     warnings += await env.store.update(change)
     return ServiceCreateResponse(ID=service_id, Warnings=warnings or None)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from operator import attrgetter
 
 from msgspec.structs import replace
 
@@ -21,6 +20,7 @@ from api.types.services import (
     UpdateState,
     UpdateStatus,
 )
+from manager.autoscale.core.count import is_count_change, keep_count, resolve_count, without_count
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import check_ports, check_references, resolve_networks
 from manager.cluster.services.refs import resolve_service
@@ -64,19 +64,22 @@ async def update_service(
     Errors:  NoSuchService, AmbiguousRef, StaleVersion, InvalidArgument; ServiceRename, ModeChange,
              OldNetworksChange; ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
     """
-    spec = normalize_spec(spec)
+    sent, spec = spec, normalize_spec(spec)
     warnings = check_service_spec(spec, _list_stored_specs(env, ref))
 
     def change(tx: Transaction) -> list[str]:
         service = resolve_service(tx.services, ref)
-        new_spec = resolve_networks(tx, spec)
+        read = next(iter(env.store.states_since(SERVICES, service.id, version)), service)
+        new_spec, count_warnings = resolve_count(
+            service, resolve_networks(tx, spec), sent, read.spec
+        )
         _check_immutable_fields(service.spec, new_spec)
         check_references(tx, new_spec)
         check_ports(tx, new_spec, service.id)
         certificate_warnings = check_certificate(tx, new_spec, service)
         updated = replace(
-            _with_update_resumed(service)
-            if _is_repeat_of_rotation(service, new_spec)
+            replace(_with_update_resumed(service), spec=new_spec)
+            if _is_repeat_of_rotation(service, new_spec) or is_count_change(service.spec, new_spec)
             else with_new_spec(service, new_spec, tx.now_ns),
             registry_auth=_select_registry_auth(service, registry_auth),
         )
@@ -86,6 +89,7 @@ async def update_service(
         record_service_change(tx, service, stored, author)
         monitor = env.rollout_monitor()
         return [
+            *count_warnings,
             *certificate_warnings,
             *admit_route_change(tx, service.spec, stored),
             *admit_rollout(tx, stored, previous_rollout),
@@ -143,7 +147,9 @@ def build_rollback_response(tx: Transaction, service_id: str) -> ServiceUpdateRe
 
 
 def _effective_version(env: ClusterEnv, service: Service, version: int) -> int:
-    get_user_fields = attrgetter("spec", "spec_version")
+    def get_user_fields(state: Service) -> object:
+        return without_count(state.spec), state.spec_version
+
     return effective_version(env.store, SERVICES, service, version, get_user_fields)
 
 
@@ -220,7 +226,7 @@ def next_spec_version(service: Service) -> int:
 def _with_previous_spec(service: Service, previous: ServiceSpec, now_ns: int) -> Service:
     return replace(
         service,
-        spec=previous,
+        spec=keep_count(service, previous),
         spec_version=service.previous_spec_version,
         registry_auth=service.previous_registry_auth,
         previous_spec=service.spec,

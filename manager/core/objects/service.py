@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
+from api.types.autoscale import ScalingDecision
 from api.types.cluster_networks import Endpoint
 from api.types.services import ServiceSpec, UpdateStatus
 from manager.core.objects.meta import StoredObject
@@ -43,3 +44,5 @@ class Service(StoredObject, frozen=True, kw_only=True):
     update_status: UpdateStatus | None = None
     job: JobRun | None = None
     is_removed: bool = False
+    scaling_decisions: list[ScalingDecision] = field(default_factory=list)
+    """The autoscaler's last changes of the replica count, oldest first."""

@@ -7,6 +7,7 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from api.types.tasks import TaskState, TaskStatus
+from manager.autoscale.core.count import keep_count
 from manager.claims.core.binding import adopt_slot
 from manager.core.allocator.tasks import allocate_task
 from manager.core.objects.task import Task
@@ -83,7 +84,7 @@ def _apply_service_action(
             )
             rolled_back = replace(
                 service,
-                spec=service.previous_spec,
+                spec=keep_count(service, service.previous_spec),
                 spec_version=service.previous_spec_version,
                 registry_auth=service.previous_registry_auth,
                 previous_spec=None,

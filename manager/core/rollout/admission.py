@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from api.cluster_errors import InvalidSpec
 from api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from api.types.services import ServiceSpec
+from manager.autoscale.core.count import is_scaled_automatically
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.vips import get_network_attachments
 from manager.core.objects.rollout import Rollout, RolloutState
@@ -38,7 +39,7 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
             "the service has no second node to keep the old version on: the new version gets all "
             "traffic from the first step on"
         )
-    if not get_replicas(service.spec):
+    if not get_replicas(service.spec) and not is_scaled_automatically(service.spec):
         warnings.append(
             "the service has no replicas: its rollout waits until you scale it up, "
             f"or run `skep rollout complete {service.spec.Name}`"

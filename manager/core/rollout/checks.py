@@ -85,7 +85,14 @@ def _mask_token(token: str) -> str:
 
 
 def validate_check(label: str, text: str) -> None:
-    """Reject a check that is not valid PromQL, or is too complex. Errors: InvalidSpec."""
+    """Reject a check that is not a valid comparison in PromQL. Errors: InvalidSpec."""
+    parsed = validate_query(label, text)
+    if not isinstance(parsed, promql_parser.BinaryExpr) or str(parsed.op) not in _COMPARISONS:
+        raise _comparison_error(label)
+
+
+def validate_query(label: str, text: str) -> promql_parser.Expr:
+    """Reject invalid or too complex PromQL; return the parsed form. Errors: InvalidSpec."""
     # The parser gets placeholders for strings. It would compile each regular expression, which
     # takes 40 ms for `\w{100}`, and it refuses raw strings and some of Go's syntax.
     numbers = count()
@@ -96,7 +103,7 @@ def validate_check(label: str, text: str) -> None:
             "split it, or use a recording rule"
         )
     try:
-        parsed = promql_parser.parse(code)
+        return promql_parser.parse(code)
     except ValueError as error:
         raise InvalidSpec(f"label {label}: {error}") from error
     except BaseException as error:
@@ -104,8 +111,6 @@ def validate_check(label: str, text: str) -> None:
         if type(error).__name__ != "PanicException":
             raise
         raise InvalidSpec(f"label {label}: a number is out of range: {error}") from error
-    if not isinstance(parsed, promql_parser.BinaryExpr) or str(parsed.op) not in _COMPARISONS:
-        raise _comparison_error(label)
 
 
 def _replace_string(label: str, match: re.Match[str], number: int) -> str:

@@ -14,7 +14,7 @@ from msgspec import Struct
 from api.additions import Additions, compute_min_version
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Analysis, Rollout
-from manager.core.objects.service import JobRun
+from manager.core.objects.service import JobRun, Service
 from manager.core.store.tables import Table
 
 FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
@@ -28,6 +28,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "history": 3,
     },
     JobRun: {"is_waiting": 2, "considered_ns": 2},
+    Service: {"scaling_decisions": 3},
     Node: {"gateway_networks": 3},
 }
 """The added fields and their schemas, by Struct (stored objects and Structs inside them)."""

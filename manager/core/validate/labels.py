@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from api.cluster_errors import InvalidSpec
 from api.labels import LabelScope, check_labels
 from api.types.services import ServiceSpec
+from manager.autoscale.core.admission import check_autoscaling
 from manager.claims.core.admission import check_stateful_service
 from manager.core import cron_schedule, dependencies
 from manager.core.ingress_labels import check_ingress_labels
@@ -49,6 +50,7 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
     validate_labels(spec.Labels, *(old.Labels for old in stored))
     parse_rollout_policy(spec)
     check_stateful_service(spec)
+    warnings += check_autoscaling(spec, stored)
     for prefix, check in _VALIDATORS.items():
         try:
             check(spec)

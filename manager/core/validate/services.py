@@ -11,15 +11,13 @@ from api.data_root import data_root_hint
 from api.errors import InvalidArgument
 from api.templates.limits import Budget
 from api.types.services import FailureAction, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder
+from manager.core.service_spec import REPLICA_LIMIT
 from manager.core.validate.containers import SAMPLE_CONTEXT
 from manager.core.validate.endpoints import check_endpoint_spec
 from manager.core.validate.labels import check_service_labels
 from manager.core.validate.names import check_dns_name
 from manager.core.validate.storable import check_storable
 from manager.core.validate.tasks import check_task_spec
-
-REPLICA_LIMIT = 100_000
-"""The maximum number of tasks per service. It is the size benchmarked with 5,000 nodes."""
 
 
 def check_service_spec(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) -> list[str]:

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from api.types.cluster_networks import PublishMode
+from api.types.cluster_networks import PublishMode, ResolutionMode
 from api.types.services import ServiceSpec
 from manager.core.allocator.vips import list_service_networks
 from manager.core.objects.node import Node
@@ -30,6 +30,18 @@ def publishes_port(spec: ServiceSpec, target_port: int) -> bool:
         and port.Protocol in ("", "tcp")
         and port.PublishMode != PublishMode.HOST
         for port in (spec.EndpointSpec.Ports if spec.EndpointSpec is not None else ())
+    )
+
+
+def is_reachable_by_gateway(spec: ServiceSpec) -> bool:
+    """Return whether a service has a host name, a published HTTP port, or a VIP with that port."""
+    settings = http_settings(spec.Labels)
+    if settings is None:
+        return False
+    has_vip = spec.EndpointSpec is None or spec.EndpointSpec.Mode != ResolutionMode.DNSRR
+    is_on_network = bool(list_service_networks(spec, ""))
+    return (
+        bool(settings.hosts) or publishes_port(spec, settings.port) or (has_vip and is_on_network)
     )
 
 

@@ -1,0 +1,63 @@
+"""The state and the decisions of autoscaling: the response to GET /cluster/autoscalers."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct
+
+
+class Metric(StrEnum):
+    """A measure of load, in cores, bytes, requests a second, or the unit of the query."""
+
+    CPU = "cpu"
+    MEMORY = "memory"
+    REQUESTS = "requests"
+    QUERY = "query"
+
+
+class MetricStatus(Struct, frozen=True, kw_only=True, gc=False):
+    """The latest reading of a metric.
+
+    Total:     the load of the whole service; null if it is unknown.
+    Target:    the load that one task should have.
+    Replicas:  the count that this metric recommends, before bounds and windows.
+    Note:      a correction that affected `Replicas`, such as tasks that are warming up.
+    Error:     why the metric cannot be read, or is incomplete.
+    """
+
+    Name: Metric
+    Total: float | None
+    Target: float
+    Replicas: int
+    Note: str = ""
+    Error: str = ""
+
+
+class ScalingDecision(Struct, frozen=True, kw_only=True, gc=False):
+    """A change of a service's replica count, with the readings that caused it."""
+
+    Time: str
+    From: int
+    To: int
+    Reason: str
+    Metrics: list[MetricStatus]
+
+
+class AutoscalerStatus(Struct, frozen=True, kw_only=True):
+    """An autoscaled service. `Decisions` are its last ten, newest first.
+
+    Message:  why the count does not follow the metrics at the moment; "" if it does.
+    Problem:  a fault that needs a user, such as an unreadable metric; "" for none.
+    """
+
+    ID: str
+    Service: str
+    Replicas: int
+    Min: int
+    Max: int
+    IsPaused: bool
+    Metrics: list[MetricStatus]
+    Message: str
+    Problem: str
+    Decisions: list[ScalingDecision]

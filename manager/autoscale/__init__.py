@@ -1,0 +1,1 @@
+"""Autoscaling: set the replica count of a service from its load."""

@@ -1,0 +1,10 @@
+"""The decisions of autoscaling, without I/O.
+
+    policy.py ── labels ──┐
+    resources.py ─────────┤ one Reading        autoscaler.py              count.py
+    request_rates.py ─────┼ for each metric ─► tolerance, windows, ─────► stores the count,
+    a Prometheus query ───┘                    limits and fallback        and keeps it in updates
+
+Every metric is a total load and a target for each task, so the extra tasks of an update do not
+change the result.
+"""

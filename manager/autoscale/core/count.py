@@ -1,0 +1,108 @@
+"""The replica count of an autoscaled service, which outlasts updates and rollbacks.
+
+The count is in the spec, where Docker's clients read it. Only the autoscaler and an explicit
+request such as `docker service scale` change it.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.cluster_errors import InvalidSpec
+from api.types.autoscale import ScalingDecision
+from api.types.services import ReplicatedService, ServiceMode, ServiceSpec
+from manager.autoscale.core.policy import PREFIX, get_policy
+from manager.core.objects.service import Service
+from manager.core.orchestrator.replicated import get_replicas
+
+MAX_DECISIONS: Final = 10
+
+
+def is_scaled_automatically(spec: ServiceSpec) -> bool:
+    """Return whether a service has an autoscaling policy that is not paused."""
+    policy = get_policy(spec)
+    return policy is not None and not policy.is_paused
+
+
+def keep_count(service: Service | None, spec: ServiceSpec) -> ServiceSpec:
+    """Return an autoscaled spec with the service's count, within bounds; other specs unchanged.
+
+    A new service (None) starts with the count of its spec.
+    """
+    policy = get_policy(spec)
+    if policy is None:
+        return spec
+    replicas = get_replicas(spec if service is None else service.spec)
+    return _with_count(spec, replicas if policy.is_paused else policy.clamp(replicas))
+
+
+def without_count(spec: ServiceSpec) -> ServiceSpec:
+    """Return a spec in a form that compares equal before and after the autoscaler changed it."""
+    return spec if get_policy(spec) is None else _with_count(spec, 0)
+
+
+def is_count_change(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Return whether an update changes only the count of an autoscaled service."""
+    return old.Mode != new.Mode and without_count(old) == without_count(new)
+
+
+def with_decision(service: Service, decision: ScalingDecision) -> Service:
+    """Return the service with a new count. Its revision and its update are not affected."""
+    return replace(
+        service,
+        spec=_with_count(service.spec, decision.To),
+        scaling_decisions=[*service.scaling_decisions, decision][-MAX_DECISIONS:],
+    )
+
+
+def resolve_count(
+    service: Service, spec: ServiceSpec, sent: ServiceSpec, read: ServiceSpec
+) -> tuple[ServiceSpec, list[str]]:
+    """Return the spec to store for a client's update, and warnings about its count.
+
+    spec:  the normalized spec of the update.
+    sent:  the spec as the client sent it.
+    read:  the service's spec at the version that the client has read.
+    Errors:  InvalidSpec, if the client scales the service beyond its bounds.
+    """
+    policy, kept = get_policy(spec), keep_count(service, spec)
+    requested = sent.Mode.Replicated and sent.Mode.Replicated.Replicas
+    if policy is None or requested is None or requested == get_replicas(read):
+        return kept, []
+    if not _is_edited_copy(sent):
+        return kept, describe_ignored_count(sent, kept)
+    if policy.is_paused:
+        return spec, []
+    if policy.clamp(requested) != requested:
+        raise InvalidSpec(
+            f"service {spec.Name} is autoscaled from {policy.min_replicas} to "
+            f"{policy.max_replicas} replicas, and cannot have {requested}: "
+            f"change {PREFIX}min or {PREFIX}max, or set {PREFIX}paused=true"
+        )
+    return spec, [
+        f"service {spec.Name} is autoscaled, so its count will follow the load again: "
+        f"set {PREFIX}paused=true to keep it"
+    ]
+
+
+def describe_ignored_count(sent: ServiceSpec, stored: ServiceSpec) -> list[str]:
+    """Return a warning if a service is stored with another count than its client has sent."""
+    requested, count = sent.Mode.Replicated and sent.Mode.Replicated.Replicas, get_replicas(stored)
+    if requested in (None, count):
+        return []
+    return [f"service {stored.Name} is autoscaled, and has {count} replicas instead of {requested}"]
+
+
+def _is_edited_copy(sent: ServiceSpec) -> bool:
+    """Return whether a client has edited the stored spec, rather than built a spec from a file.
+
+    `docker service scale` and `docker stack deploy` make the same request. But every stored spec
+    has a runtime, which a stack file cannot set.
+    """
+    return bool(sent.TaskTemplate.Runtime)
+
+
+def _with_count(spec: ServiceSpec, replicas: int) -> ServiceSpec:
+    return replace(spec, Mode=ServiceMode(Replicated=ReplicatedService(Replicas=replicas)))
