@@ -20,16 +20,16 @@ from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import get_manager_unavailable_error
-from agent.routes import manager_proxy
 from agent.routes import networks as network_routes
 from agent.routes import swarm as swarm_routes
-from agent.routes.manager_proxy import ManagerProxyEnv
+from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
 from agent.routes.metrics import NodeMetricsApp
 from agent.startup.config import DaemonConfig
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.info import SwarmView
 from agent.swarm.networks import NodeNetworksEnv
 from agent.swarm.node import SwarmNode
+from api.http.app import Api
 from api.http.listeners import Listener, ListenerAccess, listen
 from api.http.server import ApiServer
 from api.types.nodes import NodeDescription
@@ -75,7 +75,6 @@ def create_shortcut(swarm: SwarmWiring) -> ManagerShortcut:
     return ManagerShortcut(
         swarm.manager,
         lambda: get_manager_unavailable_error(swarm.membership.status) is None,
-        manager_proxy.SHORTCUT_PREFIXES,
     )
 
 
@@ -92,7 +91,7 @@ def install_networks(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> None:
     app.include_router(network_routes.router)
 
 
-def install(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> SwarmEnv:
+def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
     """Add the swarm's routes to the application; return the environment of their operations."""
     settings = swarm.config.settings
     file = DiskNodeFile(settings.data_root / "swarm")
@@ -143,14 +142,14 @@ def install(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> SwarmEnv:
         remove_tasks=remove_tasks,
     )
     app.state.swarm_env = env
-    app.state.manager_proxy_env = ManagerProxyEnv(
+    proxy_env = ManagerProxyEnv(
         lambda: swarm.membership.status,
         swarm.membership.wait_for_status,
         swarm.manager,
         find_digest,
     )
     app.include_router(swarm_routes.router)
-    app.include_router(manager_proxy.router)
+    app.add_forwarder(lambda inner: ManagerProxy(inner, proxy_env))
     return env
 
 

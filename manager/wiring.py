@@ -14,6 +14,7 @@ from functools import partial
 
 import grpc.aio
 
+from api.access.control import ALLOW_ALL, AccessControl
 from api.addresses import local_address
 from manager.adapters.backup_file import AesGcmBackupCodec
 from manager.adapters.external_issuer import CfsslIssuer
@@ -95,6 +96,7 @@ async def run(
     init_config: InitConfig,
     on_ready: Callable[[ReadyNotice], None],
     stop: asyncio.Event,
+    access: AccessControl = ALLOW_ALL,
 ) -> None:
     """Run a manager with the real adapters until `stop` is set. Errors: as `run_process`."""
     limit_malloc_arenas()
@@ -105,19 +107,24 @@ async def run(
         init_config,
         state=state,
         clock=clock,
-        open_manager=partial(_open_manager, state, clock),
+        open_manager=partial(_open_manager, state, clock, access),
         on_ready=on_ready,
         stop=stop,
+        access=access,
     )
 
 
 async def _open_manager(
-    state: StateDirectory, clock: Clock, options: ManagerOptions, init_config: InitConfig
+    state: StateDirectory,
+    clock: Clock,
+    access: AccessControl,
+    options: ManagerOptions,
+    init_config: InitConfig,
 ) -> ManagerComponents:
     issuer = LocalIssuer()
     bootstrapped = await bootstrap(state, options, init_config, issuer, clock)
     try:
-        return _wire(state, options, bootstrapped, await state.credentials(), issuer, clock)
+        return _wire(state, options, bootstrapped, await state.credentials(), issuer, clock, access)
     except BaseException:
         await bootstrapped.log.storage.close()
         raise
@@ -130,6 +137,7 @@ def _wire(
     credentials: Credentials,
     issuer: Issuer,
     clock: Clock,
+    access: AccessControl,
 ) -> ManagerComponents:
     def open_channel(address: str) -> grpc.aio.Channel:
         is_self = address == options.advertise
@@ -176,7 +184,7 @@ def _wire(
         metrics=metrics,
         clock=clock,
     )
-    app = _create_app(cluster_env, manager_env, client)
+    app = _create_app(cluster_env, manager_env, client, access)
     return ManagerComponents(
         options=options,
         state=state,
@@ -218,9 +226,9 @@ def _create_leader_env(
 
 
 def _create_app(
-    cluster_env: ClusterEnv, manager_env: ManagerEnv, client: ManagerClient
+    cluster_env: ClusterEnv, manager_env: ManagerEnv, client: ManagerClient, access: AccessControl
 ) -> ManagerHttpApi:
-    app = ManagerHttpApi(manager_env.leadership, client, cluster_env.store)
+    app = ManagerHttpApi(manager_env.leadership, client, cluster_env.store, access)
     app.state.cluster_env = cluster_env
     app.state.manager_env = manager_env
     for routes in _ROUTES:

@@ -1,25 +1,31 @@
 """Fast path ("shortcut") that forwards simple requests to the manager as raw bytes, without ASGI.
 
 This uses the connection pool of `ManagerHttp`. The manager proxy handles a request instead if it
-has a chunked or large body, is an upgrade or a log stream, finds no idle connection, or arrives
-while the local manager is unavailable.
+has a chunked or large body, is an upgrade or a stream, has an escaped path, finds no idle
+connection, or arrives while the local manager is unavailable.
 """
 
 from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
+from functools import lru_cache
 from typing import cast
 
 import httptools
 
 from agent.adapters.manager_http import ManagerConnection, ManagerHttp
 from agent.ports.manager_api import ManagerConnectionLost
+from api.access.operation import Transfer
+from api.access.table import find_operation
 from api.http.shortcut import Downstream, Relay
 
 _BODY_LIMIT_BYTES = 256 << 10
-_HEADER_LINE = rb"[-!#$%&'*+.^_`|~0-9A-Za-z]+:[^\r\n\0]*\r\n"
+_SIMPLE_HEAD = re.compile(
+    rb"(GET|POST|DELETE) (?:/v1\.[0-9]{1,3})?(/[!-$&->@-~]{1,256})(?:\?[!-~]*)? HTTP/1\.1\r\n"
+    rb"(?:[-!#$%&'*+.^_`|~0-9A-Za-z]+:[^\r\n\0]*\r\n)*\r\n"
+)
 _UNSUPPORTED_HEADER = re.compile(
     rb"\r\n(?:transfer-encoding|expect|upgrade|connection|te|trailer):", re.IGNORECASE
 )
@@ -29,26 +35,16 @@ _CONTENT_LENGTH_NAME = re.compile(rb"\r\ncontent-length", re.IGNORECASE)
 
 
 class ManagerShortcut:
-    """Implements `Shortcut`. `prefixes` are the first path segments of the manager's endpoints."""
+    """Implements `Shortcut`."""
 
-    def __init__(
-        self, manager: ManagerHttp, is_available: Callable[[], bool], prefixes: Sequence[str]
-    ) -> None:
+    def __init__(self, manager: ManagerHttp, is_available: Callable[[], bool]) -> None:
         self._manager = manager
         self._is_available = is_available
-        paths = "|".join(prefixes).encode()
-        self._simple_request_pattern = re.compile(
-            rb"(?:GET|POST|DELETE) (?:/v1\.[0-9]{1,3})?/(?:%b)(?:[/?][!-~]*)? HTTP/1\.1\r\n"
-            rb"(?:%b)*\r\n" % (paths, _HEADER_LINE)
-        )
 
     def body_length(self, head: bytes) -> int | None:
         """Return the body length if the request qualifies for the fast path, otherwise None."""
-        if (
-            not self._simple_request_pattern.fullmatch(head)
-            or _UNSUPPORTED_HEADER.search(head)
-            or b"/logs" in head
-        ):
+        simple = _SIMPLE_HEAD.fullmatch(head)
+        if simple is None or not _is_eligible(*simple.groups()) or _UNSUPPORTED_HEADER.search(head):
             return None
         if _LEGACY_SERVICE_POST.match(head):
             return None  # before API 1.30, the manager proxy must pin the service's image
@@ -68,6 +64,13 @@ class ManagerShortcut:
         relay = _Relay(connection, self._manager.release, downstream)
         relay.send(request)
         return relay
+
+
+@lru_cache(maxsize=256)
+def _is_eligible(method: bytes, path: bytes) -> bool:
+    """Return whether the manager serves a request, with a response of bounded size."""
+    match = find_operation(method.decode(), path.decode())
+    return match is not None and match[0].is_forwarded and match[0].transfer is Transfer.BUFFERED
 
 
 class _Relay(asyncio.Protocol):

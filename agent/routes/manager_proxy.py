@@ -9,26 +9,24 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
-from typing import Annotated
 from urllib.parse import quote
 
-from fastapi import APIRouter, Depends, Request
+from fastapi import Request
 from starlette.responses import Response
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error
 from agent.ports.manager_api import Header, LocalManagerClient, ManagerRequest, ResponseStream
 from agent.routes.image_pinning import DigestResolver, needs_pinning, pin_image, with_warnings
-from api.http.author import build_author_header
+from api.access.route_index import get_prefix
+from api.access.table import OPERATIONS, find_operation
 from api.http.bodies import BufferedResponse, StreamResponse, read_body, while_connected
 from api.http.header_case import canonical_name
-from api.http.hijack import get_connection
+from api.http.principals import build_principal_headers, get_principal
 from api.versions import format_version, get_api_version
 
-PREFIXES = ("swarm", "nodes", "services", "tasks", "secrets", "configs", "cluster")
-# Prefixes eligible for the fast path (`ManagerShortcut`): the manager serves all of their requests,
-# and their responses are short, except for logs.
-SHORTCUT_PREFIXES = ("nodes", "services", "tasks", "secrets", "configs")
-_METHODS = ["GET", "POST", "PUT", "DELETE"]
+_PREFIXES = frozenset(get_prefix(row.path) for row in OPERATIONS if row.is_forwarded)
+_METHODS = frozenset({"GET", "POST", "PUT", "DELETE"})
 # Smaller bodies are read completely, and sent together with their request.
 _SMALL_BODY_BYTES = 256 << 10
 # Headers that the daemon itself adds to every response.
@@ -47,34 +45,31 @@ class ManagerProxyEnv:
     find_digest: DigestResolver
 
 
-async def _from_app(request: Request) -> ManagerProxyEnv:
-    env: ManagerProxyEnv = request.app.state.manager_proxy_env
-    return env
+class ManagerProxy:
+    """ASGI middleware that forwards the manager's operations, and passes the rest to `app`."""
+
+    def __init__(self, app: ASGIApp, env: ManagerProxyEnv) -> None:
+        self._app = app
+        self._env = env
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request.
+
+        Errors:  NotManager, ManagerRequired, SwarmLocked, ManagerNotReady and others if the local
+                 manager is unavailable.
+        """
+        app = self._app
+        if _is_for_manager(scope["method"], scope["path"]):
+            app = await relay_to_manager(self._env, Request(scope, receive, send))
+        await app(scope, receive, send)
 
 
-router = APIRouter()
-
-
-async def relay(request: Request, env: Annotated[ManagerProxyEnv, Depends(_from_app)]) -> Response:
-    """Forward a request to the local manager.
-
-    Errors:  NotManager, ManagerRequired, SwarmLocked, ManagerNotReady and others if the local
-             manager is unavailable.
-    """
-    return await relay_to_manager(env, request)
-
-
-async def relay_subpath(
-    rest: str, request: Request, env: Annotated[ManagerProxyEnv, Depends(_from_app)]
-) -> Response:
-    """Forward a request for a path below one of the manager's prefixes."""
-    del rest
-    return await relay_to_manager(env, request)
-
-
-for prefix in PREFIXES:
-    router.add_api_route(f"/{prefix}", relay, methods=_METHODS)
-    router.add_api_route(f"/{prefix}/{{rest:path}}", relay_subpath, methods=_METHODS)
+def _is_for_manager(method: str, path: str) -> bool:
+    if get_prefix(path) not in _PREFIXES:
+        return False
+    match = find_operation(method, path)
+    # A newer leader may know an operation that this release lacks.
+    return method in _METHODS if match is None else match[0].is_forwarded
 
 
 async def relay_to_manager(env: ManagerProxyEnv, request: Request) -> Response:
@@ -132,10 +127,8 @@ def _build_target(request: Request) -> bytes:
 
 
 def _build_headers(request: Request) -> Sequence[Header]:
-    """Return the request's headers, plus a header that identifies the client to the manager."""
-    connection = get_connection(request.scope)
-    author_headers = [] if connection is None else [build_author_header(connection.author)]
-    return [*author_headers, *request.scope["headers"]]
+    """Return the request's headers, preceded by headers that identify the client."""
+    return [*build_principal_headers(get_principal(request.scope)), *request.scope["headers"]]
 
 
 async def _read_or_stream_body(request: Request) -> bytes | AsyncIterator[bytes]:

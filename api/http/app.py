@@ -6,6 +6,7 @@ import asyncio
 import ipaddress
 import re
 import socket
+from collections.abc import Callable
 from http import HTTPStatus
 from urllib.parse import quote
 
@@ -19,10 +20,12 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from api.access.control import ALLOW_ALL, AccessControl, PageNotFound
 from api.errors import Forbidden, InvalidArgument, SkepError
 from api.http.bodies import BufferedResponse, EmptyResponse
 from api.http.dispatch import Dispatcher
 from api.http.hijack import get_connection
+from api.http.principals import get_principal
 from api.versions import CURRENT, format_version, split_version
 
 log = structlog.get_logger(__name__)
@@ -40,13 +43,27 @@ class Api(FastAPI):
     serves most routes without FastAPI's router.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, access: AccessControl = ALLOW_ALL) -> None:
         super().__init__(openapi_url=None, redirect_slashes=False)
+        self.access = access
+        self._forwarders: list[Callable[[ASGIApp], ASGIApp]] = []
+
+    def add_forwarder(self, wrap: Callable[[ASGIApp], ASGIApp]) -> None:
+        """Add a middleware that may send requests to another process. The last one runs first.
+
+        Forwarders run before the access check, which is the job of the process that serves.
+        """
+        self._forwarders.append(wrap)
 
     def build_middleware_stack(self) -> ASGIApp:
-        """Return the routes behind `ApiMiddleware`."""
+        """Return the routes behind `ApiMiddleware`, the forwarders and the access check."""
         router = AsyncExitStackMiddleware(self.router)
-        return ApiMiddleware(Dispatcher(iter_route_contexts(self.routes), router))
+        app: ASGIApp = Dispatcher(iter_route_contexts(self.routes), router)
+        if self.access.is_enabled:
+            app = AccessMiddleware(app, self.access)
+        for wrap in self._forwarders:
+            app = wrap(app)
+        return ApiMiddleware(app)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -112,6 +129,19 @@ class ApiMiddleware:
                 await _send_error(send, failure)
 
 
+class AccessMiddleware:
+    """Authorizes each request before `app` serves it, and records its result."""
+
+    def __init__(self, app: ASGIApp, access: AccessControl) -> None:
+        self._app = app
+        self._access = access
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request. Errors: those of `AccessControl.check`, and of the route."""
+        async with self._access.check(get_principal(scope), scope["method"], scope["path"]):
+            await self._app(scope, receive, send)
+
+
 def _preprocess(scope: Scope) -> BufferedResponse | None:
     """Normalize the path and extract the API version. Return a response to skip routing."""
     if scope["client"] is not None:
@@ -122,7 +152,7 @@ def _preprocess(scope: Scope) -> BufferedResponse | None:
     if "//" in path:
         path = _SLASHES.sub("/", path)
     if path.endswith("\n"):
-        raise _PageNotFound  # `$` in a route's regex would match before the newline
+        raise PageNotFound  # `$` in a route's regex would match before the newline
     # All requests of a connection share its state, so give each a copy.
     version, path = split_version(path)
     scope["path"] = path.rstrip("/") or "/"
@@ -168,13 +198,6 @@ def _is_local_host(host: str) -> bool:
     return True
 
 
-class _PageNotFound(SkepError):
-    http = 404
-
-    def __init__(self) -> None:
-        super().__init__("page not found")
-
-
 class _FrameworkError(SkepError):
     """An HTTP error raised by FastAPI or Starlette, with its status."""
 
@@ -188,7 +211,7 @@ def _to_skep_error(error: Exception) -> SkepError:
         case SkepError():
             return error
         case HTTPException(status_code=404 | 405):
-            return _PageNotFound()
+            return PageNotFound()
         case HTTPException():
             return _FrameworkError(error.status_code, str(error.detail))
         case RequestValidationError():

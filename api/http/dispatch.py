@@ -1,8 +1,8 @@
 """Dispatch requests faster than FastAPI does, by analyzing each route once.
 
 For each request, FastAPI tries the route patterns in turn and runs its general dependency solver.
-This module indexes routes by method and by first and last path segment, and calls only the
-dependencies that a route declares. All other routes and requests fall back to FastAPI.
+This module looks routes up in a `RouteIndex`, and calls only the dependencies that a route
+declares. All other routes and requests fall back to FastAPI.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from inspect import iscoroutinefunction
-from re import Pattern
 from typing import Any, get_type_hints
 
 from fastapi.dependencies.models import Dependant
@@ -21,6 +20,8 @@ from starlette.responses import Response
 from starlette.routing import compile_path
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from api.access.route_index import RouteIndex, get_prefix
+
 DependencyResolver = Callable[[Request], Awaitable[Any]]
 
 
@@ -28,8 +29,6 @@ DependencyResolver = Callable[[Request], Awaitable[Any]]
 class Route:
     """A route whose arguments are path parameters, or dependencies that take only the request."""
 
-    path: str
-    pattern: Pattern[str]
     endpoint: Callable[..., Awaitable[Response]]
     request_param_name: str | None
     resolvers: tuple[tuple[str, DependencyResolver], ...]
@@ -52,49 +51,23 @@ class Dispatcher:
 
     def __init__(self, contexts: Iterable[RouteContext], fallback: ASGIApp) -> None:
         self._fallback = fallback
-        self._exact: dict[tuple[str, str], Route] = {}
-        self._by_first_and_last: dict[tuple[str, str, str], list[Route]] = {}
-        self._by_first: dict[tuple[str, str], list[Route]] = {}
+        self._routes = RouteIndex[Route]()
         for context in contexts:
             route = _to_simple_route(context)
-            if route is None:
+            if route is None or context.path is None or "{" in get_prefix(context.path):
                 continue
             for method in context.methods or ():
-                self._add(method, route)
+                self._routes.add(method, context.path, route)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
-        method, path = scope["method"], scope["path"]
-        route = self._exact.get((method, path))
-        if route is not None:
-            await route.serve({}, scope, receive, send)
+        match = self._routes.find(scope["method"], scope["path"])
+        if match is None:
+            await self._fallback(scope, receive, send)
             return
-        first = path[1:].partition("/")[0]
-        last = path.rpartition("/")[2]
-        for routes in (
-            self._by_first_and_last.get((method, first, last), ()),
-            self._by_first.get((method, first), ()),
-        ):
-            for route in routes:
-                if match := route.pattern.match(path):
-                    arguments = match.groupdict()
-                    scope["path_params"] = arguments
-                    await route.serve(dict(arguments), scope, receive, send)
-                    return
-        await self._fallback(scope, receive, send)
-
-    def _add(self, method: str, route: Route) -> None:
-        if "{" not in route.path:
-            self._exact.setdefault((method, route.path), route)
-            return
-        first = route.path[1:].partition("/")[0]
-        last = route.path.rpartition("/")[2]
-        if "{" in first:
-            return
-        if "{" in last:
-            self._by_first.setdefault((method, first), []).append(route)
-        else:
-            self._by_first_and_last.setdefault((method, first, last), []).append(route)
+        route, arguments = match
+        scope["path_params"] = arguments
+        await route.serve(dict(arguments), scope, receive, send)
 
 
 def _to_simple_route(context: RouteContext) -> Route | None:
@@ -102,14 +75,14 @@ def _to_simple_route(context: RouteContext) -> Route | None:
     endpoint, path = context.endpoint, context.path
     if endpoint is None or path is None or not _returns_response(endpoint):
         return None
-    pattern, _, convertors = compile_path(path)
+    _, _, convertors = compile_path(path)
     if any(
         type(convertor) not in {StringConvertor, PathConvertor} for convertor in convertors.values()
     ):
         return None
     dependant: Dependant | None = getattr(context, "dependant", None)
     if dependant is None:  # a plain Starlette route
-        return None if convertors else Route(path, pattern, endpoint, "request", ())
+        return None if convertors else Route(endpoint, "request", ())
     resolvers = [
         (dependency.name or "", _to_resolver(dependency)) for dependency in dependant.dependencies
     ]
@@ -125,7 +98,7 @@ def _to_simple_route(context: RouteContext) -> Route | None:
         or len(supported) < len(resolvers)
     ):
         return None
-    return Route(path, pattern, endpoint, dependant.request_param_name, supported)
+    return Route(endpoint, dependant.request_param_name, supported)
 
 
 def _returns_response(endpoint: Callable[..., Any]) -> bool:

@@ -9,6 +9,7 @@ from typing import Protocol
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
+from api.access.principal import Principal
 from api.errors import Internal
 
 CONNECTION_EXTENSION = "skep.connection"
@@ -51,8 +52,8 @@ class Connection(Protocol):
         ...
 
     @property
-    def author(self) -> str:
-        """The identity of the connection's peer."""
+    def principal(self) -> Principal:
+        """The connection's peer. For the sender of a request, use `get_principal`."""
         ...
 
     @property

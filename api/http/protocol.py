@@ -19,10 +19,11 @@ from uvicorn.config import Config
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 from uvicorn.server import ServerState
 
-from api.http.author import peer_identity, peer_process_name
+from api.access.principal import Principal
 from api.http.hangup import HangupWatch
 from api.http.header_case import CanonicalHeaderTransport
 from api.http.hijack import CONNECTION_EXTENSION
+from api.http.principals import identify_peer, peer_process_name
 from api.http.raw_stream import RawStream
 
 HEAD_LIMIT_BYTES = 64 << 10
@@ -146,9 +147,9 @@ class HijackProtocol(HttpToolsProtocol):
                 self._is_chunked = True
 
     @cached_property
-    def author(self) -> str:
-        """The identity of the connection's peer."""
-        return peer_identity(self.transport)
+    def principal(self) -> Principal:
+        """The connection's peer."""
+        return identify_peer(self.transport)
 
     @cached_property
     def peer_process(self) -> str:

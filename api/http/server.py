@@ -12,7 +12,9 @@ from starlette.types import ASGIApp
 from uvicorn.config import Config
 from uvicorn.server import ServerState
 
+from api.access.principal import Principal
 from api.http.listeners import Listener
+from api.http.principals import BEHIND_DAEMON_KEY, PRINCIPAL_KEY
 from api.http.protocol import HijackProtocol
 from api.http.shortcut import Shortcut, ShortcutProtocol
 from api.http.tls import TlsProtocol
@@ -31,11 +33,16 @@ class ApiServer:
         listeners: Sequence[Listener],
         headers: list[tuple[bytes, bytes]],
         shortcut: Shortcut | None = None,
+        *,
+        is_behind_daemon: bool = False,
     ) -> None:
         """Create the server.
 
-        shortcut: a fast path that forwards simple Unix socket requests, bypassing the application.
+        shortcut:          a fast path that forwards simple Unix socket requests, bypassing the
+                           application.
+        is_behind_daemon:  accept the principals that the daemon reports for its clients.
         """
+        self._request_state = {BEHIND_DAEMON_KEY: True} if is_behind_daemon else {}
         self._shortcut = shortcut
         self._listeners = listeners
         self._servers: list[asyncio.Server] = []
@@ -67,6 +74,11 @@ class ApiServer:
             server = await loop.create_server(factory, sock=listener.socket, backlog=BACKLOG)
             self._servers.append(server)
 
+    async def serve_connection(self, sock: socket.socket, principal: Principal) -> None:
+        """Start serving a connected socket that an authenticated hop opened for `principal`."""
+        protocol = HijackProtocol(self._config, self._state, {PRINCIPAL_KEY: principal})
+        await asyncio.get_running_loop().connect_accepted_socket(lambda: protocol, sock)
+
     async def stop(self, grace_s: float = 5.0) -> None:
         """Stop accepting, let requests finish within `grace_s`, then cancel them.
 
@@ -94,5 +106,5 @@ class ApiServer:
         return ShortcutProtocol(self._config, self._state, {}, self._shortcut)
 
     def _create_protocol(self, tls: ssl.SSLContext | None) -> asyncio.Protocol:
-        http = HijackProtocol(config=self._config, server_state=self._state, app_state={})
+        http = HijackProtocol(self._config, self._state, self._request_state)
         return http if tls is None else TlsProtocol(tls, http)

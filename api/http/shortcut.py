@@ -2,7 +2,7 @@
 
 The daemon uses it to forward requests to its manager process, which avoids HTTP parsing, a task and
 an ASGI scope per request. All other requests go through the ASGI application. A relay is one
-forwarded request in flight.
+forwarded request in flight. The other server authorizes it, as the principal in its first header.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from uvicorn.protocols.http.httptools_impl import STATUS_LINE
 from uvicorn.server import ServerState
 
 from api.errors import SkepError
-from api.http.author import with_author
+from api.http.principals import with_principal
 from api.http.protocol import HijackProtocol, RequestPhase
 
 _END_OF_HEAD = b"\r\n\r\n"
@@ -148,10 +148,7 @@ class ShortcutProtocol(HijackProtocol):
         if len(buffered) < end:
             self.buffer_partial(buffered)
             return b""
-        request = buffered[:end]
-        if request.startswith(b"POST"):
-            request = with_author(request, self.author)
-        relay = self._shortcut.forward(request, self)
+        relay = self._shortcut.forward(with_principal(buffered[:end], self.principal), self)
         if relay is None:
             return super().consume_head(data)
         self.buffer_partial(b"")

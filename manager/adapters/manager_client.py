@@ -9,6 +9,8 @@ from dataclasses import dataclass
 
 import grpc.aio
 
+from api.access.principal import encode_principal
+from api.http.principals import build_author_header
 from manager.core.member import RaftMember
 from manager.core.store.state import FIRST_SCHEMA
 from manager.ports.leadership import ApiRequest, ApiResponse
@@ -149,13 +151,15 @@ def _classify_error(address: str, error: grpc.aio.AioRpcError) -> NotDone | Outc
 
 
 def _to_wire(request: ApiRequest) -> HttpRequest:
+    headers = (build_author_header(request.principal), *request.headers)
     return HttpRequest(
         method=request.method,
         path=request.path,
         query=request.query.decode("latin-1"),
         headers=[
             Header(name=name.decode("latin-1"), value=value.decode("latin-1"))
-            for name, value in request.headers
+            for name, value in headers
         ],
         body=request.body,
+        principal=encode_principal(request.principal),
     )

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from api.access.principal import Principal
 from api.ids import new_object_id
 from api.types.contents import RotateResponse
 from api.types.services import ServiceSpec, UpdateState
@@ -42,7 +43,7 @@ async def rotate_secret_or_config(
     kind: SecretOrConfigKind[T],
     ref: str,
     data: bytes,
-    author: str,
+    principal: Principal,
     labels: Mapping[str, str] | None = None,
 ) -> RotateResponse:
     """Create a new version, and update the services that use an older version.
@@ -66,7 +67,7 @@ async def rotate_secret_or_config(
         new_ids = dict.fromkeys(find_older_version_ids(tx, kind, newest.spec.Name), newest.id)
         services = [service for service in tx.services if _uses_old_version(tx, service, new_ids)]
         for service in services:
-            _rotate_service(tx, service, new_ids, author)
+            _rotate_service(tx, service, new_ids, principal.author)
         return RotateResponse(
             ID=newest.id,
             Services=sorted(service_names | {service.spec.Name for service in services}),

@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack
 from msgspec import Struct
 from starlette.types import ASGIApp
 
+from api.access.control import AccessControl
 from api.http.listeners import ListenerAccess, listen
 from manager.lifecycle.components import ManagerComponents
 from manager.server.listeners import (
@@ -48,14 +49,15 @@ async def run_process(
     open_manager: OpenManager,
     on_ready: Callable[[ReadyNotice], None],
     stop: asyncio.Event,
+    access: AccessControl,
 ) -> None:
     """Run a manager until `stop` is set; call `on_ready` once its socket accepts requests.
 
     Errors:  SkepError if it cannot start, after removing everything it created; LogFailed and
              others if it cannot continue; RemovedFromCluster.
     """
-    unlocker = Unlocker(state.keys)
-    api = SwitchableApp(create_bootstrap_app() if options.health else unlocker.app)
+    unlocker = Unlocker(state.keys, access)
+    api = SwitchableApp(create_bootstrap_app(access) if options.health else unlocker.app)
     async with AsyncExitStack() as stack:
         stack.callback(state.roll_back)
         # The health port opens first: liveness probes must pass while a manager waits to join.
@@ -73,9 +75,10 @@ async def run_process(
 
         async def open_listeners(node_id: str) -> None:
             state.commit()
-            await stack.enter_async_context(serve_http(api, listen_on_socket(options.socket)))
+            socket = listen_on_socket(options.socket)
+            await stack.enter_async_context(serve_http(api, socket, is_behind_daemon=True))
             if options.hosts:
-                docker_api = DockerApiApp(api, lambda: api.app is unlocker.app)
+                docker_api = DockerApiApp(api, lambda: api.app is unlocker.app, access)
                 listeners = listen(options.hosts, ListenerAccess(tls=options.tls))
                 await stack.enter_async_context(serve_http(docker_api, listeners))
             on_ready(ReadyNotice(node_id, is_locked))

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
+from api.access.principal import SYSTEM, Principal
+
 
 @dataclass(frozen=True, slots=True)
 class ApiRequest:
@@ -15,6 +17,7 @@ class ApiRequest:
     query: bytes
     headers: tuple[tuple[bytes, bytes], ...]
     body: bytes
+    principal: Principal = SYSTEM
 
 
 @dataclass(frozen=True, slots=True)

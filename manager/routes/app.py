@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from fastapi.middleware.asyncexitstack import AsyncExitStackMiddleware
-from fastapi.routing import iter_route_contexts
-from starlette.types import ASGIApp
-
-from api.http.app import Api, ApiMiddleware
-from api.http.dispatch import Dispatcher
+from api.access.control import ALLOW_ALL, AccessControl
+from api.http.app import Api
 from manager.core.objects.rollout import Rollout
 from manager.core.store.additions import FIELDS
 from manager.ports.leadership import LeaderClient, Leadership
@@ -20,21 +16,18 @@ class ManagerHttpApi(Api):
     """Routes of a manager. It serves reads itself, and forwards writes to the leader."""
 
     def __init__(
-        self, leadership: Leadership, leader: LeaderClient, store: ReplicatedStore
+        self,
+        leadership: Leadership,
+        leader: LeaderClient,
+        store: ReplicatedStore,
+        access: AccessControl = ALLOW_ALL,
     ) -> None:
-        super().__init__()
-        self._leadership = leadership
-        self._leader_client = leader
+        super().__init__(access)
         self._store = store
-
-    def build_middleware_stack(self) -> ASGIApp:
-        """Return the routes behind `FeatureGate` and `LeaderProxy`."""
-        router = AsyncExitStackMiddleware(self.router)
-        routes = Dispatcher(iter_route_contexts(self.routes), router)
-        proxy = LeaderProxy(
-            routes, self._leadership, self._leader_client, self._has_rollout_history
+        self.add_forwarder(
+            lambda app: LeaderProxy(app, leadership, leader, self._has_rollout_history)
         )
-        return ApiMiddleware(FeatureGate(proxy, self._store, self._leadership))
+        self.add_forwarder(lambda app: FeatureGate(app, store, leadership))
 
     def _has_rollout_history(self) -> bool:
         """Return whether all managers are new enough to store the history of rollouts."""

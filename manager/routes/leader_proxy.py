@@ -1,9 +1,8 @@
-"""Forward writes from a follower to the leader; serve reads locally, behind a read barrier."""
+"""Serve a request on this manager or forward it to the leader, as the table of operations says."""
 
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from http import HTTPStatus
@@ -11,8 +10,12 @@ from http import HTTPStatus
 from starlette.requests import Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from api.errors import NotFound, SkepError, Unavailable
+from api.access.control import PageNotFound
+from api.access.operation import Operation, Server
+from api.access.table import find_operation
+from api.errors import Conflict, NotFound, SkepError, Unavailable
 from api.http.bodies import read_body
+from api.http.principals import get_principal
 from api.swarm_errors import NoLeader
 from api.versions import format_version
 from manager.ports.leadership import ApiRequest, ApiResponse, LeaderClient, Leadership
@@ -44,12 +47,17 @@ class ForwardedState:
 
 
 READ_METHODS = frozenset({"GET", "HEAD"})
-# Requests about this manager itself, served with or without a leader.
-_LOCAL_PREFIXES = ("/health/", "/metrics", "/cluster/", "/info", "/swarm/unlock", "/swarm/leave")
-# Paths that match a local prefix, but need current cluster state.
-_NON_LOCAL_PATHS = frozenset({"/cluster/traefik", "/swarm/unlockkey", "/cluster/gateway"})
-# Reads to which the leader adds statistics from its memory.
-_LEADER_READS = re.compile(r"/services/[^/]+/rollouts?|/cluster/gateway")
+_PAGE_NOT_FOUND = PageNotFound().message.encode()
+
+
+class LeaderTooOld(Conflict):
+    """The leader's release lacks an operation of this manager."""
+
+    def __init__(self, operation: Operation) -> None:
+        super().__init__(
+            f"the leader runs an older version of Skep, which lacks {operation.route}: upgrade the "
+            "managers that run an older version first (docker node ls shows their versions)"
+        )
 
 
 class LeaderProxy:
@@ -81,15 +89,17 @@ class LeaderProxy:
         forwarded: ForwardedState | None = scope["state"].get(FORWARDED_KEY)
         if forwarded is not None:
             await self._serve_forwarded(forwarded, scope, receive, send)
-        elif _is_local(scope["path"]):
-            await self._app(scope, receive, send)
-        elif scope["method"] == "GET" and _LEADER_READS.fullmatch(scope["path"]):
-            await self._read_from_leader(scope, receive, send)
-        elif scope["method"] in READ_METHODS:
+            return
+        server = _find_server(scope["method"], scope["path"])
+        if Server.MANAGER in server:
             await self._leadership.read_barrier()
             await self._app(scope, receive, send)
+        elif Server.LEADER in server:
+            await self._serve_on_leader(scope, receive, send)
+        elif Server.LEADER_IF_REACHABLE in server:
+            await self._read_from_leader(scope, receive, send)
         else:
-            await self._serve_write(scope, receive, send)
+            await self._app(scope, receive, send)
 
     async def _serve_forwarded(
         self, forwarded: ForwardedState, scope: Scope, receive: Receive, send: Send
@@ -116,7 +126,7 @@ class LeaderProxy:
             with suppress(SkepError, TimeoutError):
                 async with asyncio.timeout(_LEADER_READ_TIMEOUT_S):
                     response = await self._forward(address, _to_api_request(scope, b""))
-        if response is not None and response.status == HTTPStatus.OK:
+        if response is not None and response.status < HTTPStatus.INTERNAL_SERVER_ERROR:
             await _send_response(send, response)
         else:
             await self._app(scope, receive, send)
@@ -128,13 +138,13 @@ class LeaderProxy:
         except NotFound as error:  # the object may be missing only because the state is stale
             raise NoLeader from error
 
-    async def _serve_write(self, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _serve_on_leader(self, scope: Scope, receive: Receive, send: Send) -> None:
         body = await read_body(Request(scope, receive))
         loop = asyncio.get_running_loop()
         deadline = loop.time() + LEADER_WAIT_S
         while True:
             try:
-                await self._try_write(scope, body, receive, send)
+                await self._try_on_leader(scope, body, receive, send)
             except NotDone as error:
                 if loop.time() + _RETRY_INTERVAL_S > deadline:
                     raise NoLeader from error
@@ -142,15 +152,25 @@ class LeaderProxy:
             else:
                 return
 
-    async def _try_write(self, scope: Scope, body: bytes, receive: Receive, send: Send) -> None:
-        """Serve a write on the current leader. Errors: NotDone, OutcomeUnknown."""
+    async def _try_on_leader(self, scope: Scope, body: bytes, receive: Receive, send: Send) -> None:
+        """Serve a request on the current leader. Errors: NotDone, OutcomeUnknown, LeaderTooOld."""
+        is_read = scope["method"] in READ_METHODS
         if self._leadership.is_leader:
+            if is_read:
+                await self._leadership.read_barrier()
             await self._app(scope, replay_body(body, receive), send)
             return
         address = self._leadership.leader_address
         if address is None:
             raise NotLeader
-        await _send_response(send, await self._forward(address, _to_api_request(scope, body)))
+        try:
+            response = await self._forward(address, _to_api_request(scope, body))
+        except OutcomeUnknown as error:
+            if is_read:  # repeating it is safe
+                raise NotLeader from error
+            raise
+        _check_leader_has_operation(scope, response)
+        await _send_response(send, response)
 
     async def _forward(self, address: str, request: ApiRequest) -> ApiResponse:
         """Forward a request and return the response; give up if the leader changes.
@@ -185,8 +205,20 @@ class LeaderProxy:
             return task.done()
 
 
-def _is_local(path: str) -> bool:
-    return path.startswith(_LOCAL_PREFIXES) and path not in _NON_LOCAL_PATHS
+def _find_server(method: str, path: str) -> Server:
+    match = find_operation(method, path)
+    if match is not None:
+        return match[0].server
+    # A newer leader may know a write that this release lacks.
+    return Server.MANAGER if method in READ_METHODS else Server.LEADER
+
+
+def _check_leader_has_operation(scope: Scope, response: ApiResponse) -> None:
+    """Raise LeaderTooOld if the leader has no route for an operation of this release."""
+    if response.status == HTTPStatus.NOT_FOUND and b'"%b"' % _PAGE_NOT_FOUND in response.body:
+        match = find_operation(scope["method"], scope["path"])
+        if match is not None:
+            raise LeaderTooOld(match[0])
 
 
 def _to_api_request(scope: Scope, body: bytes) -> ApiRequest:
@@ -198,6 +230,7 @@ def _to_api_request(scope: Scope, body: bytes) -> ApiRequest:
         query=scope["query_string"],
         headers=tuple(scope["headers"]),
         body=body,
+        principal=get_principal(scope),
     )
 
 

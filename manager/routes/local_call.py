@@ -6,6 +6,7 @@ import asyncio
 
 from starlette.types import ASGIApp, Message, Scope
 
+from api.http.principals import PRINCIPAL_KEY
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes.leader_proxy import FORWARDED_KEY, ForwardedState
 
@@ -72,5 +73,5 @@ def _build_scope(request: ApiRequest, state: dict[str, object]) -> Scope:
         "headers": list(request.headers),
         "client": None,
         "server": None,
-        "state": state,
+        "state": {**state, PRINCIPAL_KEY: request.principal},
     }

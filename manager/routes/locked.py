@@ -7,6 +7,7 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
+from api.access.control import AccessControl
 from api.http.app import Api
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.swarm_errors import SwarmLocked
@@ -17,7 +18,7 @@ Unlock = Callable[[str], Awaitable[None]]
 _METHODS = ["GET", "HEAD", "POST", "PUT", "DELETE"]
 
 
-def create_locked_api(unlock: Unlock) -> Api:
+def create_locked_api(unlock: Unlock, access: AccessControl) -> Api:
     """Return an application that accepts the unlock key and refuses everything else."""
     router = APIRouter()
 
@@ -36,6 +37,6 @@ def create_locked_api(unlock: Unlock) -> Api:
     async def refuse(rest: str, request: Request) -> JsonResponse:
         raise SwarmLocked
 
-    app = Api()
+    app = Api(access)
     app.include_router(router)
     return app

@@ -6,8 +6,8 @@ from fastapi import APIRouter, Request
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
-from api.http.author import get_author
 from api.http.bodies import JsonResponse
+from api.http.principals import get_principal
 from api.http.query import Query
 from manager.cluster.services.rollout import (
     control_rollout,
@@ -49,7 +49,7 @@ async def post_rollout(
 ) -> JsonResponse:
     """Promote, pause, resume, abort or retry a rollout."""
     if verb == _RETRY_COMMAND:
-        return JsonResponse(await retry_rollout(env, ref, get_author(request)))
+        return JsonResponse(await retry_rollout(env, ref, get_principal(request.scope)))
     if verb not in [*RolloutCommand]:
         raise InvalidArgument(
             f"unknown verb {verb!r}: expected {', '.join([*RolloutCommand, _RETRY_COMMAND])}"

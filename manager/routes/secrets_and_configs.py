@@ -7,8 +7,8 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Request
 
 from api.errors import InvalidArgument
-from api.http.author import get_author
 from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.principals import get_principal
 from api.http.query import Query
 from api.label_log import check_and_log_labels
 from api.labels import LabelScope
@@ -76,7 +76,7 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
         check_and_log_labels(spec.Labels, LabelScope.SECRET, stored_labels)
         if spec.Data and spec.Labels.get(ROTATE_LABEL) == "auto":
             await rotate_secret_or_config(
-                env, kind, ref, spec.Data, get_author(request), spec.Labels
+                env, kind, ref, spec.Data, get_principal(request.scope), spec.Labels
             )
         else:
             await update_object(env, kind, ref, version, spec)
@@ -90,7 +90,9 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
         version: Annotated[ContentVersion, body(ContentVersion)],
     ) -> JsonResponse:
         """Create a new version under the same name."""
-        rotation = await rotate_secret_or_config(env, kind, ref, version.Data, get_author(request))
+        rotation = await rotate_secret_or_config(
+            env, kind, ref, version.Data, get_principal(request.scope)
+        )
         return JsonResponse(rotation)
 
 

@@ -8,8 +8,8 @@ from fastapi import APIRouter, Request
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
-from api.http.author import get_author
 from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.principals import get_principal
 from api.http.query import Arguments, Query
 from api.types.services import ServiceCreateResponse, ServiceSpec, ServiceUpdateResponse
 from api.versions import get_api_version
@@ -41,7 +41,7 @@ async def post_service(
     """Create a service: 409 if its name is taken."""
     auth = request.headers.get("x-registry-auth", "")
     spec, warnings = restrict_spec_to_version(spec, get_api_version(request))
-    created = await create_service(env, spec, auth, get_author(request))
+    created = await create_service(env, spec, auth, get_principal(request.scope))
     return JsonResponse(_with_warnings(created, warnings), status=201)
 
 
@@ -73,10 +73,14 @@ async def post_service_update(
         case "" | "none":
             auth = _parse_registry_auth(request, query)
             spec, warnings = restrict_spec_to_version(spec, get_api_version(request))
-            updated = await update_service(env, ref, version, spec, auth, get_author(request))
+            updated = await update_service(
+                env, ref, version, spec, auth, get_principal(request.scope)
+            )
             return JsonResponse(_with_warnings(updated, warnings))
         case "previous":
-            return JsonResponse(await roll_back_service(env, ref, version, get_author(request)))
+            return JsonResponse(
+                await roll_back_service(env, ref, version, get_principal(request.scope))
+            )
         case other:
             raise InvalidArgument(f"unrecognized rollback option {other}")
 
@@ -90,7 +94,7 @@ async def get_revisions(ref: str, env: Cluster) -> JsonResponse:
 @router.post("/services/{ref}/revisions/{number}")
 async def post_revision(ref: str, number: int, env: Cluster, request: Request) -> JsonResponse:
     """Roll a service back to an earlier revision."""
-    return JsonResponse(await roll_back_to_revision(env, ref, number, get_author(request)))
+    return JsonResponse(await roll_back_to_revision(env, ref, number, get_principal(request.scope)))
 
 
 def _with_warnings(

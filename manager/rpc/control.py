@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
+from api.access.principal import decode_principal
+from api.http.principals import find_author
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.ports.manager_status import RaftMemberStatus
 from protos.skep.v1.control_pb2 import (
@@ -28,13 +30,15 @@ class ManagerControlService(ControlServicer):
 
     async def Forward(self, request: HttpRequest, context: Any) -> HttpResponse:
         """Serve a forwarded API request. Errors: NotDone if this manager is not the leader."""
+        headers = tuple(_headers_from_wire(request.headers))
         response = await self._serve(
             ApiRequest(
                 method=request.method,
                 path=request.path,
                 query=request.query.encode("latin-1", "replace"),
-                headers=tuple(_headers_from_wire(request.headers)),
+                headers=headers,
                 body=request.body,
+                principal=decode_principal(request.principal, find_author(headers)),
             )
         )
         return HttpResponse(

@@ -55,9 +55,12 @@ class SwitchableApp:
 
 
 @asynccontextmanager
-async def serve_http(app: ASGIApp, listeners: Sequence[Listener]) -> AsyncIterator[None]:
+async def serve_http(
+    app: ASGIApp, listeners: Sequence[Listener], *, is_behind_daemon: bool = False
+) -> AsyncIterator[None]:
     """Serve the application while the block runs."""
-    server = ApiServer(app, listeners, build_default_headers(installed_version()))
+    headers = build_default_headers(installed_version())
+    server = ApiServer(app, listeners, headers, is_behind_daemon=is_behind_daemon)
     await server.start()
     try:
         yield

@@ -16,11 +16,13 @@ import msgspec
 from fastapi import APIRouter, Request, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from api.access.control import AccessControl
+from api.access.operation import Server
+from api.access.route_index import get_prefix
+from api.access.table import OPERATIONS
 from api.errors import SkepError, Unavailable, Unsupported
 from api.http.app import Api
-from api.http.author import build_author_header
 from api.http.bodies import BufferedResponse, JsonResponse
-from api.http.hijack import get_connection
 from api.types.swarm import SwarmInfo
 from api.types.system import (
     ComponentVersion,
@@ -43,18 +45,14 @@ from manager.routes.local_call import serve_local
 from process.version import installed_version, revision
 
 _HTTP_OK = 200
-_ENGINE_RESOURCES = {
-    "containers",
-    "images",
-    "exec",
-    "volumes",
-    "build",
-    "commit",
-    "events",
-    "system",
-}
-_LOCAL_RESOURCES = frozenset({"_ping", "version", "info", *_ENGINE_RESOURCES})
-_HEALTH_PATHS = frozenset({"/health/live", "/health/ready", "/metrics"})
+_ENGINE_RESOURCES = frozenset({"container", "image", "volume", "build", "system"})
+_LOCAL_PREFIXES = frozenset(
+    get_prefix(row.path)
+    for row in OPERATIONS
+    if Server.STANDALONE in row.server
+    or (row.server is Server.DAEMON and row.resource in _ENGINE_RESOURCES)
+)
+_HEALTH_PATHS = frozenset(row.path for row in OPERATIONS if Server.HEALTH_PORT in row.server)
 _PING_HEADERS = b"Content-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\nSwarm: %b\r\n"
 _NO_ENGINE_MESSAGE = "this is a manager without an engine: it has no containers, images and volumes"
 
@@ -77,20 +75,18 @@ class HealthOnlyApp:
 class DockerApiApp:
     """Serves /_ping, /version and /info, rejects engine endpoints, and passes on the rest."""
 
-    def __init__(self, manager: ASGIApp, is_locked: Callable[[], bool]) -> None:
+    def __init__(
+        self, manager: ASGIApp, is_locked: Callable[[], bool], access: AccessControl
+    ) -> None:
         self._manager_app = manager
         self._is_locked = is_locked
-        self._local_api = Api()
+        self._local_api = Api(access)
         self._local_api.include_router(self._create_router())
         self._local_api.prepare()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
-        is_local = scope["type"] == "http" and _first_segment(scope["path"]) in _LOCAL_RESOURCES
-        if not is_local and (connection := get_connection(scope)) is not None:
-            # Prepend the header, so that it takes precedence over one sent by the client.
-            name, author = build_author_header(connection.author)
-            scope["headers"] = [(name.lower(), author), *scope["headers"]]
+        is_local = scope["type"] == "http" and _first_segment(scope["path"]) in _LOCAL_PREFIXES
         await (self._local_api if is_local else self._manager_app)(scope, receive, send)
 
     def _create_router(self) -> APIRouter:
@@ -127,7 +123,7 @@ class DockerApiApp:
         return msgspec.json.decode(response.body, type=SwarmInfo)
 
 
-def create_bootstrap_app() -> Api:
+def create_bootstrap_app(access: AccessControl) -> Api:
     """Return the application of a manager that has no state to serve yet: live, not ready."""
     router = APIRouter()
 
@@ -139,7 +135,7 @@ def create_bootstrap_app() -> Api:
     async def ready() -> JsonResponse:
         raise NotServing
 
-    app = Api()
+    app = Api(access)
     app.include_router(router)
     return app
 

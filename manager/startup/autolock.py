@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import structlog
 
+from api.access.control import AccessControl
 from api.swarm_errors import NoLeader
 from manager.adapters.keys import Keys
 from manager.consensus.consensus import Consensus
@@ -31,11 +32,11 @@ _RETRY_INTERVAL_S = 0.5
 class Unlocker:
     """Unlocks a manager's keys. `app` serves the request; `unlocked` is set afterwards."""
 
-    def __init__(self, keys: Keys) -> None:
+    def __init__(self, keys: Keys, access: AccessControl) -> None:
         self._keys = keys
         self._lock = asyncio.Lock()
         self.unlocked = asyncio.Event()
-        self.app = create_locked_api(self.unlock)
+        self.app = create_locked_api(self.unlock, access)
 
     async def unlock(self, unlock_key: str) -> None:
         """Decrypt the keys with an unlock key in text form.

@@ -15,7 +15,7 @@ from starlette.responses import JSONResponse, Response
 
 from agent.adapters.manager_http import ManagerHttp
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
-from agent.routes.manager_proxy import ManagerProxyEnv, router
+from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
 from api.errors import Conflict
 from api.http.app import Api
 from api.http.bodies import StreamResponse
@@ -106,10 +106,8 @@ async def proxy(manager: FakeManager, tmp_path: Path) -> AsyncIterator[Client]:
     """Yield a client of a daemon that proxies to the served manager."""
     http = ManagerHttp(tmp_path / "manager.sock")
     app = Api()
-    app.state.manager_proxy_env = ManagerProxyEnv(
-        lambda: manager.status, wait_for_status, http, find_digest
-    )
-    app.include_router(router)
+    env = ManagerProxyEnv(lambda: manager.status, wait_for_status, http, find_digest)
+    app.add_forwarder(lambda inner: ManagerProxy(inner, env))
     async with (
         serve(manager.app, tmp_path / "manager.sock"),
         serve(app, tmp_path / "api.sock") as client,
@@ -251,10 +249,10 @@ async def test_node_without_serving_manager_returns_503_with_reason(
 
 async def test_unreachable_manager_is_reported_as_being_prepared(tmp_path: Path) -> None:
     app = Api()
-    app.state.manager_proxy_env = ManagerProxyEnv(
+    env = ManagerProxyEnv(
         lambda: SERVING, wait_for_status, ManagerHttp(tmp_path / "no.sock"), find_digest
     )
-    app.include_router(router)
+    app.add_forwarder(lambda inner: ManagerProxy(inner, env))
     async with serve(app, tmp_path / "api.sock") as client:
         reply = await client.request("GET", "/nodes")
 
@@ -272,10 +270,10 @@ async def test_manager_disconnect_during_request_reports_unknown_outcome(
         writer.close()
 
     app = Api()
-    app.state.manager_proxy_env = ManagerProxyEnv(
+    env = ManagerProxyEnv(
         lambda: SERVING, wait_for_status, ManagerHttp(tmp_path / "manager.sock"), find_digest
     )
-    app.include_router(router)
+    app.add_forwarder(lambda inner: ManagerProxy(inner, env))
     server = await asyncio.start_unix_server(hang_up, tmp_path / "manager.sock")
     async with server, serve(app, tmp_path / "api.sock") as client:
         reply = await client.request("POST", "/services/create", b"{}")

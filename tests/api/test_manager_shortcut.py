@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import getpass
+import os
 import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
@@ -14,10 +15,10 @@ import pytest
 
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_shortcut import ManagerShortcut
-from agent.routes.manager_proxy import SHORTCUT_PREFIXES
+from api.access.principal import Principal, PrincipalKind
 from api.http.app import Api, build_default_headers
-from api.http.author import with_author
 from api.http.listeners import ListenerAccess, UnixAddress, listen
+from api.http.principals import with_principal
 from api.http.server import ApiServer
 from tests.api.served import Reply, parse_reply
 
@@ -96,7 +97,7 @@ async def harness(tmp_path: Path) -> AsyncIterator[ShortcutHarness]:
     manager.may_respond.set()
     http = ManagerHttp(tmp_path / "manager.sock")
     listeners = listen([UnixAddress(tmp_path / "api.sock")], ListenerAccess())
-    shortcut = ManagerShortcut(http, lambda: True, SHORTCUT_PREFIXES)
+    shortcut = ManagerShortcut(http, lambda: True)
     server = ApiServer(Api(), listeners, build_default_headers("0"), shortcut)
     async with await asyncio.start_unix_server(manager.serve, tmp_path / "manager.sock"):
         for exchange in [await http.connect() for _ in range(4)]:
@@ -115,7 +116,8 @@ async def test_requests_are_forwarded_verbatim_with_keep_alive(harness: Shortcut
         assert (201, content) == (reply.status, reply.body)
 
     author = f"{getpass.getuser()}@{socket.gethostname()}"
-    assert with_author(post(b'{"Name":"a"}'), author) == harness.manager.requests[0]
+    principal = Principal(PrincipalKind.UNIX_USER, author, os.geteuid())
+    assert with_principal(post(b'{"Name":"a"}'), principal) == harness.manager.requests[0]
     writer.close()
 
 
@@ -254,12 +256,17 @@ _LINE = b"POST /v1.41/secrets/create HTTP/1.1\r\n"
         (b"GET /v1.41/containers/json HTTP/1.1\r\n\r\n", None),
         (b"GET /v1.41/servicesx HTTP/1.1\r\n\r\n", None),
         (b"GET //services HTTP/1.1\r\n\r\n", None),
-        (b"GET /v1.41/swarm HTTP/1.1\r\n\r\n", None),
+        (b"GET /v1.41/swarm HTTP/1.1\r\n\r\n", 0),
+        (b"POST /v1.41/swarm/leave HTTP/1.1\r\n\r\n", None),
+        (b"POST /v1.41/swarm/%6ceave HTTP/1.1\r\n\r\n", None),
+        (b"GET /v1.41/services/x%2Flogs HTTP/1.1\r\n\r\n", None),
+        (b"GET /v1.41/networks HTTP/1.1\r\n\r\n", None),
+        (b"GET /cluster/events HTTP/1.1\r\n\r\n", None),
         (b"HEAD /v1.41/services HTTP/1.1\r\n\r\n", None),
         (b"GET /v1.41/services HTTP/1.0\r\n\r\n", None),
     ],
 )
 def test_only_simple_requests_take_the_shortcut(head: bytes, length: int | None) -> None:
-    shortcut = ManagerShortcut(ManagerHttp(Path("/nowhere")), lambda: True, SHORTCUT_PREFIXES)
+    shortcut = ManagerShortcut(ManagerHttp(Path("/nowhere")), lambda: True)
 
     assert length == shortcut.body_length(head)

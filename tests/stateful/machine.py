@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec.structs import replace
 
+from api.access.principal import SYSTEM
 from api.cluster_errors import (
     InvalidSpec,
     NetworkUsed,
@@ -196,7 +197,7 @@ class ClusterMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.cluster.services and len(self.cluster.view.rollouts))
     @rule(pick=picks, pause_s=pauses)
     def retry(self, pick: int, pause_s: float) -> None:
-        operation = retry_rollout(self.cluster.env, self.pick(pick).id, "")
+        operation = retry_rollout(self.cluster.env, self.pick(pick).id, SYSTEM)
         self.attempt(operation, Conflict, NotFound, InvalidSpec)
         self.cluster.wait(pause_s)
 
@@ -216,7 +217,7 @@ class ClusterMachine(RuleBasedStateMachine):
     def return_to_revision(self, pick: int, back: int, pause_s: float) -> None:
         service = self.pick(pick)
         revision = revisions_of(self.cluster.view, service.id)[-back - 1 :][0]
-        operation = roll_back_to_revision(self.cluster.env, service.id, revision.number, "")
+        operation = roll_back_to_revision(self.cluster.env, service.id, revision.number, SYSTEM)
         if self.attempt(operation, ReferencesMissing):
             self.min_values.pop(service.id, None)
             self.expect_new_run(service)
@@ -281,7 +282,9 @@ class ClusterMachine(RuleBasedStateMachine):
         """Rotate a value; it must reach every user, and outlast the rollout of an image."""
         self.create_missing_references()
         cluster, value = self.cluster, next(self.numbers)
-        cluster.call(rotate_secret_or_config(cluster.env, CONTENTS[name], name, b"%d" % value, ""))
+        cluster.call(
+            rotate_secret_or_config(cluster.env, CONTENTS[name], name, b"%d" % value, SYSTEM)
+        )
         for service in cluster.services:
             values = content_values(cluster.view, service.spec.TaskTemplate)
             assert values.get(name, value) == value, f"the rotation missed {service.spec.Name}"

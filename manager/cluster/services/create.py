@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from api.access.principal import SYSTEM, Principal
 from api.ids import new_object_id
 from api.types.services import ServiceCreateResponse, ServiceSpec
 from manager.autoscale.core.count import describe_ignored_count, keep_count
@@ -22,14 +23,14 @@ _GENERATED_NAME_ID_LENGTH = 10
 
 
 async def create_service(
-    env: ClusterEnv, spec: ServiceSpec, registry_auth: str = "", author: str = ""
+    env: ClusterEnv, spec: ServiceSpec, registry_auth: str = "", principal: Principal = SYSTEM
 ) -> ServiceCreateResponse:
     """Store a new service, whose tasks the orchestrator then creates.
 
     If the spec has no name, one is generated from the service id.
 
     registry_auth:  registry credentials, encoded as in the X-Registry-Auth header.
-    author:         the user to record in the service's revision history.
+    principal:      the user to record in the service's revision history.
     Errors:  InvalidArgument, ServiceExists, ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
     """
     service_id = new_object_id()
@@ -51,7 +52,7 @@ async def create_service(
             Service(id=service_id, spec=resolved, registry_auth=registry_auth, job=job)
         )
         check_cycles(tx, service)
-        record_revision(tx, None, service, author)
+        record_revision(tx, None, service, principal.author)
         return [*certificate_warnings, *describe_ignored_count(sent, resolved)]
 
     warnings += await env.store.update(change)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from api.access.principal import Principal
 from api.errors import NotFound
 from api.types.revisions import ServiceRevision
 from api.types.services import ServiceUpdateResponse
@@ -58,7 +59,7 @@ async def list_revisions(env: ClusterEnv, ref: str) -> list[ServiceRevision]:
 
 
 async def roll_back_to_revision(
-    env: ClusterEnv, ref: str, number: int, author: str
+    env: ClusterEnv, ref: str, number: int, principal: Principal
 ) -> ServiceUpdateResponse:
     """Roll a service back to an earlier revision, following its rollback config.
 
@@ -75,7 +76,7 @@ async def roll_back_to_revision(
         if rollout is not None and service.spec == updated.spec:
             return ServiceUpdateResponse()  # already in progress
         updated = tx.services.update(updated)
-        record_revision(tx, service, updated, author)
+        record_revision(tx, service, updated, principal.author)
         if rollout is not None:
             supersede_rollout(tx, updated, rollout)
         return build_rollback_response(tx, service.id)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from api.access.principal import Principal
 from api.errors import Conflict, NotFound
 from api.types.rollouts import RolloutResult, RolloutStatus, RolloutStep
 from api.types.tasks import TaskState
@@ -92,7 +93,7 @@ async def control_rollout(
     return inspect_rollout(env, ref)
 
 
-async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus:
+async def retry_rollout(env: ClusterEnv, ref: str, principal: Principal) -> RolloutStatus:
     """Restart the last aborted rollout from its first step.
 
     Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec; any error of `with_revision`.
@@ -105,7 +106,7 @@ async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus
         service = tx.services.require(rollout.id)
         updated = with_revision(tx, service, rollout.canary, use_latest_secrets=True)
         stored = tx.services.update(updated)
-        record_service_change(tx, service, stored, author)
+        record_service_change(tx, service, stored, principal.author)
         # The service may since have gained a port or a network that the old revision lacks.
         admit_rollout(tx, stored, rollout)
 

@@ -6,6 +6,7 @@ from enum import StrEnum
 
 from msgspec.structs import replace
 
+from api.access.principal import SYSTEM, Principal
 from api.cluster_errors import (
     ModeChange,
     NoPreviousSpec,
@@ -55,12 +56,12 @@ async def update_service(
     version: int,
     spec: ServiceSpec,
     registry_auth: str | AuthSource = AuthSource.SPEC,
-    author: str = "",
+    principal: Principal = SYSTEM,
 ) -> ServiceUpdateResponse:
     """Replace a service's spec. The current spec becomes its `PreviousSpec`.
 
     registry_auth:  new registry credentials, or the source of the stored credentials to use.
-    author:         the user to record in the service's revision history.
+    principal:      the user to record in the service's revision history.
     Errors:  NoSuchService, AmbiguousRef, StaleVersion, InvalidArgument; ServiceRename, ModeChange,
              OldNetworksChange; ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
     """
@@ -86,7 +87,7 @@ async def update_service(
         stored = tx.services.update(updated, version=_effective_version(env, service, version))
         check_cycles(tx, stored)
         previous_rollout = tx.rollouts.get(service.id)
-        record_service_change(tx, service, stored, author)
+        record_service_change(tx, service, stored, principal.author)
         monitor = env.rollout_monitor()
         return [
             *count_warnings,
@@ -111,7 +112,7 @@ def _list_stored_specs(env: ClusterEnv, ref: str) -> list[ServiceSpec]:
 
 
 async def roll_back_service(
-    env: ClusterEnv, ref: str, version: int, author: str = ""
+    env: ClusterEnv, ref: str, version: int, principal: Principal = SYSTEM
 ) -> ServiceUpdateResponse:
     """Swap a service's current and previous spec; if a rollout is in progress, abort it instead.
 
@@ -126,7 +127,7 @@ async def roll_back_service(
         if rollout is not None:
             if base_version != service.meta.version_index:
                 raise StaleVersion
-            abort(tx, service, rollout, f"rolled back by {author or 'a client'}")
+            abort(tx, service, rollout, f"rolled back by {principal.author or 'a client'}")
             return build_rollback_response(tx, service.id)
         if service.previous_spec is None:
             raise NoPreviousSpec(service.id)
@@ -134,7 +135,9 @@ async def roll_back_service(
         check_ports(tx, service.previous_spec, service.id)
         check_certificate(tx, service.previous_spec, service)
         rolled_back = _with_previous_spec(service, service.previous_spec, tx.now_ns)
-        record_revision(tx, service, tx.services.update(rolled_back, version=base_version), author)
+        record_revision(
+            tx, service, tx.services.update(rolled_back, version=base_version), principal.author
+        )
         return build_rollback_response(tx, service.id)
 
     return await env.store.update(change)

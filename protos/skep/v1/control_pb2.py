@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cprotos/skep/v1/control.proto\x12\x07skep.v1\"%\n\x06Header\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"j\n\x0bHttpRequest\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\r\n\x05query\x18\x03 \x01(\t\x12 \n\x07headers\x18\x04 \x03(\x0b\x32\x0f.skep.v1.Header\x12\x0c\n\x04\x62ody\x18\x05 \x01(\x0c\"N\n\x0cHttpResponse\x12\x0e\n\x06status\x18\x01 \x01(\r\x12 \n\x07headers\x18\x02 \x03(\x0b\x32\x0f.skep.v1.Header\x12\x0c\n\x04\x62ody\x18\x03 \x01(\x0c\"\x0f\n\rStatusRequest\"\x9e\x01\n\x0eStatusResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07raft_id\x18\x02 \x01(\x04\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\x0e\n\x06leader\x18\x04 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x05 \x01(\x04\x12\x15\n\rapplied_index\x18\x06 \x01(\x04\x12\x0f\n\x07version\x18\x07 \x01(\t\x12\x0e\n\x06schema\x18\x08 \x01(\r2|\n\x07\x43ontrol\x12\x36\n\x07\x46orward\x12\x14.skep.v1.HttpRequest\x1a\x15.skep.v1.HttpResponse\x12\x39\n\x06Status\x12\x16.skep.v1.StatusRequest\x1a\x17.skep.v1.StatusResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cprotos/skep/v1/control.proto\x12\x07skep.v1\"%\n\x06Header\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"}\n\x0bHttpRequest\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\r\n\x05query\x18\x03 \x01(\t\x12 \n\x07headers\x18\x04 \x03(\x0b\x32\x0f.skep.v1.Header\x12\x0c\n\x04\x62ody\x18\x05 \x01(\x0c\x12\x11\n\tprincipal\x18\x06 \x01(\t\"N\n\x0cHttpResponse\x12\x0e\n\x06status\x18\x01 \x01(\r\x12 \n\x07headers\x18\x02 \x03(\x0b\x32\x0f.skep.v1.Header\x12\x0c\n\x04\x62ody\x18\x03 \x01(\x0c\"\x0f\n\rStatusRequest\"\x9e\x01\n\x0eStatusResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07raft_id\x18\x02 \x01(\x04\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\x0e\n\x06leader\x18\x04 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x05 \x01(\x04\x12\x15\n\rapplied_index\x18\x06 \x01(\x04\x12\x0f\n\x07version\x18\x07 \x01(\t\x12\x0e\n\x06schema\x18\x08 \x01(\r2|\n\x07\x43ontrol\x12\x36\n\x07\x46orward\x12\x14.skep.v1.HttpRequest\x1a\x15.skep.v1.HttpResponse\x12\x39\n\x06Status\x12\x16.skep.v1.StatusRequest\x1a\x17.skep.v1.StatusResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,13 +34,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_HEADER']._serialized_start=41
   _globals['_HEADER']._serialized_end=78
   _globals['_HTTPREQUEST']._serialized_start=80
-  _globals['_HTTPREQUEST']._serialized_end=186
-  _globals['_HTTPRESPONSE']._serialized_start=188
-  _globals['_HTTPRESPONSE']._serialized_end=266
-  _globals['_STATUSREQUEST']._serialized_start=268
-  _globals['_STATUSREQUEST']._serialized_end=283
-  _globals['_STATUSRESPONSE']._serialized_start=286
-  _globals['_STATUSRESPONSE']._serialized_end=444
-  _globals['_CONTROL']._serialized_start=446
-  _globals['_CONTROL']._serialized_end=570
+  _globals['_HTTPREQUEST']._serialized_end=205
+  _globals['_HTTPRESPONSE']._serialized_start=207
+  _globals['_HTTPRESPONSE']._serialized_end=285
+  _globals['_STATUSREQUEST']._serialized_start=287
+  _globals['_STATUSREQUEST']._serialized_end=302
+  _globals['_STATUSRESPONSE']._serialized_start=305
+  _globals['_STATUSRESPONSE']._serialized_end=463
+  _globals['_CONTROL']._serialized_start=465
+  _globals['_CONTROL']._serialized_end=589
 # @@protoc_insertion_point(module_scope)

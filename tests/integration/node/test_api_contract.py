@@ -15,14 +15,19 @@ from typing import Any
 import pytest
 import yaml
 
+from api.access.table import DOCKER_OPERATIONS
 from tests.api.swagger import SwaggerSpec
-from tests.api.test_endpoints import read_rows
+from tests.api.test_operations import UNIMPLEMENTED
 from tests.integration.node.daemon_health import UnixConnection
 from tests.integration.node.node import Node
 
 _DEFAULT_SWAGGER = Path(__file__).parents[4] / "shared" / "docker-api" / "swagger.yaml"
 SWAGGER = Path(os.environ.get("SKEP_SWAGGER", _DEFAULT_SWAGGER))
-IMPLEMENTED = [row for row in read_rows() if row["status"] == "built"]
+IMPLEMENTED = [
+    {"operation": row.name, "method": row.method, "path": row.path.replace(":path}", "}")}
+    for row in DOCKER_OPERATIONS
+    if row.name not in UNIMPLEMENTED
+]
 _CONTAINER = {
     "Image": "busybox",
     "Cmd": ["sh", "-c", "echo out; echo err >&2; exec sleep 600"],

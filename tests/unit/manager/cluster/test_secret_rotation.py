@@ -7,6 +7,7 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
+from api.access.principal import SYSTEM
 from api.cluster_errors import (
     InvalidSpec,
     NetworkUsed,
@@ -40,6 +41,7 @@ from manager.core.rollout.changes import record_service_change
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.traffic import compute_target_weights
 from manager.core.store.transaction import Transaction
+from tests.fakes.access import user
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
 
@@ -70,11 +72,11 @@ async def test_new_version_reaches_every_service_and_can_be_rolled_back() -> Non
         service_id = await cluster.create(with_secret(secret.ID))
         await cluster.settle(lambda: secret_values(cluster, service_id) == [b"old"])
 
-        rotated = await rotate_secret_or_config(env, SECRET, "key", b"new", "ann@host")
+        rotated = await rotate_secret_or_config(env, SECRET, "key", b"new", user("ann@host"))
 
         assert ["web"] == rotated.Services
         await cluster.settle(lambda: secret_values(cluster, service_id) == [b"new"])
-        await roll_back_to_revision(env, "web", 1, "ann@host")
+        await roll_back_to_revision(env, "web", 1, user("ann@host"))
         await cluster.settle(lambda: secret_values(cluster, service_id) == [b"old"])
 
 
@@ -84,7 +86,7 @@ async def test_unchanged_content_creates_no_version() -> None:
         env = cluster.cluster.env
         secret = await create_object(env, SECRET, SecretSpec(Name="key", Data=b"old"))
 
-        again = await rotate_secret_or_config(env, SECRET, "key", b"old", "", {"a": "b"})
+        again = await rotate_secret_or_config(env, SECRET, "key", b"old", SYSTEM, {"a": "b"})
 
         assert (secret.ID, []) == (again.ID, again.Services)
         assert {"a": "b"} == cluster.store.view().secrets.require(secret.ID).spec.Labels
@@ -102,7 +104,9 @@ async def start(cluster: ServiceCluster, **changes: object) -> str:
 
 
 async def rotate(cluster: ServiceCluster, data: bytes) -> list[str]:
-    return (await rotate_secret_or_config(cluster.cluster.env, SECRET, "key", data, "")).Services
+    return (
+        await rotate_secret_or_config(cluster.cluster.env, SECRET, "key", data, SYSTEM)
+    ).Services
 
 
 async def change_container(cluster: ServiceCluster, service_id: str, **changes: object) -> None:
@@ -200,7 +204,7 @@ async def test_retry_of_a_rollout_keeps_a_later_rotation() -> None:
         await rotate(cluster, b"three")
         await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
 
-        status = await retry_rollout(cluster.cluster.env, service_id, "")
+        status = await retry_rollout(cluster.cluster.env, service_id, SYSTEM)
 
         assert status.State == "starting"
         await wait_for_tasks(cluster, service_id, {("a", b"one"): 1, ("a", b"three"): 1})
@@ -233,7 +237,7 @@ async def test_rotation_does_not_run_a_completed_job_again() -> None:
         service_id = await cluster.create(replace(with_secret(secret.ID), Mode=job(1)))
         run = cluster.service(service_id).job
 
-        rotated = await rotate_secret_or_config(env, SECRET, "key", b"two", "")
+        rotated = await rotate_secret_or_config(env, SECRET, "key", b"two", SYSTEM)
 
         assert rotated.Jobs == ["web"]
         assert cluster.service(service_id).job == run
@@ -340,7 +344,7 @@ async def test_retry_cannot_remove_a_network_from_the_stable_side() -> None:
         await cluster.change(service_id, replace(attached, Labels=CANARY))
 
         with pytest.raises(InvalidSpec, match="the network net"):
-            await retry_rollout(cluster.cluster.env, service_id, "")
+            await retry_rollout(cluster.cluster.env, service_id, SYSTEM)
 
 
 async def test_job_that_waits_for_a_dependency_starts_with_the_rotated_value() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from api.access.principal import SYSTEM
 from api.cluster_errors import InvalidSpec, UsedByServices
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
@@ -57,9 +58,11 @@ async def test_rotation_names_the_service_and_refuses_unusable_content() -> None
         await add_secret(cluster, "token", b"one")
         await create_service(cluster.env, rollout_spec("a", **LABELS))
 
-        rotated = await rotate_secret_or_config(cluster.env, SECRET, "token", b"two", "")
+        rotated = await rotate_secret_or_config(cluster.env, SECRET, "token", b"two", SYSTEM)
         with pytest.raises(InvalidSpec, match=r"webhook\.secret of web: cannot use secret token"):
-            await rotate_secret_or_config(cluster.env, SECRET, "token", b"three plain words", "")
+            await rotate_secret_or_config(
+                cluster.env, SECRET, "token", b"three plain words", SYSTEM
+            )
 
         assert rotated.Services == ["web"]
         assert cluster.store.view().secrets.find(name="token").spec.Data == b"two"

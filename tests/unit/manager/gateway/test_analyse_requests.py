@@ -13,6 +13,7 @@ from api.types.services import ServiceSpec
 from manager.cluster.services.rollout import control_rollout, retry_rollout
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import RolloutCommand
+from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.loops.test_rollouts import images, rollout, rollout_spec
@@ -138,7 +139,7 @@ async def test_retry_does_not_count_requests_of_the_first_attempt(on_fail: str) 
         if on_fail == "pause":
             await control_rollout(cluster.cluster.env, service_id, RolloutCommand.RESUME)
         else:
-            await retry_rollout(cluster.cluster.env, service_id, "ada")
+            await retry_rollout(cluster.cluster.env, service_id, user("ada"))
 
         async with traffic(cluster, GOOD, gateway):
             await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})

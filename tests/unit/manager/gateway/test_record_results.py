@@ -19,6 +19,7 @@ from manager.cluster.services.update import roll_back_service
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.history import MAX_RESULTS
 from manager.core.rollout.machine import RolloutCommand
+from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN, FakeGateway
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.gateway.test_analyse_requests import http_spec, start_http_rollout, traffic
@@ -133,7 +134,7 @@ async def test_history_keeps_the_latest_results() -> None:
         for _ in range(MAX_RESULTS + 2):
             revisions.append(rollout(cluster, service_id).canary)
             await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
-            await retry_rollout(cluster.cluster.env, service_id, "ada")
+            await retry_rollout(cluster.cluster.env, service_id, user("ada"))
 
         assert [result.NewRevision for result in stored_results(cluster)] == revisions[:1:-1]
 

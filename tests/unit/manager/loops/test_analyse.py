@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from api.access.principal import SYSTEM
 from api.cluster_errors import InvalidSpec
 from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
@@ -48,7 +49,7 @@ async def test_each_server_gets_the_newest_version_of_its_own_secret() -> None:
         await wait_for_state(cluster, service_id, R.PAUSED)
         since_ns = rollout(cluster, service_id).since_ns
 
-        await rotate_secret_or_config(cluster.cluster.env, SECRET, "metrics", b"three", "")
+        await rotate_secret_or_config(cluster.cluster.env, SECRET, "metrics", b"three", SYSTEM)
         await await_calls(cluster, 2)
 
         assert {

@@ -13,6 +13,7 @@ from manager.cluster.services.rollout import NothingToRetry, control_rollout, re
 from manager.cluster.services.update import roll_back_service
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.machine import RolloutCommand
+from tests.fakes.access import user
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 
@@ -118,11 +119,11 @@ async def test_retry_restarts_an_aborted_rollout_at_its_first_step() -> None:
         service_id = await start_rollout(cluster, strategy="canary", steps="25:pause,50:pause,100")
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
         with pytest.raises(NothingToRetry):
-            await retry_rollout(env, service_id, "somebody")
+            await retry_rollout(env, service_id, user("somebody"))
 
         await control_rollout(env, service_id, RolloutCommand.ABORT)
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
-        await retry_rollout(env, service_id, "somebody")
+        await retry_rollout(env, service_id, user("somebody"))
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
 
         assert {"old": 4, "new": 1} == images(cluster, service_id)
@@ -135,7 +136,7 @@ async def test_docker_service_rollback_aborts() -> None:
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
 
         version = cluster.service(service_id).meta.version_index
-        await roll_back_service(cluster.cluster.env, service_id, version, "ann@host")
+        await roll_back_service(cluster.cluster.env, service_id, version, user("ann@host"))
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
 
         assert rollout(cluster, service_id).state is RolloutState.ABORTED

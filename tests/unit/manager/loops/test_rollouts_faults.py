@@ -18,6 +18,7 @@ from manager.cluster.services.update import roll_back_service
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import RolloutCommand
+from tests.fakes.access import user
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 from tests.unit.manager.loops.test_rollouts import (
@@ -275,7 +276,7 @@ async def test_canary_ends_when_its_service_returns_to_the_revision_before_it() 
         await wait_for_state(cluster, service_id, R.PAUSED)
         old = task_ids_of(cluster, service_id, "old")
 
-        await roll_back_to_revision(cluster.cluster.env, service_id, 1, "ann@host")
+        await roll_back_to_revision(cluster.cluster.env, service_id, 1, user("ann@host"))
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
 
         assert R.ABORTED is rollout(cluster, service_id).state
@@ -291,7 +292,7 @@ async def test_canary_ends_when_its_service_returns_to_a_still_older_revision() 
         await cluster.change(service_id, rollout_spec("new", **GATED))
         await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await roll_back_to_revision(cluster.cluster.env, service_id, 1, "ann@host")
+        await roll_back_to_revision(cluster.cluster.env, service_id, 1, user("ann@host"))
 
         await cluster.settle(lambda: images(cluster, service_id) == {"oldest": 4})
         assert R.ABORTED is rollout(cluster, service_id).state

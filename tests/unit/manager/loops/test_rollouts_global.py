@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from api.access.principal import SYSTEM
 from api.cluster_errors import InvalidSpec
 from api.filters import Filters
 from api.types.cluster_networks import EndpointSpec, PortConfig
@@ -171,7 +172,7 @@ async def test_failing_version_reaches_one_node_and_can_be_retried(condition: st
         assert cluster.service(service_id).update_status.State == "rollback_paused"
 
         fail_new(cluster, S.RUNNING)
-        await retry_rollout(cluster.cluster.env, service_id, "")
+        await retry_rollout(cluster.cluster.env, service_id, SYSTEM)
         await wait_for_layout(cluster, service_id, "new new new")
 
 
@@ -350,7 +351,7 @@ async def test_rotation_reaches_both_sides_one_node_at_a_time(state: S, expected
         for agent in cluster.agents.values():
             agent.outcome = lambda task: S.RUNNING if task.ID in before else state
 
-        await rotate_secret_or_config(cluster.cluster.env, SECRET, "password", b"2", "")
+        await rotate_secret_or_config(cluster.cluster.env, SECRET, "password", b"2", SYSTEM)
         await wait_for_layout(cluster, service_id, f"{'new' if expected else '-'} old old old")
         await cluster.settle(
             lambda: len({task.id for task in cluster.running(service_id)} - before) == expected

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from api.access.principal import SYSTEM
 from api.cluster_errors import InvalidSpec
 from api.filters import Filters
 from api.types.cluster_networks import EndpointSpec, PortConfig
@@ -141,9 +142,9 @@ async def test_stack_image_label_follows_abort_retry_and_return() -> None:
 
         await send_command(cluster, service_id, RolloutCommand.ABORT)
         assert cluster.service(service_id).spec.Labels[STACK_IMAGE] == "old"
-        await retry_rollout(env, service_id, "")
+        await retry_rollout(env, service_id, SYSTEM)
         assert cluster.service(service_id).spec.Labels[STACK_IMAGE] == "new"
-        await roll_back_to_revision(env, service_id, 1, "")
+        await roll_back_to_revision(env, service_id, 1, SYSTEM)
         assert cluster.service(service_id).spec.Labels[STACK_IMAGE] == "old"
 
 

@@ -6,6 +6,7 @@ import pytest
 from msgspec import to_builtins
 from msgspec.structs import replace
 
+from api.access.principal import SYSTEM
 from api.cluster_errors import InvalidSpec, UsedByServices
 from api.errors import InvalidArgument, Unavailable
 from manager.cluster.secrets import SECRET
@@ -132,7 +133,7 @@ async def test_hanging_receiver_delays_nothing_and_final_states_stay_queued() ->
         service_id = await start_rollout(cluster, **GATED, notify="http://hanging")
         for _ in range(MAX_QUEUED // 2 + 2):
             await send_command(cluster, service_id, RolloutCommand.ABORT)
-            await retry_rollout(cluster.cluster.env, service_id, "")
+            await retry_rollout(cluster.cluster.env, service_id, SYSTEM)
 
         other = replace(rollout_spec("old", **GATED, notify=RECEIVER), Name="other")
         other_id = await cluster.create(other)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from api.access.principal import SYSTEM
 from api.errors import InvalidArgument
 from api.types.swarm import SwarmSpec
 from manager.cluster.secret_rotation import rotate_secret_or_config
@@ -53,7 +54,7 @@ async def test_ca_is_kept_until_its_label_is_cleared():
         with pytest.raises(InvalidArgument, match=CA):
             await remove_object(cluster.env, SECRET, "ca")
         with pytest.raises(InvalidArgument, match=CA):
-            await rotate_secret_or_config(cluster.env, SECRET, "ca", b"text", "")
+            await rotate_secret_or_config(cluster.env, SECRET, "ca", b"text", SYSTEM)
 
         await cluster.label({DIRECTORY: "", EMAIL: "", CA: ""})
         await remove_object(cluster.env, SECRET, "ca")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from api.access.principal import SYSTEM
 from api.errors import InvalidArgument
 from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
@@ -29,7 +30,7 @@ async def cluster():
 
 
 async def rotate(cluster, name, data):
-    return await rotate_secret_or_config(cluster.env, SECRET, name, data, "")
+    return await rotate_secret_or_config(cluster.env, SECRET, name, data, SYSTEM)
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from agent.adapters.dispatcher_client import reassemble_updates
+from api.access.principal import SYSTEM
 from api.types.gateway import HostCertificate, HttpRoute
 from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from api.types.secrets import SecretSpec
@@ -42,7 +43,7 @@ async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():
 
         await harness.cluster.settle(lambda: served("api") == served("web") == [first])
         with harness.cluster.store.watch(WatchFilter(SECRETS)) as changes:
-            await rotate_secret_or_config(env, SECRET, "one", second, "")
+            await rotate_secret_or_config(env, SECRET, "one", second, SYSTEM)
             view, events = harness.cluster.store.view(), await anext(changes)
         await harness.cluster.settle(lambda: served("api") == served("web") == [second])
         await remove_service(env, "web")

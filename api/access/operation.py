@@ -1,0 +1,106 @@
+"""An operation of the API: its route, its effect, and the process that serves it."""
+
+from __future__ import annotations
+
+from enum import Enum, Flag, auto
+from typing import Literal
+
+from msgspec import Struct
+
+Action = Literal[
+    "list",
+    "inspect",
+    "watch",  # follow events or statistics
+    "logs",
+    "export",  # read files, images or backups
+    "reveal",  # read tokens, keys or a client's secrets
+    "create",
+    "update",
+    "control",  # start, stop, promote and the like, without a new spec
+    "exec",  # send input to a process, or write its files
+    "delete",
+]
+
+Resource = Literal[
+    "build",
+    "cluster",
+    "config",
+    "container",
+    "image",
+    "network",
+    "node",
+    "plugin",
+    "registry",
+    "rollout",
+    "secret",
+    "service",
+    "system",
+    "task",
+    "volume",
+]
+
+
+class Server(Flag):
+    """The process that serves an operation. Several servers may each have a route for it."""
+
+    DAEMON = auto()
+    """The daemon that receives the request."""
+    MANAGER = auto()
+    """The manager that receives the request, once its state is current (a read barrier)."""
+    MANAGER_LOCAL = auto()
+    """The manager that receives the request, with or without a leader."""
+    LEADER = auto()
+    """The leader: for writes, and for reads from its memory. The response cannot be a stream."""
+    LEADER_IF_REACHABLE = auto()
+    """The leader, which adds data from its memory; otherwise the receiving manager."""
+    STANDALONE = auto()
+    """A manager without an engine, in place of the daemon."""
+    HEALTH_PORT = auto()
+    """The receiving manager, also on its health port. The daemon does not forward it."""
+    METRICS_PORT = auto()
+    """The daemon, on `--metrics-addr` only."""
+    BUILDKIT = auto()
+    """The daemon's BuildKit server: a gRPC call inside `POST /grpc`."""
+    BUILD_CLIENT = auto()
+    """The client of a build: a gRPC call that the daemon makes inside `POST /session`."""
+
+
+class Transfer(Enum):
+    """How an operation uses its connection."""
+
+    BUFFERED = auto()
+    STREAM = auto()  # the request or the response has no bound on its size or duration
+    HIJACK = auto()  # the connection carries raw bytes after the response's head
+
+
+_BEHIND_DAEMON = Server.MANAGER | Server.MANAGER_LOCAL | Server.LEADER | Server.LEADER_IF_REACHABLE
+
+
+class Operation(Struct, frozen=True):
+    """A row of the table of operations.
+
+    name:   the operation's id in Docker's API reference, or in Skep's OpenAPI document.
+    route:  the method and the path. The path's first parameter names the request's target.
+    """
+
+    name: str
+    route: str
+    action: Action
+    resource: Resource
+    server: Server
+    transfer: Transfer = Transfer.BUFFERED
+
+    @property
+    def method(self) -> str:
+        """The HTTP method."""
+        return self.route.partition(" ")[0]
+
+    @property
+    def path(self) -> str:
+        """The path, without an API version."""
+        return self.route.partition(" ")[2]
+
+    @property
+    def is_forwarded(self) -> bool:
+        """Whether the daemon forwards the operation to its manager."""
+        return self.server in _BEHIND_DAEMON

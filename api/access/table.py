@@ -1,0 +1,234 @@
+"""The table of all operations of the daemon and the managers.
+
+The daemon forwards requests by this table, managers route them to the leader by it, and policies
+decide by it. A test fails for a route without a row, and for a row without a route.
+"""
+
+# ruff: noqa: E501 - each row is one line
+
+from __future__ import annotations
+
+from typing import Final
+
+from api.access.operation import Operation, Server, Transfer
+from api.access.route_index import RouteIndex
+
+DAEMON: Final = Server.DAEMON
+MANAGER: Final = Server.MANAGER
+MANAGER_LOCAL: Final = Server.MANAGER_LOCAL
+LEADER: Final = Server.LEADER
+LEADER_IF_REACHABLE: Final = Server.LEADER_IF_REACHABLE
+STANDALONE: Final = Server.STANDALONE
+HEALTH_PORT: Final = Server.HEALTH_PORT
+METRICS_PORT: Final = Server.METRICS_PORT
+BUILDKIT: Final = Server.BUILDKIT
+BUILD_CLIENT: Final = Server.BUILD_CLIENT
+STREAM: Final = Transfer.STREAM
+HIJACK: Final = Transfer.HIJACK
+
+# fmt: off
+SKEP_OPERATIONS: Final = (
+    Operation("HealthLive", "GET /health/live", "inspect", "system", HEALTH_PORT),
+    Operation("HealthReady", "GET /health/ready", "inspect", "system", HEALTH_PORT),
+    Operation("Metrics", "GET /metrics", "inspect", "system", HEALTH_PORT | METRICS_PORT),
+
+    Operation("ClusterStatus", "GET /cluster/status", "inspect", "cluster", MANAGER_LOCAL),
+    Operation("ClusterEvents", "GET /cluster/events", "watch", "cluster", MANAGER_LOCAL, STREAM),
+    Operation("ClusterBackup", "GET /cluster/backup", "reveal", "cluster", MANAGER_LOCAL, STREAM),
+    Operation("ClusterRestore", "POST /cluster/restore", "create", "cluster", DAEMON),
+
+    Operation("GatewayStatus", "GET /cluster/gateway", "inspect", "cluster", LEADER_IF_REACHABLE),
+    Operation("TraefikConfiguration", "GET /cluster/traefik", "list", "service", MANAGER),
+    Operation("TraefikProvider", "GET /traefik", "list", "service", METRICS_PORT),
+    Operation("NetworkDifferences", "GET /skep/networks/differences", "inspect", "network", DAEMON),
+
+    Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER),
+    Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER),
+
+    Operation("RolloutList", "GET /cluster/rollouts", "list", "rollout", MANAGER_LOCAL),
+    Operation("RolloutInspect", "GET /services/{id}/rollout", "inspect", "rollout", LEADER_IF_REACHABLE),
+    Operation("RolloutHistory", "GET /services/{id}/rollouts", "inspect", "rollout", LEADER_IF_REACHABLE),
+    Operation("RolloutControl", "POST /services/{id}/rollout/{verb}", "control", "rollout", LEADER),
+
+    Operation("SecretRotate", "POST /secrets/{id}/rotate", "update", "secret", LEADER),
+    Operation("ConfigRotate", "POST /configs/{id}/rotate", "update", "config", LEADER),
+)
+"""Skep's additions to the API, which its OpenAPI document describes."""
+
+DOCKER_OPERATIONS: Final = (
+    Operation("SystemInfo", "GET /info", "inspect", "system", DAEMON | STANDALONE | MANAGER_LOCAL),
+    Operation("SystemVersion", "GET /version", "inspect", "system", DAEMON | STANDALONE),
+    Operation("SystemPing", "GET /_ping", "inspect", "system", DAEMON | STANDALONE),
+    Operation("SystemPingHead", "HEAD /_ping", "inspect", "system", DAEMON | STANDALONE),
+    Operation("SystemEvents", "GET /events", "watch", "system", DAEMON, STREAM),
+    Operation("SystemDataUsage", "GET /system/df", "inspect", "system", DAEMON),
+
+    Operation("ContainerList", "GET /containers/json", "list", "container", DAEMON),
+    Operation("ContainerCreate", "POST /containers/create", "create", "container", DAEMON),
+    Operation("ContainerInspect", "GET /containers/{id:path}/json", "inspect", "container", DAEMON),
+    Operation("ContainerTop", "GET /containers/{id:path}/top", "inspect", "container", DAEMON),
+    Operation("ContainerLogs", "GET /containers/{id:path}/logs", "logs", "container", DAEMON, STREAM),
+    Operation("ContainerChanges", "GET /containers/{id:path}/changes", "inspect", "container", DAEMON),
+    Operation("ContainerExport", "GET /containers/{id:path}/export", "export", "container", DAEMON, STREAM),
+    Operation("ContainerStats", "GET /containers/{id:path}/stats", "watch", "container", DAEMON, STREAM),
+    Operation("ContainerResize", "POST /containers/{id:path}/resize", "exec", "container", DAEMON),
+    Operation("ContainerStart", "POST /containers/{id:path}/start", "control", "container", DAEMON),
+    Operation("ContainerStop", "POST /containers/{id:path}/stop", "control", "container", DAEMON),
+    Operation("ContainerRestart", "POST /containers/{id:path}/restart", "control", "container", DAEMON),
+    Operation("ContainerKill", "POST /containers/{id:path}/kill", "control", "container", DAEMON),
+    Operation("ContainerUpdate", "POST /containers/{id:path}/update", "update", "container", DAEMON),
+    Operation("ContainerRename", "POST /containers/{id:path}/rename", "update", "container", DAEMON),
+    Operation("ContainerPause", "POST /containers/{id:path}/pause", "control", "container", DAEMON),
+    Operation("ContainerUnpause", "POST /containers/{id:path}/unpause", "control", "container", DAEMON),
+    Operation("ContainerAttach", "POST /containers/{id:path}/attach", "exec", "container", DAEMON, HIJACK),
+    Operation("ContainerAttachWebsocket", "GET /containers/{id:path}/attach/ws", "exec", "container", DAEMON, HIJACK),
+    Operation("ContainerWait", "POST /containers/{id:path}/wait", "watch", "container", DAEMON, STREAM),
+    Operation("ContainerDelete", "DELETE /containers/{id:path}", "delete", "container", DAEMON),
+    Operation("ContainerArchiveInfo", "HEAD /containers/{id:path}/archive", "export", "container", DAEMON),
+    Operation("ContainerArchive", "GET /containers/{id:path}/archive", "export", "container", DAEMON, STREAM),
+    Operation("PutContainerArchive", "PUT /containers/{id:path}/archive", "exec", "container", DAEMON, STREAM),
+    Operation("ContainerPrune", "POST /containers/prune", "delete", "container", DAEMON),
+    Operation("ContainerExec", "POST /containers/{id:path}/exec", "exec", "container", DAEMON),
+    Operation("ExecStart", "POST /exec/{id}/start", "exec", "container", DAEMON, HIJACK),
+    Operation("ExecResize", "POST /exec/{id}/resize", "exec", "container", DAEMON),
+    Operation("ExecInspect", "GET /exec/{id}/json", "inspect", "container", DAEMON),
+
+    Operation("ImageList", "GET /images/json", "list", "image", DAEMON),
+    Operation("ImageCreate", "POST /images/create", "create", "image", DAEMON, STREAM),
+    Operation("ImageInspect", "GET /images/{name:path}/json", "inspect", "image", DAEMON),
+    Operation("ImageAttestations", "GET /images/{name:path}/attestations", "inspect", "image", DAEMON),
+    Operation("ImageHistory", "GET /images/{name:path}/history", "inspect", "image", DAEMON),
+    Operation("ImagePush", "POST /images/{name:path}/push", "export", "image", DAEMON, STREAM),
+    Operation("ImageTag", "POST /images/{name:path}/tag", "create", "image", DAEMON),
+    Operation("ImageDelete", "DELETE /images/{name:path}", "delete", "image", DAEMON),
+    Operation("ImageSearch", "GET /images/search", "list", "image", DAEMON),
+    Operation("ImagePrune", "POST /images/prune", "delete", "image", DAEMON),
+    Operation("ImageCommit", "POST /commit", "create", "image", DAEMON),
+    Operation("ImageGet", "GET /images/{name:path}/get", "export", "image", DAEMON, STREAM),
+    Operation("ImageGetAll", "GET /images/get", "export", "image", DAEMON, STREAM),
+    Operation("ImageLoad", "POST /images/load", "create", "image", DAEMON, STREAM),
+
+    Operation("SystemAuth", "POST /auth", "inspect", "registry", DAEMON),
+    Operation("DistributionInspect", "GET /distribution/{name:path}/json", "inspect", "registry", DAEMON),
+
+    Operation("ImageBuild", "POST /build", "create", "build", DAEMON, STREAM),
+    Operation("BuildPrune", "POST /build/prune", "delete", "build", DAEMON),
+    Operation("Session", "POST /session", "create", "build", DAEMON, HIJACK),
+    Operation("BuildCancel", "POST /build/cancel", "control", "build", DAEMON),
+    Operation("Grpc", "POST /grpc", "inspect", "build", DAEMON, HIJACK),
+
+    Operation("VolumeList", "GET /volumes", "list", "volume", DAEMON),
+    Operation("VolumeCreate", "POST /volumes/create", "create", "volume", DAEMON),
+    Operation("VolumeInspect", "GET /volumes/{name:path}", "inspect", "volume", DAEMON),
+    Operation("VolumeUpdate", "PUT /volumes/{name:path}", "update", "volume", DAEMON),
+    Operation("VolumeDelete", "DELETE /volumes/{name:path}", "delete", "volume", DAEMON),
+    Operation("VolumePrune", "POST /volumes/prune", "delete", "volume", DAEMON),
+
+    Operation("NetworkList", "GET /networks", "list", "network", DAEMON | MANAGER),
+    Operation("NetworkInspect", "GET /networks/{id:path}", "inspect", "network", DAEMON | MANAGER),
+    Operation("NetworkDelete", "DELETE /networks/{id:path}", "delete", "network", DAEMON | LEADER),
+    Operation("NetworkCreate", "POST /networks/create", "create", "network", DAEMON | LEADER),
+    Operation("NetworkConnect", "POST /networks/{id:path}/connect", "update", "network", DAEMON),
+    Operation("NetworkDisconnect", "POST /networks/{id:path}/disconnect", "update", "network", DAEMON),
+    Operation("NetworkPrune", "POST /networks/prune", "delete", "network", DAEMON),
+
+    Operation("PluginList", "GET /plugins", "list", "plugin", DAEMON),
+    Operation("GetPluginPrivileges", "GET /plugins/privileges", "inspect", "plugin", DAEMON),
+    Operation("PluginPull", "POST /plugins/pull", "create", "plugin", DAEMON, STREAM),
+    Operation("PluginInspect", "GET /plugins/{name:path}/json", "inspect", "plugin", DAEMON),
+    Operation("PluginDelete", "DELETE /plugins/{name:path}", "delete", "plugin", DAEMON),
+    Operation("PluginEnable", "POST /plugins/{name:path}/enable", "control", "plugin", DAEMON),
+    Operation("PluginDisable", "POST /plugins/{name:path}/disable", "control", "plugin", DAEMON),
+    Operation("PluginUpgrade", "POST /plugins/{name:path}/upgrade", "update", "plugin", DAEMON, STREAM),
+    Operation("PluginCreate", "POST /plugins/create", "create", "plugin", DAEMON, STREAM),
+    Operation("PluginPush", "POST /plugins/{name:path}/push", "export", "plugin", DAEMON, STREAM),
+    Operation("PluginSet", "POST /plugins/{name:path}/set", "update", "plugin", DAEMON),
+
+    Operation("SwarmInspect", "GET /swarm", "reveal", "cluster", MANAGER),
+    Operation("SwarmInit", "POST /swarm/init", "create", "cluster", DAEMON),
+    Operation("SwarmJoin", "POST /swarm/join", "update", "cluster", DAEMON),
+    Operation("SwarmLeave", "POST /swarm/leave", "update", "cluster", DAEMON | MANAGER_LOCAL),
+    Operation("SwarmUpdate", "POST /swarm/update", "update", "cluster", LEADER),
+    Operation("SwarmUnlockkey", "GET /swarm/unlockkey", "reveal", "cluster", MANAGER),
+    Operation("SwarmUnlock", "POST /swarm/unlock", "control", "cluster", DAEMON | MANAGER_LOCAL),
+
+    Operation("NodeList", "GET /nodes", "list", "node", MANAGER),
+    Operation("NodeInspect", "GET /nodes/{id}", "inspect", "node", MANAGER),
+    Operation("NodeDelete", "DELETE /nodes/{id}", "delete", "node", LEADER),
+    Operation("NodeUpdate", "POST /nodes/{id}/update", "update", "node", LEADER),
+
+    Operation("ServiceList", "GET /services", "list", "service", MANAGER),
+    Operation("ServiceCreate", "POST /services/create", "create", "service", LEADER),
+    Operation("ServiceInspect", "GET /services/{id}", "inspect", "service", MANAGER),
+    Operation("ServiceDelete", "DELETE /services/{id}", "delete", "service", LEADER),
+    Operation("ServiceUpdate", "POST /services/{id}/update", "update", "service", LEADER),
+    Operation("ServiceLogs", "GET /services/{id}/logs", "logs", "service", MANAGER, STREAM),
+
+    Operation("TaskList", "GET /tasks", "list", "task", MANAGER),
+    Operation("TaskInspect", "GET /tasks/{id}", "inspect", "task", MANAGER),
+    Operation("TaskLogs", "GET /tasks/{id}/logs", "logs", "task", MANAGER, STREAM),
+
+    Operation("SecretList", "GET /secrets", "list", "secret", MANAGER),
+    Operation("SecretCreate", "POST /secrets/create", "create", "secret", LEADER),
+    Operation("SecretInspect", "GET /secrets/{id}", "inspect", "secret", MANAGER),
+    Operation("SecretDelete", "DELETE /secrets/{id}", "delete", "secret", LEADER),
+    Operation("SecretUpdate", "POST /secrets/{id}/update", "update", "secret", LEADER),
+
+    Operation("ConfigList", "GET /configs", "list", "config", MANAGER),
+    Operation("ConfigCreate", "POST /configs/create", "create", "config", LEADER),
+    Operation("ConfigInspect", "GET /configs/{id}", "inspect", "config", MANAGER),
+    Operation("ConfigDelete", "DELETE /configs/{id}", "delete", "config", LEADER),
+    Operation("ConfigUpdate", "POST /configs/{id}/update", "update", "config", LEADER),
+)
+"""Docker's Engine API. Its reference omits `BuildCancel` and `Grpc`."""
+
+BUILDKIT_OPERATIONS: Final = (
+    Operation("ControlListWorkers", "POST /moby.buildkit.v1.Control/ListWorkers", "inspect", "build", BUILDKIT),
+    Operation("ControlInfo", "POST /moby.buildkit.v1.Control/Info", "inspect", "build", BUILDKIT),
+    Operation("ControlSolve", "POST /moby.buildkit.v1.Control/Solve", "create", "build", BUILDKIT),
+    Operation("ControlStatus", "POST /moby.buildkit.v1.Control/Status", "logs", "build", BUILDKIT, STREAM),
+    Operation("ControlSession", "POST /moby.buildkit.v1.Control/Session", "create", "build", BUILDKIT, STREAM),
+    Operation("ControlDiskUsage", "POST /moby.buildkit.v1.Control/DiskUsage", "list", "build", BUILDKIT),
+    Operation("ControlPrune", "POST /moby.buildkit.v1.Control/Prune", "delete", "build", BUILDKIT, STREAM),
+    Operation("ControlListenBuildHistory", "POST /moby.buildkit.v1.Control/ListenBuildHistory", "watch", "build", BUILDKIT, STREAM),
+    Operation("ControlUpdateBuildHistory", "POST /moby.buildkit.v1.Control/UpdateBuildHistory", "delete", "build", BUILDKIT),
+    Operation("BridgePing", "POST /moby.buildkit.v1.frontend.LLBBridge/Ping", "inspect", "build", BUILDKIT),
+    Operation("BridgeSolve", "POST /moby.buildkit.v1.frontend.LLBBridge/Solve", "create", "build", BUILDKIT),
+    Operation("BridgeEvaluate", "POST /moby.buildkit.v1.frontend.LLBBridge/Evaluate", "create", "build", BUILDKIT),
+    Operation("BridgeReadFile", "POST /moby.buildkit.v1.frontend.LLBBridge/ReadFile", "export", "build", BUILDKIT),
+    Operation("BridgeStatFile", "POST /moby.buildkit.v1.frontend.LLBBridge/StatFile", "export", "build", BUILDKIT),
+    Operation("BridgeReturn", "POST /moby.buildkit.v1.frontend.LLBBridge/Return", "create", "build", BUILDKIT),
+
+    Operation("ContentInfo", "POST /containerd.services.content.v1.Content/Info", "inspect", "build", BUILDKIT | BUILD_CLIENT),
+    Operation("ContentRead", "POST /containerd.services.content.v1.Content/Read", "export", "build", BUILDKIT | BUILD_CLIENT, STREAM),
+    Operation("ContentWrite", "POST /containerd.services.content.v1.Content/Write", "export", "build", BUILD_CLIENT, STREAM),
+    Operation("ContentAbort", "POST /containerd.services.content.v1.Content/Abort", "control", "build", BUILD_CLIENT),
+
+    Operation("FileSyncDiffCopy", "POST /moby.filesync.v1.FileSync/DiffCopy", "create", "build", BUILD_CLIENT, STREAM),
+    Operation("FileSendDiffCopy", "POST /moby.filesync.v1.FileSend/DiffCopy", "export", "build", BUILD_CLIENT, STREAM),
+    Operation("UploadPull", "POST /moby.upload.v1.Upload/Pull", "create", "build", BUILD_CLIENT, STREAM),
+    Operation("AuthCredentials", "POST /moby.filesync.v1.Auth/Credentials", "reveal", "build", BUILD_CLIENT),
+    Operation("AuthFetchToken", "POST /moby.filesync.v1.Auth/FetchToken", "reveal", "build", BUILD_CLIENT),
+    Operation("AuthGetTokenAuthority", "POST /moby.filesync.v1.Auth/GetTokenAuthority", "inspect", "build", BUILD_CLIENT),
+    Operation("AuthVerifyTokenAuthority", "POST /moby.filesync.v1.Auth/VerifyTokenAuthority", "inspect", "build", BUILD_CLIENT),
+    Operation("SecretsGetSecret", "POST /moby.buildkit.secrets.v1.Secrets/GetSecret", "reveal", "build", BUILD_CLIENT),
+    Operation("SshCheckAgent", "POST /moby.sshforward.v1.SSH/CheckAgent", "inspect", "build", BUILD_CLIENT),
+    Operation("SshForwardAgent", "POST /moby.sshforward.v1.SSH/ForwardAgent", "reveal", "build", BUILD_CLIENT, STREAM),
+)
+"""The gRPC calls inside `POST /grpc` and `POST /session`, except a session's health checks."""
+# fmt: on
+
+OPERATIONS: Final = (*SKEP_OPERATIONS, *DOCKER_OPERATIONS, *BUILDKIT_OPERATIONS)
+
+_INDEX: Final = RouteIndex[Operation]()
+for _operation in OPERATIONS:
+    _INDEX.add(_operation.method, _operation.path, _operation)
+
+
+def find_operation(method: str, path: str) -> tuple[Operation, str] | None:
+    """Return a request's operation and target, or None. `path` has no API version."""
+    match = _INDEX.find(method, path)
+    if match is None:
+        return None
+    operation, parameters = match
+    return operation, next(iter(parameters.values()), "")

@@ -1,0 +1,133 @@
+"""Identify a request's principal at the listener, and pass it on to the next hop.
+
+A client's own headers never count. Only the manager's socket reads the principal from headers, and
+only if its peer is root or the manager's user. The daemon inserts its headers first, so they take
+precedence over any that the client sent.
+"""
+
+from __future__ import annotations
+
+import os
+import pwd
+import socket
+import struct
+from collections.abc import Iterable
+from functools import lru_cache
+from pathlib import Path
+from typing import Any, Final
+
+from starlette.types import Scope
+
+from api.access.principal import (
+    SYSTEM,
+    Principal,
+    PrincipalKind,
+    decode_principal,
+    encode_principal,
+)
+from api.http.hijack import get_connection
+
+PRINCIPAL_KEY: Final = "principal"
+"""The key in a scope's state for a principal that an authenticated hop has reported."""
+BEHIND_DAEMON_KEY: Final = "is_behind_daemon"
+"""Set in a scope's state if the request arrived on the socket that the daemon forwards to."""
+
+Header = tuple[bytes, bytes]
+
+_PRINCIPAL_HEADER = b"skep-principal"
+# Releases before 0.3.0 send and read only this header.
+_AUTHOR_HEADER = b"skep-author"
+_UCRED = struct.Struct("3i")
+
+
+def get_principal(scope: Scope) -> Principal:
+    """Return the sender of a request."""
+    state = scope["state"]
+    principal: Principal | None = state.get(PRINCIPAL_KEY)
+    if principal is not None:
+        return principal
+    connection = get_connection(scope)
+    if connection is None:
+        return Principal(PrincipalKind.ANONYMOUS)
+    if BEHIND_DAEMON_KEY in state and connection.principal.uid in (0, os.geteuid()):
+        return _parse_principal_headers(scope["headers"])
+    return connection.principal
+
+
+def build_principal_headers(principal: Principal) -> list[Header]:
+    """Return the headers that identify a client to the manager. Send them before the client's."""
+    return [
+        (_PRINCIPAL_HEADER, encode_principal(principal).encode()),
+        build_author_header(principal),
+    ]
+
+
+def build_author_header(principal: Principal) -> Header:
+    """Return the header from which an older manager reads the author."""
+    return _AUTHOR_HEADER, principal.author.encode()
+
+
+def with_principal(request: bytes, principal: Principal) -> bytes:
+    """Return a raw request with the principal's headers inserted first."""
+    return request.replace(b"\r\n", _build_header_lines(principal), 1)
+
+
+@lru_cache(maxsize=64)
+def _build_header_lines(principal: Principal) -> bytes:
+    return b"\r\n" + b"".join(b"%b: %b\r\n" % line for line in build_principal_headers(principal))
+
+
+def find_author(headers: Iterable[Header]) -> str:
+    """Return the author that the previous hop inserted; "" if there is none."""
+    return next((value.decode("latin-1") for name, value in headers if name == _AUTHOR_HEADER), "")
+
+
+def _parse_principal_headers(headers: list[Header]) -> Principal:
+    """Return the principal that the daemon inserted; SYSTEM for the daemon's own requests."""
+    for name, value in headers:
+        if name == _PRINCIPAL_HEADER:
+            return decode_principal(value.decode("latin-1"), find_author(headers))
+        if name == _AUTHOR_HEADER:  # the daemon is older, so any later header is the client's
+            return Principal(PrincipalKind.UNVERIFIED, value.decode("latin-1"))
+    return SYSTEM
+
+
+def identify_peer(transport: Any) -> Principal:
+    """Return the principal at the other end of a connection."""
+    sock = transport.get_extra_info("socket")
+    if sock is not None and sock.family == socket.AF_UNIX:
+        _, uid = _read_peer_credentials(sock)
+        return Principal(PrincipalKind.UNIX_USER, f"{_user_name(uid)}@{socket.gethostname()}", uid)
+    address = str((transport.get_extra_info("peername") or ("",))[0])
+    certificate = transport.get_extra_info("peercert")
+    if not certificate:
+        return Principal(PrincipalKind.ANONYMOUS, address, address=address)
+    names = {key: value for part in certificate.get("subject", ()) for key, value in part}
+    name = str(names.get("commonName", "a client with a certificate"))
+    return Principal(PrincipalKind.CERTIFICATE, name, address=address)
+
+
+def peer_process_name(transport: Any) -> str:
+    """Return the name of a Unix socket's peer process, or "". The peer can forge this name."""
+    sock = transport.get_extra_info("socket")
+    if sock is None or sock.family != socket.AF_UNIX:
+        return ""
+    try:
+        pid, _ = _read_peer_credentials(sock)
+        name = Path(f"/proc/{pid}/comm").read_text(errors="replace")
+    except OSError:  # it has exited, or runs in another PID namespace
+        return ""
+    return name.strip()
+
+
+def _read_peer_credentials(sock: socket.socket) -> tuple[int, int]:
+    """Return the process id and the user id of a Unix socket's peer."""
+    pid, uid, _ = _UCRED.unpack(sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size))
+    return pid, uid
+
+
+def _user_name(uid: int) -> str:
+    try:
+        return pwd.getpwuid(uid).pw_name
+    except KeyError:
+        return str(uid)

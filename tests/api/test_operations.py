@@ -1,0 +1,134 @@
+"""The table of operations and the routes of each process match."""
+
+from __future__ import annotations
+
+import importlib
+import re
+from collections import Counter
+from collections.abc import Iterable
+from functools import cache
+from pathlib import Path
+from typing import Any, get_args
+
+import pytest
+from fastapi.routing import iter_route_contexts
+
+from api.access.control import ALLOW_ALL
+from api.access.operation import Action, Operation, Resource, Server, Transfer
+from api.access.table import DOCKER_OPERATIONS, OPERATIONS, find_operation
+from api.http.app import Api
+from engine.routes import unsupported
+from manager.standalone.api import DockerApiApp
+from tests.api.served import serve
+
+ROOT = Path(__file__).parents[2]
+MANAGERS = (
+    Server.MANAGER
+    | Server.MANAGER_LOCAL
+    | Server.LEADER
+    | Server.LEADER_IF_REACHABLE
+    | Server.HEALTH_PORT
+)
+UNIMPLEMENTED = {"ImageAttestations", "GetPluginPrivileges", "PluginPull", "PluginCreate"}
+
+
+def shape(path: str) -> str:
+    """Return a path with its parameters' names left out."""
+    return re.sub(r"\{[^}]*\}", "{}", path)
+
+
+def list_routes(routes: Iterable[Any]) -> list[tuple[str, str]]:
+    return [(method, r.path) for r in iter_route_contexts(list(routes)) for method in r.methods]
+
+
+@cache
+def find_routes(*packages: str) -> list[tuple[str, str]]:
+    """Return the method and path of each route of every module's `router` in these packages."""
+    routes = []
+    for package in packages:
+        for file in (ROOT / package).rglob("*.py"):
+            if "\nrouter = APIRouter(" in file.read_text():
+                module = ".".join(file.relative_to(ROOT).with_suffix("").parts)
+                routes += importlib.import_module(module).router.routes
+    return list_routes(routes)
+
+
+def get_routes(process: str) -> list[tuple[str, str]]:
+    if process == "standalone":
+        routes = list_routes(DockerApiApp(Api(), lambda: False, ALLOW_ALL)._local_api.routes)
+        return [route for route in routes if route[1] != "/{rest:path}"]  # it only responds 501
+    return find_routes("agent", "engine") if process == "daemon" else find_routes("manager")
+
+
+SERVERS = {"daemon": Server.DAEMON, "manager": MANAGERS, "standalone": Server.STANDALONE}
+each_process = pytest.mark.parametrize("process", SERVERS)
+
+
+def get_rows(process: str) -> set[tuple[str, str]]:
+    return {(row.method, shape(row.path)) for row in OPERATIONS if row.server & SERVERS[process]}
+
+
+def get_shapes(process: str) -> list[tuple[str, str]]:
+    return [(method, shape(path)) for method, path in get_routes(process)]
+
+
+@each_process
+def test_every_route_has_a_row(process: str) -> None:
+    assert set(get_shapes(process)) - get_rows(process) == set(), "see api/access/table.py"
+
+
+@each_process
+def test_every_row_has_a_route(process: str) -> None:
+    assert get_rows(process) - set(get_shapes(process)) == set()
+
+
+@each_process
+def test_process_has_no_duplicate_routes(process: str) -> None:
+    """The second route would never be reached, so edits to it would have no effect."""
+    assert [route for route, count in Counter(get_shapes(process)).items() if count > 1] == []
+
+
+@each_process
+def test_request_for_a_route_finds_the_row_of_that_route(process: str) -> None:
+    """Otherwise a policy would judge another operation than the one that runs."""
+    for method, path in get_routes(process):
+        example = re.sub(r"\{[^}]*\}", "x", re.sub(r"\{\w+:path\}", "json/logs/x", path))
+
+        match = find_operation(method, example)
+
+        assert match is not None, example
+        assert shape(match[0].path) == shape(path)
+
+
+def test_names_and_routes_are_unique() -> None:
+    assert len({row.name for row in OPERATIONS}) == len(OPERATIONS)
+    assert len({shape(row.route) for row in OPERATIONS}) == len(OPERATIONS)
+
+
+def test_actions_and_resources_are_known() -> None:
+    assert {row.action for row in OPERATIONS} <= set(get_args(Action))
+    assert {row.resource for row in OPERATIONS} <= set(get_args(Resource))
+
+
+def test_leader_serves_no_streams() -> None:
+    """A follower forwards only complete requests and responses."""
+    rows = [row for row in OPERATIONS if row.server & (Server.LEADER | Server.LEADER_IF_REACHABLE)]
+
+    assert [row.name for row in rows if row.transfer is not Transfer.BUFFERED] == []
+
+
+@pytest.mark.parametrize(
+    "row", [row for row in DOCKER_OPERATIONS if row.name in UNIMPLEMENTED], ids=lambda row: row.name
+)
+async def test_unimplemented_operation_returns_501_with_advice(
+    row: Operation, tmp_path: Path
+) -> None:
+    """A 404 would suggest a wrong URL."""
+    app = Api()
+    app.include_router(unsupported.router)
+
+    async with serve(app, tmp_path / "api.sock") as client:
+        reply = await client.request(row.method, row.path.replace("{name:path}", "a/b:1"))
+
+    assert reply.status == 501
+    assert reply.json()["message"].startswith("this engine ")
