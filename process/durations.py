@@ -16,4 +16,4 @@ def parse_duration_ns(text: str) -> int | None:
     """Parse a duration into nanoseconds; return None if it is invalid."""
     if not _DURATION.fullmatch(text):
         return None
-    return sum(int(float(number) * _UNIT_NS[unit]) for number, unit in _PART.findall(text))
+    return sum(round(float(number) * _UNIT_NS[unit]) for number, unit in _PART.findall(text))

@@ -1,0 +1,49 @@
+"""Give a stack's objects their full names and its label, and resolve references to them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from api.types.stacks import NAMESPACE_LABEL
+from client.compose.core.readers import suggest
+from client.compose.core.report import Location, Report
+from client.compose.core.values import Section
+
+DEFAULT_NETWORK: Final = "default"
+PREDEFINED_NETWORKS: Final = ("default", "bridge", "host", "none")
+
+
+@dataclass(frozen=True, slots=True)
+class Namespace:
+    """A stack's name, and the merged model that defines its objects."""
+
+    name: str
+    model: Section
+    report: Report
+
+    def qualify(self, key: str) -> str:
+        """Return the full name for a key of the file: `shop_web` for `web`."""
+        return f"{self.name}_{key}"
+
+    def add_label(self, labels: Mapping[str, str]) -> dict[str, str]:
+        """Return the labels with that of the stack."""
+        return {**labels, NAMESPACE_LABEL: self.name}
+
+    def find(self, kind: str, key: str, location: Location) -> tuple[str, Section]:
+        """Return the full name and the definition of an object; report it if it is undefined.
+
+        kind: the top-level key, such as `volumes`.
+        """
+        definitions = self.model.get(kind, {})
+        if key not in definitions:
+            if (kind, key) != ("networks", DEFAULT_NETWORK):
+                message = f"{key} is not defined under the top-level key {kind}"
+                self.report.reject(location, message + suggest(key, definitions))
+            return self.qualify(key), Section(location)
+        definition = definitions[key]
+        external = definition.get("external")
+        if isinstance(external, str):
+            return external, definition
+        return definition.get("name") or (key if external else self.qualify(key)), definition

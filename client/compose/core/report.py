@@ -1,0 +1,104 @@
+"""Collect the warnings and errors of one reading, and limit its work.
+
+Any value may be a secret, so messages name files, keys and objects, and never quote a value.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from client.compose.errors import ComposeError
+
+MAX_VALUES: Final = 200_000
+CHARACTERS_PER_VALUE: Final = 100  # a long text counts as several values
+_VALUES_PER_WARNING: Final = 20
+_MAX_ERRORS: Final = 20
+_MAX_KEY_LENGTH: Final = 200
+
+
+class Dialect(Enum):
+    """The program whose rules apply where the two read the same file differently."""
+
+    STACK = auto()  # docker stack deploy
+    COMPOSE = auto()  # docker compose
+
+
+class ComposeRequired(Exception):
+    """A file has syntax that only Compose accepts, so the reading must restart in its dialect."""
+
+
+class Location(NamedTuple):
+    """A place in a file. The line is 0 and the key is empty if they do not apply."""
+
+    file: str
+    line: int = 0
+    key: str = ""
+
+    def describe(self, text: str) -> str:
+        """Return a message about this place."""
+        place = f"{self.file}:{self.line}" if self.line else self.file
+        return ": ".join(filter(None, (place, self.key[:_MAX_KEY_LENGTH], text)))
+
+
+class InvalidValue(Exception):
+    """A value is invalid. The caller that knows its location reports it."""
+
+
+class Report:
+    """The dialect, messages and remaining budget of one reading."""
+
+    def __init__(self, dialect: Dialect) -> None:
+        self.is_compose = dialect is Dialect.COMPOSE
+        # Keyed by file, line and text, so that an anchor with many aliases is reported once.
+        self._warnings: dict[tuple[str, int, str], str] = {}
+        self._errors: dict[tuple[str, int, str], str] = {}
+        self._remaining_values = MAX_VALUES
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The warnings, ordered by file and line."""
+        return tuple(message for _, message in sorted(self._warnings.items()))
+
+    def require_compose(self) -> None:
+        """Record syntax that `docker stack deploy` rejects. Errors: ComposeRequired."""
+        if not self.is_compose:
+            raise ComposeRequired
+
+    def warn(self, location: Location, text: str) -> None:
+        """Add a warning."""
+        self.spend(location, _VALUES_PER_WARNING)
+        self._warnings.setdefault((location.file, location.line, text), location.describe(text))
+
+    def warn_of_dialect(self, location: Location, text: str) -> None:
+        """Warn that Docker's rule applies here, and that Compose has another."""
+        self.warn(location, with_dialect_hint(text))
+
+    def reject(self, location: Location, text: str) -> None:
+        """Add an error; the reading continues, to find more. Errors: ComposeError for too many."""
+        self._errors.setdefault((location.file, location.line, text), location.describe(text))
+        if len(self._errors) == _MAX_ERRORS:
+            self.check()
+
+    def check(self) -> None:
+        """Raise the errors so far, if any. Errors: ComposeError."""
+        if self._errors:
+            # A warning, such as one about an unset variable, often explains an error.
+            warnings = [f"warning: {message}" for message in self.warnings[:_MAX_ERRORS]]
+            raise ComposeError("\n".join([*self._errors.values(), *warnings]))
+
+    def spend(self, location: Location, values: int) -> None:
+        """Count values against the limit of the reading. Errors: ComposeError."""
+        self._remaining_values -= values
+        if self._remaining_values < 0:
+            raise too_many_values(location)
+
+
+def with_dialect_hint(text: str) -> str:
+    """Add to a message that it follows Docker's rule, and how to get Compose's."""
+    return f"{text}, as with docker stack deploy; a top-level `name:` selects Compose's rules"
+
+
+def too_many_values(location: Location) -> ComposeError:
+    """Return the error for files that expand past the limit."""
+    return ComposeError(location.describe(f"the files expand to more than {MAX_VALUES:,} values"))

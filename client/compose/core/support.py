@@ -1,0 +1,64 @@
+"""Readers that state how far a key is supported, and the report of keys that have no effect."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from client.compose.core.readers import Reader
+from client.compose.core.report import Report, with_dialect_hint
+from client.compose.core.values import Section, Unsupported, Value
+
+
+def compose_only(read: Reader) -> Reader:
+    """Mark a key or form that `docker stack deploy` rejects. It selects Compose's dialect."""
+
+    def read_in_compose_dialect(value: Value) -> Any:
+        value.report.require_compose()
+        return read(value)
+
+    return read_in_compose_dialect
+
+
+def ignored_by_docker(read: Reader) -> Reader:
+    """Mark a key that has an equivalent, but that `docker stack deploy` accepts and ignores."""
+    unsupported = Unsupported(with_dialect_hint("ignored"))
+    return lambda value: read(value) if value.report.is_compose else unsupported
+
+
+def ignored(reason: str) -> Reader:
+    """Return the reader of a key without which the service still works as intended."""
+    return lambda _: Unsupported(f"ignored: {reason}")
+
+
+def refused(reason: str, *defaults: str, even_if_docker_ignores: bool = False) -> Reader:
+    """Return the reader of a key without which the service would be wrong.
+
+    In a file that `docker stack deploy` accepts, the key gets a warning, and so the file deploys.
+    defaults: the values that ask for nothing.
+    """
+
+    def read(value: Value) -> Unsupported:
+        is_scalar = not (value.is_list or value.is_mapping)
+        if not value.node.content or (is_scalar and value.as_text().lower() in ("", *defaults)):
+            return Unsupported()
+        if value.report.is_compose or even_if_docker_ignores:
+            return Unsupported(f"not supported: {reason}", is_error=True)
+        return Unsupported(f"ignored, as with docker stack deploy: {reason}")
+
+    return read
+
+
+def report_unsupported(section: Section, report: Report) -> Section:
+    """Report the keys that have no effect, at any depth, and return the section without them."""
+    supported = section.copy()
+    for key, value in section.items():
+        if isinstance(value, Unsupported):
+            del supported[key]
+            if value.message:
+                add = report.reject if value.is_error else report.warn
+                add(section.locate(key), value.message)
+        elif isinstance(value, Section):
+            supported[key] = report_unsupported(value, report)
+        elif isinstance(value, list) and value and isinstance(value[0], Section):
+            supported[key] = [report_unsupported(item, report) for item in value]
+    return supported
