@@ -12,6 +12,7 @@ from functools import partial
 from random import SystemRandom
 
 import structlog
+from starlette.types import ASGIApp
 
 from agent.adapters.ca_client import GrpcCaClient
 from agent.adapters.certificate_files import DiskCertificates
@@ -33,6 +34,8 @@ from agent.swarm.events import follow_events
 from agent.swarm.node import NodeEnv, SwarmNode
 from agent.swarm.unlock_key import fetch_unlock_key
 from agent.tasks.worker import TaskWorker, WorkerEnv
+from agent.tunnel.rpc import serve_tunnel
+from agent.tunnel.server import TunnelServer
 from api.errors import NotFound, SkepError
 from api.types.networks import NetworkDisconnectRequest
 from api.types.nodes import NodeDescription
@@ -56,8 +59,9 @@ def new_node(
     clock: Clock,
     describe: Callable[[], Awaitable[NodeDescription]],
     engine: Engine,
+    app: ASGIApp,
 ) -> SwarmNode:
-    """Create a node with this state, without starting it."""
+    """Create a node with this state, without starting it. `app` serves tunnelled requests."""
     random = SystemRandom().random
     certificates = NodeCertificates(
         DiskCertificates(file.directory),
@@ -99,6 +103,7 @@ def new_node(
             follow_events=partial(
                 follow_events, manager, partial(engine.containers.events.publish, scope="swarm")
             ),
+            serve_tunnel=partial(serve_tunnel, TunnelServer(app)),
             overlays=overlays,
         ),
         state,

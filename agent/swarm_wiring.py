@@ -24,6 +24,7 @@ from agent.routes import networks as network_routes
 from agent.routes import swarm as swarm_routes
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
 from agent.routes.metrics import NodeMetricsApp
+from agent.routes.task_proxy import TaskProxy
 from agent.startup.config import DaemonConfig
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.info import SwarmView
@@ -117,6 +118,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
             clock=clock,
             describe=describe_node,
             engine=engine,
+            app=app,
         )
         return node
 
@@ -150,6 +152,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
     )
     app.include_router(swarm_routes.router)
     app.add_forwarder(lambda inner: ManagerProxy(inner, proxy_env))
+    app.add_forwarder(lambda inner: TaskProxy(inner, proxy_env, engine.containers))
     return env
 
 

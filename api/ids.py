@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import secrets
 
+EXEC_CONTAINER_DIGITS = 16
+
 
 def new_id() -> str:
     """Return a new random identifier: 64 lower-case hex digits, never all decimal.
@@ -18,6 +20,19 @@ def new_id() -> str:
     while (candidate := secrets.token_hex(32))[:12].isdecimal():
         pass
     return candidate
+
+
+def new_exec_id(container_id: str) -> str:
+    """Return a new id for an exec. It ends with the start of its container's id.
+
+    Any manager can thus find the exec's node, without shared state.
+    """
+    return new_id()[:-EXEC_CONTAINER_DIGITS] + container_id[:EXEC_CONTAINER_DIGITS]
+
+
+def get_exec_container_prefix(exec_id: str) -> str:
+    """Return the start of the id of an exec's container."""
+    return exec_id[-EXEC_CONTAINER_DIGITS:]
 
 
 def short_id(full_id: str) -> str:

@@ -71,6 +71,9 @@ from manager.startup.bootstrap import BootstrapResult, bootstrap
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.startup.state_directory import StateDirectory
 from manager.store.replicated_store import ReplicatedStore
+from manager.tunnel.forwarder import TunnelForwarder
+from manager.tunnel.rpc import TunnelService, order_dial
+from manager.tunnel.tunnels import Tunnels
 from pki.channels import Credentials
 from process.clock import Clock, SystemClock
 from process.malloc import limit_malloc_arenas
@@ -184,7 +187,10 @@ def _wire(
         metrics=metrics,
         clock=clock,
     )
-    app = _create_app(cluster_env, manager_env, client, access)
+    tunnels = Tunnels(
+        options.advertise, partial(order_dial, lambda: consensus.leader_address, open_channel)
+    )
+    app = _create_app(cluster_env, manager_env, client, tunnels, access)
     return ManagerComponents(
         options=options,
         state=state,
@@ -202,7 +208,7 @@ def _wire(
         open_channel=open_channel,
         app=app,
         grpc_services=_create_grpc_services(
-            cluster_env, consensus, status, leader, tls, app, clock
+            cluster_env, consensus, status, leader, tls, app, tunnels, clock
         ),
         start_term=leader.start_term,
     )
@@ -226,9 +232,14 @@ def _create_leader_env(
 
 
 def _create_app(
-    cluster_env: ClusterEnv, manager_env: ManagerEnv, client: ManagerClient, access: AccessControl
+    cluster_env: ClusterEnv,
+    manager_env: ManagerEnv,
+    client: ManagerClient,
+    tunnels: Tunnels,
+    access: AccessControl,
 ) -> ManagerHttpApi:
     app = ManagerHttpApi(manager_env.leadership, client, cluster_env.store, access)
+    app.add_forwarder(lambda inner: TunnelForwarder(inner, tunnels, cluster_env.store.view))
     app.state.cluster_env = cluster_env
     app.state.manager_env = manager_env
     for routes in _ROUTES:
@@ -244,6 +255,7 @@ def _create_grpc_services(
     leader: CurrentLeaderServices,
     tls: TlsState,
     app: ManagerHttpApi,
+    tunnels: Tunnels,
     clock: Clock,
 ) -> GrpcServices:
     return GrpcServices(
@@ -262,6 +274,10 @@ def _create_grpc_services(
             env.store,
             clock,
         ),
+        tunnels=TunnelService(tunnels, leader.create_getter(lambda term: term.node_broker)),
         ca=CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
-        logs=LogsService(leader.create_getter(lambda term: term.log_broker)),
+        logs=LogsService(
+            leader.create_getter(lambda term: term.log_broker),
+            leader.create_getter(lambda term: term.node_broker),
+        ),
     )

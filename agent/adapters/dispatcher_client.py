@@ -23,6 +23,7 @@ from agent.adapters.assignments_wire import assignments_from_wire, to_wire
 from agent.core.assignments import AssignmentsMessage
 from agent.core.overlay_updates import merge_updates
 from agent.ports.dispatcher import (
+    DialOrder,
     DispatcherClient,
     HeartbeatReply,
     LeaderRedirect,
@@ -47,7 +48,7 @@ from protos.overlay import from_wire as update_from_wire
 from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1 import overlay_pb2 as overlay_wire
 from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
-from protos.skep.v1.logs_pb2 import LogsListenRequest, LogsPosition, LogsPublishRequest
+from protos.skep.v1.logs_pb2 import LogsListenRequest, LogsOrder, LogsPosition, LogsPublishRequest
 from protos.skep.v1.logs_pb2_grpc import LogsStub
 from protos.skep.v1.overlay_pb2_grpc import OverlayStub
 
@@ -66,7 +67,8 @@ class GrpcDispatchers:
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return a client of the dispatcher at host:port."""
         return _GrpcDispatcher(
-            open_channel(address, credentials), partial(diagnose_handshake, address, credentials)
+            partial(open_channel, address, credentials),
+            partial(diagnose_handshake, address, credentials),
         )
 
 
@@ -74,11 +76,14 @@ class _GrpcDispatcher:
     """Implements `DispatcherClient` on its own channel."""
 
     def __init__(
-        self, channel: grpc.aio.Channel, diagnose: Callable[[], Awaitable[SkepError | None]]
+        self,
+        open_channel: Callable[[], grpc.aio.Channel],
+        diagnose: Callable[[], Awaitable[SkepError | None]],
     ) -> None:
-        self._channel = channel
+        self._open_channel = open_channel
+        self._channel = open_channel()
         self._diagnose = diagnose
-        self._stub = DispatcherStub(channel)
+        self._stub = DispatcherStub(self._channel)
 
     async def session(
         self, registration: SessionRequest
@@ -223,33 +228,28 @@ class _GrpcDispatcher:
         with _translate_unary_errors():
             await self._stub.UpdateTaskStatus(request, timeout=_UPDATE_TIMEOUT_S)
 
-    async def listen_subscriptions(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage]:
-        """Yield log subscriptions."""
-        call = LogsStub(self._channel).Listen(LogsListenRequest(session_id=session_id))
+    async def listen_orders(
+        self, session_id: str
+    ) -> AsyncIterator[LogSubscriptionMessage | DialOrder]:
+        """Yield log subscriptions, and orders to open a tunnel."""
+        request = LogsListenRequest(session_id=session_id, can_dial=True)
+        call = LogsStub(self._channel).Listen(request)
         try:
             with translate_rpc_errors():
-                async for subscription in call:
-                    yield LogSubscriptionMessage(
-                        subscription.reading_id,
-                        from_wire(subscription.options),
-                        tuple(subscription.task_ids),
-                        subscription.close,
-                        positions_from_wire(subscription.positions),
-                    )
+                async for order in call:
+                    yield _order_from_wire(order)
         finally:
             call.cancel()
 
     async def publish_logs(
         self, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
     ) -> None:
-        """Stream the logs of a subscription to the log broker."""
-        call = LogsStub(self._channel).Publish()
-        try:
+        """Stream a subscription's logs on a connection of its own, apart from the heartbeats."""
+        async with self._open_channel() as channel:
+            call = LogsStub(channel).Publish()
             with translate_rpc_errors():
                 await _write_log_messages(call, session_id, subscription_id, messages)
                 await call
-        finally:
-            call.cancel()
 
     async def close(self) -> None:
         """Close the connection."""
@@ -285,6 +285,18 @@ async def _write_log_messages(
             )
         )
     await call.done_writing()
+
+
+def _order_from_wire(order: LogsOrder) -> LogSubscriptionMessage | DialOrder:
+    if order.HasField("dial"):
+        return DialOrder(order.dial.manager_id, order.dial.address)
+    return LogSubscriptionMessage(
+        order.reading_id,
+        from_wire(order.options),
+        tuple(order.task_ids),
+        order.close,
+        positions_from_wire(order.positions),
+    )
 
 
 def _position_to_wire(message: PublishLogsMessage) -> LogsPosition | None:

@@ -12,6 +12,7 @@ from typing import Any, cast
 import httptools
 
 from agent.ports.manager_api import Header, ManagerConnectionLost, ManagerRequest, ResponseStream
+from api.http.raw_stream import RawStream
 from api.swarm_errors import ManagerNotReady
 from process.tasks import cancel
 
@@ -109,7 +110,8 @@ class ManagerConnection(asyncio.Protocol):
     def _reset(self) -> None:
         self.status = 0
         self.headers: list[Header] = []
-        self._has_headers = self._is_complete = False
+        self.hijacked: RawStream | None = None
+        self._has_headers = self._is_complete = self._is_head_request = False
         self._keep_alive = True
         self._chunks: deque[bytes] = deque()
         self._buffered_bytes = 0
@@ -144,7 +146,9 @@ class ManagerConnection(asyncio.Protocol):
             return
         try:
             self._parser.feed_data(data)
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+        except httptools.HttpParserUpgrade as upgrade:
+            self._hand_over(data[upgrade.args[0] :])
+        except httptools.HttpParserError:
             self.abort()
             self._is_connection_lost = True
         self._activity.set()
@@ -171,6 +175,8 @@ class ManagerConnection(asyncio.Protocol):
         assert self._parser is not None
         self.status = self._parser.get_status_code()
         self._has_headers = True
+        if self._is_head_request:  # the parser would wait for a body, so it cannot be reused
+            self._is_complete, self._keep_alive = True, False
 
     def on_body(self, data: bytes) -> None:
         """Store a chunk of the body."""
@@ -201,6 +207,9 @@ class ManagerConnection(asyncio.Protocol):
         self._reset()
         self._parser = httptools.HttpResponseParser(self)
         lines = [request.method, b" ", request.target, b" HTTP/1.1\r\nhost: manager\r\n"]
+        if request.wants_upgrade:
+            lines.append(b"connection: Upgrade\r\nupgrade: tcp\r\n")
+        self._is_head_request = request.method == b"HEAD"
         self._is_chunked = body is None
         for name, value in request.headers:
             lowercase_name = name.lower()
@@ -274,6 +283,14 @@ class ManagerConnection(asyncio.Protocol):
         self._keep_alive = False
         if self._transport is not None:
             self._transport.abort()
+
+    def _hand_over(self, first_bytes: bytes) -> None:
+        """Turn the connection into a raw stream, after the head of a 101 response."""
+        self._keep_alive = False
+        self.hijacked = RawStream(self.transport, asyncio.Event())
+        self.transport.set_protocol(self.hijacked)
+        if first_bytes:
+            self.hijacked.data_received(first_bytes)
 
     def _pop_chunk(self) -> bytes:
         chunk = self._chunks.popleft()

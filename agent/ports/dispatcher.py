@@ -66,6 +66,14 @@ class LogSubscriptionMessage:
 
 
 @dataclass(frozen=True, slots=True)
+class DialOrder:
+    """Asks this node to open a tunnel to the manager at `address`."""
+
+    manager_id: str
+    address: str
+
+
+@dataclass(frozen=True, slots=True)
 class PublishLogsMessage:
     """A chunk of a task's log, or an error message in `problem`.
 
@@ -176,8 +184,8 @@ class DispatcherClient(Protocol):
         """Report the status of tasks, by task id."""
         ...
 
-    def listen_subscriptions(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage]:
-        """Yield log subscriptions for this node's tasks."""
+    def listen_orders(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage | DialOrder]:
+        """Yield log subscriptions for this node's tasks, and orders to open a tunnel."""
         ...
 
     async def publish_logs(

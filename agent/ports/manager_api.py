@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from api.errors import Unavailable
+from api.http.hijack import Duplex
 
 Header = tuple[bytes, bytes]
 
@@ -27,13 +28,15 @@ class ManagerRequest:
     """An HTTP request to the local manager.
 
     `target` is the path with API version and query, and `headers` are end-to-end headers. An
-    iterator `body` is sent with chunked encoding, unless the headers include its length.
+    iterator `body` is sent with chunked encoding, unless the headers include its length. With
+    `wants_upgrade`, the manager may hijack the connection.
     """
 
     method: bytes
     target: bytes
     headers: Sequence[Header] = ()
     body: bytes | AsyncIterator[bytes] = b""
+    wants_upgrade: bool = False
 
 
 class ResponseStream(Protocol):
@@ -47,6 +50,11 @@ class ResponseStream(Protocol):
     @property
     def headers(self) -> Sequence[Header]:
         """The headers, with names in lower case, except hop-by-hop headers."""
+        ...
+
+    @property
+    def hijacked(self) -> Duplex | None:
+        """The raw connection, if the manager has hijacked it."""
         ...
 
     def buffered_body(self) -> bytes | None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from urllib.parse import quote
 
 from fastapi import Request
@@ -22,7 +22,9 @@ from api.access.route_index import get_prefix
 from api.access.table import OPERATIONS, find_operation
 from api.http.bodies import BufferedResponse, StreamResponse, read_body, while_connected
 from api.http.header_case import canonical_name
+from api.http.hijack import Duplex, UpgradeResponse
 from api.http.principals import build_principal_headers, get_principal
+from api.http.splice import splice
 from api.versions import format_version, get_api_version
 
 _PREFIXES = frozenset(get_prefix(row.path) for row in OPERATIONS if row.is_forwarded)
@@ -72,18 +74,24 @@ def _is_for_manager(method: str, path: str) -> bool:
     return method in _METHODS if match is None else match[0].is_forwarded
 
 
-async def relay_to_manager(env: ManagerProxyEnv, request: Request) -> Response:
-    """Forward a request and return the response, complete or as a stream."""
+async def relay_to_manager(
+    env: ManagerProxyEnv, request: Request, *, may_hijack: bool = False
+) -> Response:
+    """Forward a request and return the response: complete, as a stream, or hijacked."""
     await env.wait_for_status()
     error = get_manager_unavailable_error(env.status())
     if error is not None:
         raise error
     manager_request, warnings = await _build_request(env, request)
+    if may_hijack:
+        manager_request = replace(manager_request, wants_upgrade=True)
     async with AsyncExitStack() as stack:
         # If the client disconnects before the response starts, stop waiting.
         response = await while_connected(
             request, stack.enter_async_context(env.manager.send(manager_request))
         )
+        if response.hijacked is not None:
+            return _RelayedUpgrade(response, response.hijacked, stack.pop_all())
         body = response.buffered_body()
         if warnings and response.status < 300:
             body = body or b"".join([chunk async for chunk in response.iter_chunks()])
@@ -170,3 +178,16 @@ class _ResponseBody:
     async def aclose(self) -> None:
         """Release the connection."""
         await self._stack.aclose()
+
+
+class _RelayedUpgrade(UpgradeResponse):
+    """Splices the client to the manager's hijacked connection, and releases that in any case."""
+
+    def __init__(self, response: ResponseStream, upstream: Duplex, stack: AsyncExitStack) -> None:
+        media_type = dict(response.headers).get(b"content-type", b"").decode("latin-1")
+        super().__init__(lambda client: splice(client, upstream), media_type)
+        self._stack = stack
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async with self._stack:
+            await super().__call__(scope, receive, send)

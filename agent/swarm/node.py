@@ -35,6 +35,7 @@ from agent.swarm.role import RoleReconciler, StartupFuture
 from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor
 from agent.tasks.worker import TaskWorker
+from agent.tunnel.dialer import TunnelDialer
 from api.addresses import local_address
 from api.errors import SkepError, Unavailable
 from api.types.nodes import NodeDescription
@@ -56,7 +57,11 @@ _JOIN_BACKOFF = Backoff(initial_s=0.5, max_s=30.0)
 
 @dataclass(frozen=True, slots=True)
 class NodeEnv:
-    """The dependencies of a node. `follow_events` republishes the local manager's events."""
+    """The dependencies of a node.
+
+    follow_events: republishes the local manager's events.
+    serve_tunnel:  opens a tunnel to the manager at an address, and serves it until it ends.
+    """
 
     file: NodeFile
     certificates: Certificates
@@ -67,6 +72,7 @@ class NodeEnv:
     describe: Callable[[], Awaitable[NodeDescription]]
     worker: TaskWorker
     follow_events: Callable[[], Awaitable[None]]
+    serve_tunnel: Callable[[str, Credentials], Awaitable[None]]
     overlays: OverlaySync
 
 
@@ -78,6 +84,7 @@ class SwarmNode:
         self.state = state
         self._changed = Notifier()
         self._supervisor = Supervisor(env.launcher, env.clock, env.random, self._changed.notify)
+        self._tunnels = TunnelDialer(self._serve_tunnel)
         self._task: asyncio.Task[None] | None = None
         self._session: ManagerSession | None = None
         self._has_session = False
@@ -211,6 +218,7 @@ class SwarmNode:
             async with asyncio.TaskGroup() as group:
                 await self._start_role(group, mode)
                 group.create_task(self._env.worker.run(), name="swarm.tasks")
+                group.create_task(self._tunnels.run(), name="swarm.tunnels")
                 group.create_task(self._run_session(), name="swarm.session")
                 group.create_task(self._follow_events(), name="swarm.events")
                 group.create_task(
@@ -305,10 +313,15 @@ class SwarmNode:
     def _session_loops(
         self, dispatcher: DispatcherClient, session_id: str
     ) -> list[Coroutine[Any, Any, None]]:
+        subscriptions = self._tunnels.take_dial_orders(dispatcher.listen_orders(session_id))
         return [
             *self._env.worker.session_loops(dispatcher, session_id),
+            self._env.worker.log_publisher.run(dispatcher, session_id, subscriptions),
             *self._env.overlays.session_loops(dispatcher, session_id),
         ]
+
+    async def _serve_tunnel(self, address: str) -> None:
+        await self._env.serve_tunnel(self._resolve_dial_address(address), self._get_credentials())
 
     async def _follow_events(self) -> None:
         while True:
@@ -340,6 +353,7 @@ class SwarmNode:
             certificates.request_renewal()
         managers = tuple(KnownManager(*manager) for manager in message.managers)
         if managers and managers != self.state.managers:
+            self._tunnels.keep_only(dict(message.managers))
             await self._save(msgspec.structs.replace(self.state, managers=managers))
         self._changed.notify()
 

@@ -44,11 +44,16 @@ class LogPublisher:
         self._find_runner = find_runner
         self._task_changed = task_changed
 
-    async def run(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def run(
+        self,
+        dispatcher: DispatcherClient,
+        session_id: str,
+        subscriptions: AsyncIterator[LogSubscriptionMessage],
+    ) -> None:
         """Serve subscriptions during a session. Errors: the SkepError that ends it."""
         senders: dict[str, list[asyncio.Task[None]]] = {}
         try:
-            async for subscription in dispatcher.listen_subscriptions(session_id):
+            async for subscription in subscriptions:
                 if subscription.is_close:
                     for sender in senders.pop(subscription.subscription_id, []):
                         sender.cancel()

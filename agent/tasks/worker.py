@@ -84,7 +84,7 @@ class TaskWorker:
         self._reporter = Reporter()
         self._task_changed = Notifier()
         self._runners: dict[str, TaskRunner] = {}
-        self._publisher = LogPublisher(env.logs, self._runners.get, self._task_changed)
+        self.log_publisher = LogPublisher(env.logs, self._runners.get, self._task_changed)
         self._runner_tasks: dict[str, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
         self._restored = asyncio.Event()
@@ -121,7 +121,7 @@ class TaskWorker:
     def session_loops(
         self, dispatcher: DispatcherClient, session_id: str
     ) -> list[Coroutine[Any, Any, None]]:
-        """Return the loops of a session: apply assignments, report statuses, publish logs.
+        """Return the loops of a session: apply assignments, and report statuses.
 
         Each loop raises a SkepError if one of its RPCs fails. The last loop returns when the disk
         has recovered from a failure, which restarts the session.
@@ -130,7 +130,6 @@ class TaskWorker:
         return [
             self._receive_assignments(dispatcher, session_id, assignments_received),
             self._report(dispatcher, session_id, assignments_received),
-            self._publisher.run(dispatcher, session_id),
             self._disk.pause_until_recovered(dispatcher, session_id),
         ]
 

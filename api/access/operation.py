@@ -45,6 +45,8 @@ class Server(Flag):
 
     DAEMON = auto()
     """The daemon that receives the request."""
+    TASK_NODE = auto()
+    """The node of the task that the request names, to which a manager sends it in a tunnel."""
     MANAGER = auto()
     """The manager that receives the request, once its state is current (a read barrier)."""
     MANAGER_LOCAL = auto()
@@ -104,3 +106,8 @@ class Operation(Struct, frozen=True):
     def is_forwarded(self) -> bool:
         """Whether the daemon forwards the operation to its manager."""
         return self.server in _BEHIND_DAEMON
+
+    @property
+    def is_tunnelled(self) -> bool:
+        """Whether a manager may send the operation to a task's node."""
+        return Server.TASK_NODE in self.server

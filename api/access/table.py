@@ -14,6 +14,7 @@ from api.access.operation import Operation, Server, Transfer
 from api.access.route_index import RouteIndex
 
 DAEMON: Final = Server.DAEMON
+ANY_NODE: Final = Server.DAEMON | Server.TASK_NODE
 MANAGER: Final = Server.MANAGER
 MANAGER_LOCAL: Final = Server.MANAGER_LOCAL
 LEADER: Final = Server.LEADER
@@ -42,6 +43,8 @@ SKEP_OPERATIONS: Final = (
     Operation("TraefikProvider", "GET /traefik", "list", "service", METRICS_PORT),
     Operation("NetworkDifferences", "GET /skep/networks/differences", "inspect", "network", DAEMON),
 
+    Operation("ContainerPortForward", "POST /containers/{id:path}/port-forward", "exec", "container", ANY_NODE, HIJACK),
+
     Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER),
     Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER),
 
@@ -65,33 +68,33 @@ DOCKER_OPERATIONS: Final = (
 
     Operation("ContainerList", "GET /containers/json", "list", "container", DAEMON),
     Operation("ContainerCreate", "POST /containers/create", "create", "container", DAEMON),
-    Operation("ContainerInspect", "GET /containers/{id:path}/json", "inspect", "container", DAEMON),
-    Operation("ContainerTop", "GET /containers/{id:path}/top", "inspect", "container", DAEMON),
-    Operation("ContainerLogs", "GET /containers/{id:path}/logs", "logs", "container", DAEMON, STREAM),
+    Operation("ContainerInspect", "GET /containers/{id:path}/json", "inspect", "container", ANY_NODE),
+    Operation("ContainerTop", "GET /containers/{id:path}/top", "inspect", "container", ANY_NODE),
+    Operation("ContainerLogs", "GET /containers/{id:path}/logs", "logs", "container", ANY_NODE, STREAM),
     Operation("ContainerChanges", "GET /containers/{id:path}/changes", "inspect", "container", DAEMON),
     Operation("ContainerExport", "GET /containers/{id:path}/export", "export", "container", DAEMON, STREAM),
-    Operation("ContainerStats", "GET /containers/{id:path}/stats", "watch", "container", DAEMON, STREAM),
-    Operation("ContainerResize", "POST /containers/{id:path}/resize", "exec", "container", DAEMON),
+    Operation("ContainerStats", "GET /containers/{id:path}/stats", "watch", "container", ANY_NODE, STREAM),
+    Operation("ContainerResize", "POST /containers/{id:path}/resize", "exec", "container", ANY_NODE),
     Operation("ContainerStart", "POST /containers/{id:path}/start", "control", "container", DAEMON),
     Operation("ContainerStop", "POST /containers/{id:path}/stop", "control", "container", DAEMON),
     Operation("ContainerRestart", "POST /containers/{id:path}/restart", "control", "container", DAEMON),
-    Operation("ContainerKill", "POST /containers/{id:path}/kill", "control", "container", DAEMON),
+    Operation("ContainerKill", "POST /containers/{id:path}/kill", "control", "container", ANY_NODE),
     Operation("ContainerUpdate", "POST /containers/{id:path}/update", "update", "container", DAEMON),
     Operation("ContainerRename", "POST /containers/{id:path}/rename", "update", "container", DAEMON),
     Operation("ContainerPause", "POST /containers/{id:path}/pause", "control", "container", DAEMON),
     Operation("ContainerUnpause", "POST /containers/{id:path}/unpause", "control", "container", DAEMON),
-    Operation("ContainerAttach", "POST /containers/{id:path}/attach", "exec", "container", DAEMON, HIJACK),
+    Operation("ContainerAttach", "POST /containers/{id:path}/attach", "exec", "container", ANY_NODE, HIJACK),
     Operation("ContainerAttachWebsocket", "GET /containers/{id:path}/attach/ws", "exec", "container", DAEMON, HIJACK),
-    Operation("ContainerWait", "POST /containers/{id:path}/wait", "watch", "container", DAEMON, STREAM),
+    Operation("ContainerWait", "POST /containers/{id:path}/wait", "watch", "container", ANY_NODE, STREAM),
     Operation("ContainerDelete", "DELETE /containers/{id:path}", "delete", "container", DAEMON),
-    Operation("ContainerArchiveInfo", "HEAD /containers/{id:path}/archive", "export", "container", DAEMON),
-    Operation("ContainerArchive", "GET /containers/{id:path}/archive", "export", "container", DAEMON, STREAM),
-    Operation("PutContainerArchive", "PUT /containers/{id:path}/archive", "exec", "container", DAEMON, STREAM),
+    Operation("ContainerArchiveInfo", "HEAD /containers/{id:path}/archive", "export", "container", ANY_NODE),
+    Operation("ContainerArchive", "GET /containers/{id:path}/archive", "export", "container", ANY_NODE, STREAM),
+    Operation("PutContainerArchive", "PUT /containers/{id:path}/archive", "exec", "container", ANY_NODE, STREAM),
     Operation("ContainerPrune", "POST /containers/prune", "delete", "container", DAEMON),
-    Operation("ContainerExec", "POST /containers/{id:path}/exec", "exec", "container", DAEMON),
-    Operation("ExecStart", "POST /exec/{id}/start", "exec", "container", DAEMON, HIJACK),
-    Operation("ExecResize", "POST /exec/{id}/resize", "exec", "container", DAEMON),
-    Operation("ExecInspect", "GET /exec/{id}/json", "inspect", "container", DAEMON),
+    Operation("ContainerExec", "POST /containers/{id:path}/exec", "exec", "container", ANY_NODE),
+    Operation("ExecStart", "POST /exec/{id}/start", "exec", "container", ANY_NODE, HIJACK),
+    Operation("ExecResize", "POST /exec/{id}/resize", "exec", "container", ANY_NODE),
+    Operation("ExecInspect", "GET /exec/{id}/json", "inspect", "container", ANY_NODE),
 
     Operation("ImageList", "GET /images/json", "list", "image", DAEMON),
     Operation("ImageCreate", "POST /images/create", "create", "image", DAEMON, STREAM),

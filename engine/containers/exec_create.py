@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.errors import Conflict, InvalidArgument
-from api.ids import new_id
+from api.ids import new_exec_id
 from api.types.exec import ExecCreateRequest
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
@@ -30,7 +30,8 @@ async def exec_create(env: ContainersEnv, ref: str, request: ExecCreateRequest) 
         await resolve_exec_user(env, record, request.User)
         record = env.store.get(record.id)
         check_can_exec(record)
-    instance = put_instance(env, ExecInstance(id=new_id(), container_id=record.id, request=request))
+    exec_id = new_exec_id(record.id)
+    instance = put_instance(env, ExecInstance(id=exec_id, container_id=record.id, request=request))
     publish_exec_event(env, record, instance, f"exec_create: {' '.join(instance.command)}")
     return instance.id
 

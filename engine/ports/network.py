@@ -5,6 +5,7 @@ Every call is atomic: if it raises or is cancelled, it has stopped and left noth
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Protocol
@@ -99,6 +100,9 @@ class Links(Protocol):
 
         Waits until the kernel has removed the links.
         """
+
+    async def connect_loopback(self, namespace_path: str, port: int) -> socket.socket:
+        """Connect to a TCP port on a namespace's loopback; "" is the host's. Errors: OSError."""
 
     async def attach(self, key: str, link: LinkSpec) -> None:
         """Add a link to an existing namespace. Errors: Internal."""

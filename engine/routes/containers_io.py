@@ -1,4 +1,4 @@
-"""Routes of container I/O: logs, attach, resize and top."""
+"""Routes of container I/O: logs, attach, port forwarding, resize and top."""
 
 from __future__ import annotations
 
@@ -10,13 +10,15 @@ from starlette.responses import Response
 from api.errors import InvalidArgument
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
 from api.http.hijack import UpgradeResponse
+from api.http.openapi import describe
 from api.http.query import Arguments, Form, Query
-from api.http.stream_type import stream_media_type
+from api.http.stream_type import MULTIPLEXED, stream_media_type
 from api.http.websocket import WebSocketResponse, check_handshake
 from api.types.containers import ContainerTopResponse
 from api.versions import get_api_version
 from engine.containers.attach import AttachQuery, attach
 from engine.containers.logs import logs, resolve_for_logs
+from engine.containers.port_forward import port_forward
 from engine.containers.resize import resize
 from engine.containers.top import top
 from engine.core.logs.log_renderer import LogQuery
@@ -97,6 +99,15 @@ async def attach_websocket(request: Request, ref: str, query: Query, env: Contai
     key = check_handshake(request)
     is_text = get_api_version(request) < _BINARY_FRAMES_SINCE
     return WebSocketResponse((await attach(env, ref, attach_query)).serve, key, is_text=is_text)
+
+
+@router.post(
+    "/containers/{ref:path}/port-forward",
+    openapi_extra=describe(bytes, status=101, query={"port": (int, "The container's TCP port.")}),
+)
+async def forward_port(ref: str, query: Query, env: Containers) -> Response:
+    """Connect to a TCP port inside a container's network namespace. Returns 409 if that fails."""
+    return UpgradeResponse(await port_forward(env, ref, query.integer("port")), MULTIPLEXED)
 
 
 @router.post("/containers/{ref:path}/resize")

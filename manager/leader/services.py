@@ -30,6 +30,7 @@ from manager.ports.members import RaftMembers
 from manager.ports.metrics_provider import MetricsProvider
 from manager.stats.core.store import StatsStore
 from manager.store.replicated_store import ReplicatedStore
+from manager.tunnel.broker import NodeBroker
 from process.clock import Clock
 
 T = TypeVar("T")
@@ -61,6 +62,7 @@ class LeaderServices:
 
     sessions: AgentSessions
     dispatch: DispatchLoop
+    node_broker: NodeBroker
     log_broker: LogBroker
     overlays: OverlayLoop
     network_keys: NetworkKeyLoop
@@ -96,7 +98,8 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     store, clock = env.store, env.clock
     sessions = AgentSessions(env.node_id, store, clock, env.unreachable_managers, env.is_host_up)
     dispatch = DispatchLoop(store, clock, sessions)
-    log_broker = LogBroker(store, clock, sessions)
+    node_broker = NodeBroker(sessions)
+    log_broker = LogBroker(store, clock, node_broker)
     overlays = OverlayLoop(store, clock, sessions)
     network_keys = NetworkKeyLoop(store, clock, store.now_ns, partial(token_bytes, SECRET_BYTES))
     monitor = RolloutMonitor(GatewayReports(), sessions.connections, CheckResultCache())
@@ -106,6 +109,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     return LeaderServices(
         sessions=sessions,
         dispatch=dispatch,
+        node_broker=node_broker,
         log_broker=log_broker,
         overlays=overlays,
         network_keys=network_keys,

@@ -2,19 +2,18 @@
 
 A subscription is one `docker service logs` request; the protocol calls its id `reading_id`. Each
 has its own bounded pipe, so a slow reader applies backpressure only to its own subscription. A
-stalled reader is dropped.
+stalled reader is dropped. Subscriptions reach the nodes through `NodeBroker`.
 """
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from types import MappingProxyType
 
 import structlog
 
-from api.errors import NotFound, SkepError
+from api.errors import NotFound
 from api.frames import Stream, pack_frame
 from api.ids import new_object_id
 from api.types.logs import LogOptions, LogPosition
@@ -25,11 +24,12 @@ from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.tables import TASKS
 from manager.core.store.watch import WatchFilter
-from manager.loops.agent_sessions import AgentSessions
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.pipe import Pipe, ReaderStalled
 from manager.ports.outcomes import NotLeader
 from manager.store.replicated_store import ReplicatedStore
+from manager.tunnel.broker import NodeBroker
+from manager.tunnel.core.orders import SubscriptionMessage
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -44,20 +44,6 @@ class NobodyReads(NotFound):
 
     def __init__(self) -> None:
         super().__init__("the reader of these logs is gone")
-
-
-@dataclass(frozen=True, slots=True)
-class SubscriptionMessage:
-    """A message that tells a node to start, extend, resume or close a subscription.
-
-    positions: the log position from which to resume, by task id.
-    """
-
-    reading_id: str
-    options: LogOptions
-    task_ids: tuple[str, ...] = ()
-    is_close: bool = False
-    positions: Mapping[str, LogPosition] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,12 +72,12 @@ class LogChunk:
 class LogBroker:
     """The log subscriptions of one term of leadership."""
 
-    def __init__(self, store: ReplicatedStore, clock: Clock, sessions: AgentSessions) -> None:
+    def __init__(self, store: ReplicatedStore, clock: Clock, nodes: NodeBroker) -> None:
         self._store = store
         self._clock = clock
-        self._sessions = sessions
+        self._nodes = nodes
         self._subscriptions: dict[str, _Subscription] = {}
-        self._listeners: dict[str, _Listener] = {}
+        nodes.add_observer(self)
 
     async def run(self) -> None:
         """Extend subscriptions to new tasks, until cancelled."""
@@ -150,29 +136,21 @@ class LogBroker:
             subscription.pipe.end()
             del self._subscriptions[subscription.id]
             for node_id in subscription.tasks_by_node:
-                if (listener := self._listeners.get(node_id)) is not None:
-                    listener.send(SubscriptionMessage(subscription.id, options, is_close=True))
+                self._nodes.send(
+                    node_id, SubscriptionMessage(subscription.id, options, is_close=True)
+                )
 
-    async def listen(self, node_id: str, session_id: str) -> AsyncIterator[SubscriptionMessage]:
-        """Yield subscription messages for a node, while its session lasts.
+    def on_node_connected(self, node_id: str) -> None:
+        """Resume the subscriptions in follow mode on a node that has reconnected."""
+        for subscription in self._subscriptions.values():
+            task_ids = subscription.tasks_by_node.get(node_id)
+            if task_ids and subscription.options.follow:
+                self._send_subscription(subscription, node_id, sorted(task_ids))
 
-        Errors:  NoSession when the session ends; NotLeader when leadership is lost.
-        """
-        listener = _Listener(session_id)
-        self._sessions.attach(node_id, session_id, listener.close)
-        if node_id in self._listeners:
-            self._on_node_lost(node_id)
-        self._listeners[node_id] = listener
-        try:
-            for subscription in self._subscriptions.values():
-                self._resubscribe(subscription, node_id)
-            while True:
-                for message in await listener.next_messages():
-                    yield message
-        finally:
-            if self._listeners.get(node_id) is listener:
-                del self._listeners[node_id]
-                self._on_node_lost(node_id)
+    def on_node_lost(self, node_id: str) -> None:
+        """Stop waiting for the output of a node that has disconnected."""
+        for subscription in self._subscriptions.values():
+            subscription.on_node_lost(node_id)
 
     async def publish(self, node_id: str, messages: AsyncIterator[PublishedLogs]) -> None:
         """Receive a node's output for one subscription message. Errors: NobodyReads."""
@@ -183,7 +161,7 @@ class LogBroker:
                 await self._publish_message(node_id, message)
             problem = ""
         finally:
-            if message is not None and self._is_current_session(node_id, message.session_id):
+            if message is not None and self._nodes.is_current_session(node_id, message.session_id):
                 subscription = self._subscriptions.get(message.reading_id)
                 if subscription is not None:
                     subscription.finish(node_id, problem)
@@ -194,7 +172,7 @@ class LogBroker:
             subscription is None
             or node_id not in subscription.tasks_by_node
             or subscription.is_closed
-            or not self._is_current_session(node_id, message.session_id)
+            or not self._nodes.is_current_session(node_id, message.session_id)
         ):
             raise NobodyReads
         if message.problem:
@@ -211,15 +189,6 @@ class LogBroker:
             subscription.positions[message.task_id] = message.position
             subscription.advanced_tasks.add(message.task_id)
 
-    def _is_current_session(self, node_id: str, session_id: str) -> bool:
-        """Return whether output belongs to the session that received the subscription."""
-        listener = self._listeners.get(node_id)
-        return listener is not None and listener.session_id == session_id
-
-    def _on_node_lost(self, node_id: str) -> None:
-        for subscription in self._subscriptions.values():
-            subscription.on_node_lost(node_id)
-
     def _subscribe(self, subscription: _Subscription, tasks: Iterable[Task]) -> None:
         """Subscribe to the tasks that are new to the subscription, with one message per node."""
         new_tasks: dict[str, list[str]] = {}
@@ -229,16 +198,10 @@ class LogBroker:
                 subscribed.add(task.id)
                 new_tasks.setdefault(task.node_id, []).append(task.id)
         for node_id, task_ids in new_tasks.items():
-            if node_id in self._listeners:
+            if self._nodes.is_listening(node_id):
                 self._send_subscription(subscription, node_id, task_ids)
             else:
                 subscription.on_node_unavailable(node_id)
-
-    def _resubscribe(self, subscription: _Subscription, node_id: str) -> None:
-        """Resume a subscription on a node that has reconnected."""
-        if not subscription.tasks_by_node.get(node_id) or not subscription.options.follow:
-            return
-        self._send_subscription(subscription, node_id, sorted(subscription.tasks_by_node[node_id]))
 
     def _send_subscription(
         self, subscription: _Subscription, node_id: str, task_ids: Sequence[str]
@@ -250,7 +213,7 @@ class LogBroker:
             subscription.id, subscription.options, tuple(task_ids), positions=positions
         )
         subscription.pending_by_node[node_id] = subscription.pending_by_node.get(node_id, 0) + 1
-        self._listeners[node_id].send(message)
+        self._nodes.send(node_id, message)
 
 
 @dataclass(slots=True)
@@ -321,30 +284,3 @@ class _Subscription:
     def fail(self, message: str) -> None:
         self.final_message = message
         self.pipe.end()
-
-
-class _Listener:
-    """The queue of subscription messages for one node's session."""
-
-    def __init__(self, session_id: str) -> None:
-        self.session_id = session_id
-        self._messages: list[SubscriptionMessage] = []
-        self._close_reason: SkepError | None = None
-        self._woken = asyncio.Event()
-
-    def send(self, message: SubscriptionMessage) -> None:
-        self._messages.append(message)
-        self._woken.set()
-
-    def close(self, reason: SkepError) -> None:
-        self._close_reason = reason
-        self._woken.set()
-
-    async def next_messages(self) -> list[SubscriptionMessage]:
-        """Wait for the next messages. Raises when the session ends."""
-        await self._woken.wait()
-        self._woken.clear()
-        if self._close_reason is not None:
-            raise self._close_reason
-        messages, self._messages = self._messages, []
-        return messages

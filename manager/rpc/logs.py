@@ -1,4 +1,4 @@
-"""The Logs gRPC service: nodes listen for subscriptions and publish logs; followers read them."""
+"""The Logs gRPC service: nodes listen for orders and publish logs; followers read them."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ import grpc.aio
 
 from api.types.logs import LogPosition
 from manager.core.logs.selection import LogSelector
-from manager.loops.log_broker import LogBroker, PublishedLogs, SubscriptionMessage
+from manager.loops.log_broker import LogBroker, PublishedLogs
 from manager.ports.outcomes import NotLeader
 from manager.rpc.auth import caller
+from manager.tunnel.broker import NodeBroker
+from manager.tunnel.core.orders import DialMessage, Order
 from protos.log_options import (
     from_wire,
     positions_from_wire,
@@ -19,6 +21,7 @@ from protos.log_options import (
     to_wire,
 )
 from protos.skep.v1.logs_pb2 import (
+    DialTarget,
     LogsListenRequest,
     LogsOrder,
     LogsPiece,
@@ -36,9 +39,12 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class LogsService(LogsServicer):
-    """Serves only on the leader; `get_broker` returns None on a follower."""
+    """Serves only on the leader; the getters return None on a follower."""
 
-    def __init__(self, get_broker: Callable[[], LogBroker | None]) -> None:
+    def __init__(
+        self, get_broker: Callable[[], LogBroker | None], get_nodes: Callable[[], NodeBroker | None]
+    ) -> None:
+        self._get_nodes = get_nodes
         self._get_broker = get_broker
 
     async def Read(self, request: LogsRequest, context: Context) -> AsyncIterator[LogsPiece]:
@@ -56,9 +62,13 @@ class LogsService(LogsServicer):
     async def Listen(
         self, request: LogsListenRequest, context: Context
     ) -> AsyncIterator[LogsOrder]:
-        """Send log subscriptions to the caller's node. Errors: NoSession, NotLeader."""
-        async for message in self._require_broker().listen(caller().node_id, request.session_id):
-            yield _subscription_to_wire(message)
+        """Send orders to the caller's node. Errors: NoSession, NotLeader."""
+        nodes = self._get_nodes()
+        if nodes is None:
+            raise NotLeader
+        orders = nodes.listen(caller().node_id, request.session_id, can_dial=request.can_dial)
+        async for order in orders:
+            yield _order_to_wire(order)
 
     async def Publish(
         self, requests: AsyncIterator[LogsPublishRequest], context: Context
@@ -74,7 +84,9 @@ class LogsService(LogsServicer):
         return broker
 
 
-def _subscription_to_wire(message: SubscriptionMessage) -> LogsOrder:
+def _order_to_wire(message: Order) -> LogsOrder:
+    if isinstance(message, DialMessage):
+        return LogsOrder(dial=DialTarget(manager_id=message.manager_id, address=message.address))
     return LogsOrder(
         reading_id=message.reading_id,
         options=to_wire(message.options),

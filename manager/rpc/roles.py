@@ -27,6 +27,8 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Logs/Read": _MANAGERS,
     "/skep.v1.Logs/Listen": _NODES,
     "/skep.v1.Logs/Publish": _NODES,
+    "/skep.v1.Tunnel/OrderDial": _MANAGERS,
+    "/skep.v1.Tunnel/Connect": _NODES,
     "/skep.v1.Overlay/Watch": _NODES,
     "/skep.v1.Overlay/Confirm": _NODES,
     "/skep.v1.Overlay/Report": _NODES,

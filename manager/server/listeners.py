@@ -28,6 +28,7 @@ from manager.rpc.membership import MembershipService
 from manager.rpc.overlay import OverlayRpcService
 from manager.rpc.raft import RaftService
 from manager.server.tls_identity import TlsState
+from manager.tunnel.rpc import TunnelService
 from pki.channels import SERVER_OPTIONS
 from process.version import installed_version
 from protos.skep.v1.ca_pb2_grpc import add_CAServicer_to_server
@@ -37,6 +38,7 @@ from protos.skep.v1.logs_pb2_grpc import add_LogsServicer_to_server
 from protos.skep.v1.membership_pb2_grpc import add_MembershipServicer_to_server
 from protos.skep.v1.overlay_pb2_grpc import add_OverlayServicer_to_server
 from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server
+from protos.skep.v1.tunnel_pb2_grpc import add_TunnelServicer_to_server
 
 _SOCKET_MODE = 0o600
 _HTTP_GRACE_S = 1.0
@@ -91,6 +93,7 @@ class GrpcServices:
         dispatcher: DispatcherService,
         ca: CAService,
         logs: LogsService,
+        tunnels: TunnelService,
         overlays: OverlayRpcService,
     ) -> None:
         self._raft = raft
@@ -99,6 +102,7 @@ class GrpcServices:
         self._dispatcher = dispatcher
         self._ca = ca
         self._logs = logs
+        self._tunnels = tunnels
         self._overlays = overlays
 
     def add_to(self, server: grpc.aio.Server) -> None:
@@ -109,6 +113,7 @@ class GrpcServices:
         add_DispatcherServicer_to_server(self._dispatcher, server)
         add_CAServicer_to_server(self._ca, server)
         add_LogsServicer_to_server(self._logs, server)
+        add_TunnelServicer_to_server(self._tunnels, server)
         add_OverlayServicer_to_server(self._overlays, server)
 
 

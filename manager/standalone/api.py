@@ -19,7 +19,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from api.access.control import AccessControl
 from api.access.operation import Server
 from api.access.route_index import get_prefix
-from api.access.table import OPERATIONS
+from api.access.table import OPERATIONS, find_operation
 from api.errors import SkepError, Unavailable, Unsupported
 from api.http.app import Api
 from api.http.bodies import BufferedResponse, JsonResponse
@@ -86,7 +86,7 @@ class DockerApiApp:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
-        is_local = scope["type"] == "http" and _first_segment(scope["path"]) in _LOCAL_PREFIXES
+        is_local = scope["type"] == "http" and _is_local(scope["method"], scope["path"])
         await (self._local_api if is_local else self._manager_app)(scope, receive, send)
 
     def _create_router(self) -> APIRouter:
@@ -147,12 +147,16 @@ class NotServing(Unavailable):
         super().__init__("this manager has not joined a cluster yet: see its log for the reason")
 
 
-def _first_segment(path: str) -> str:
-    """Return a path's first segment after the version; "" if the version is unsupported."""
+def _is_local(method: str, versioned_path: str) -> bool:
+    """Return whether a request is one for a daemon, which no tunnel can carry to a task's node."""
     try:
-        return split_version(path)[1].lstrip("/").partition("/")[0]
+        path = split_version(versioned_path)[1]
     except SkepError:
-        return ""
+        return False
+    if path.lstrip("/").partition("/")[0] not in _LOCAL_PREFIXES:
+        return False
+    match = find_operation(method, path)
+    return match is None or not match[0].is_tunnelled
 
 
 def _build_version() -> SystemVersion:

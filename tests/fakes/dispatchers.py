@@ -184,7 +184,7 @@ class FakeManager:
             raise self.report_error
         self.reports.append(dict(updates))
 
-    async def listen_subscriptions(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage]:
+    async def listen_orders(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage]:
         """Yield the queued subscriptions."""
         del session_id
         while True:

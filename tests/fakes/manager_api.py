@@ -17,6 +17,8 @@ class FakeManagerResponse:
     content: bytes = b""
     headers: Sequence[Header] = ()
 
+    hijacked = None
+
     def buffered_body(self) -> bytes | None:
         """Return the body."""
         return self.content

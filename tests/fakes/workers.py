@@ -33,3 +33,9 @@ def idle_worker(clock: Clock) -> TaskWorker:
 async def follow_no_events() -> None:
     """Block like an event stream without events."""
     await asyncio.get_running_loop().create_future()
+
+
+async def serve_idle_tunnel(address: str, credentials: object) -> None:
+    """Block like a tunnel without streams."""
+    del address, credentials
+    await asyncio.get_running_loop().create_future()

@@ -37,13 +37,15 @@ from manager.core.logs.selection import LogSelector
 from manager.core.objects.task import Task
 from manager.gateway.core.reports import GatewayReports
 from manager.loops.agent_sessions import NoSession
-from manager.loops.log_broker import LogBroker, NobodyReads, SubscriptionMessage
+from manager.loops.log_broker import LogBroker, NobodyReads
 from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
 from manager.rpc.auth import AuthInterceptor
 from manager.rpc.dispatcher import DispatcherService
 from manager.rpc.logs import LogsService
 from manager.rpc.overlay import OverlayRpcService
+from manager.tunnel.broker import NodeBroker
+from manager.tunnel.core.orders import SubscriptionMessage
 from pki.certificates import CertificateRole, Identity
 from pki.channels import SERVER_OPTIONS
 from pki.trust import TrustStore
@@ -66,6 +68,7 @@ class Harness:
     cluster: ServiceCluster
     members: FakeNodeLookup
     broker: LogBroker
+    nodes: NodeBroker
     task: Task
     thief: DispatcherClient
 
@@ -92,10 +95,11 @@ async def harness() -> AsyncIterator[Harness]:
         await cluster.settle(lambda: len(cluster.running(service_id)) == 1)
         authority, members = Authority(), FakeNodeLookup()
         root = authority.certificate
-        broker = LogBroker(cluster.store, cluster.clock, cluster.sessions)
+        nodes = NodeBroker(cluster.sessions)
+        broker = LogBroker(cluster.store, cluster.clock, nodes)
         interceptor = AuthInterceptor(CLUSTER, members, TrustStore((root,)))
         server = grpc.aio.server(interceptors=[interceptor], options=SERVER_OPTIONS)
-        _add_services(server, cluster, broker)
+        _add_services(server, cluster, broker, nodes)
         credentials = authority.issue(Identity("m1", CertificateRole.MANAGER, CLUSTER)).credentials(
             root
         )
@@ -106,7 +110,7 @@ async def harness() -> AsyncIterator[Harness]:
         stolen = authority.issue(Identity("w2", CertificateRole.WORKER, CLUSTER)).credentials(root)
         thief = GrpcDispatchers().connect(address, stolen)
         stack.push_async_callback(thief.close)
-        yield Harness(cluster, members, broker, cluster.running(service_id)[0], thief)
+        yield Harness(cluster, members, broker, nodes, cluster.running(service_id)[0], thief)
 
 
 async def _create_service_with_secret(cluster: ServiceCluster) -> str:
@@ -122,12 +126,14 @@ async def _create_service_with_secret(cluster: ServiceCluster) -> str:
     return await cluster.create(ServiceSpec(Name="keeper", TaskTemplate=task))
 
 
-def _add_services(server: grpc.aio.Server, cluster: ServiceCluster, broker: LogBroker) -> None:
+def _add_services(
+    server: grpc.aio.Server, cluster: ServiceCluster, broker: LogBroker, nodes: NodeBroker
+) -> None:
     overlays = OverlayLoop(cluster.store, cluster.clock, cluster.sessions)
     add_DispatcherServicer_to_server(
         DispatcherService(lambda: cluster.sessions, lambda: cluster.dispatch, lambda: None), server
     )
-    add_LogsServicer_to_server(LogsService(lambda: broker), server)
+    add_LogsServicer_to_server(LogsService(lambda: broker, lambda: nodes), server)
     keys = NetworkKeyLoop(cluster.store, cluster.clock, lambda: 0, lambda: bytes(32))
     add_OverlayServicer_to_server(
         OverlayRpcService(
@@ -144,7 +150,7 @@ async def test_session_id_of_another_node_is_rejected(harness: Harness) -> None:
         thief.heartbeat(session, 5),
         _first(thief.assignments(session)),
         _first(thief.overlays(session)),
-        _first(thief.listen_subscriptions(session)),
+        _first(thief.listen_orders(session)),
         thief.update_task_status(session, {harness.task.id: TaskStatus(State=TaskState.FAILED)}),
         thief.confirm_overlays(session, 1 << 40),
         thief.wait_overlays_settled(session, 1.0),
@@ -253,7 +259,7 @@ async def test_removed_node_is_refused(harness: Harness) -> None:
 
 async def _first_subscription(harness: Harness) -> SubscriptionMessage:
     """Return the first log subscription that w1 receives."""
-    async for subscription in harness.broker.listen("w1", harness.victims_session):
+    async for subscription in harness.nodes.listen("w1", harness.victims_session):
         return subscription
     raise AssertionError
 

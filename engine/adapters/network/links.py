@@ -11,7 +11,7 @@ from ipaddress import ip_interface
 from pathlib import Path
 from typing import TypeVar
 
-from engine.adapters.network import namespaces, netlink
+from engine.adapters.network import loopback, namespaces, netlink
 from engine.adapters.network.bridges import HostBridges
 from engine.adapters.network.host_links import delete_link, link_exists, translate_errors
 from engine.adapters.network.link_parents import create_subinterface, ensure_parent
@@ -72,6 +72,10 @@ class KernelLinks:
         for host_name in host_names:
             if not await _wait_until_removed(host_name):
                 await self.delete_host_link(host_name)
+
+    async def connect_loopback(self, namespace_path: str, port: int) -> socket.socket:
+        """Connect to a TCP port on a namespace's loopback; "" is the host's. Errors: OSError."""
+        return await loopback.connect_loopback(namespace_path, port)
 
     async def attach(self, key: str, link: LinkSpec) -> None:
         """Add a link to an existing namespace. Errors: Internal."""

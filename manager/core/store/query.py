@@ -73,6 +73,10 @@ class Rows(Generic[T]):
     def __contains__(self, object_id: str) -> bool:
         return self._source.get(object_id) is not None
 
+    def scan(self) -> Iterable[T]:
+        """Return all objects in no particular order, which saves sorting them."""
+        return self._source.all()
+
     def get(self, object_id: str) -> T | None:
         """Return the object with this full id, or None."""
         return self._source.get(object_id)

@@ -45,24 +45,36 @@ class LogsPiece(_message.Message):
     def __init__(self, data: _Optional[bytes] = ..., positions: _Optional[_Iterable[_Union[LogsPosition, _Mapping]]] = ...) -> None: ...
 
 class LogsListenRequest(_message.Message):
-    __slots__ = ("session_id",)
+    __slots__ = ("session_id", "can_dial")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    CAN_DIAL_FIELD_NUMBER: _ClassVar[int]
     session_id: str
-    def __init__(self, session_id: _Optional[str] = ...) -> None: ...
+    can_dial: bool
+    def __init__(self, session_id: _Optional[str] = ..., can_dial: _Optional[bool] = ...) -> None: ...
 
 class LogsOrder(_message.Message):
-    __slots__ = ("reading_id", "options", "task_ids", "close", "positions")
+    __slots__ = ("reading_id", "options", "task_ids", "close", "positions", "dial")
     READING_ID_FIELD_NUMBER: _ClassVar[int]
     OPTIONS_FIELD_NUMBER: _ClassVar[int]
     TASK_IDS_FIELD_NUMBER: _ClassVar[int]
     CLOSE_FIELD_NUMBER: _ClassVar[int]
     POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    DIAL_FIELD_NUMBER: _ClassVar[int]
     reading_id: str
     options: LogsOptions
     task_ids: _containers.RepeatedScalarFieldContainer[str]
     close: bool
     positions: _containers.RepeatedCompositeFieldContainer[LogsPosition]
-    def __init__(self, reading_id: _Optional[str] = ..., options: _Optional[_Union[LogsOptions, _Mapping]] = ..., task_ids: _Optional[_Iterable[str]] = ..., close: _Optional[bool] = ..., positions: _Optional[_Iterable[_Union[LogsPosition, _Mapping]]] = ...) -> None: ...
+    dial: DialTarget
+    def __init__(self, reading_id: _Optional[str] = ..., options: _Optional[_Union[LogsOptions, _Mapping]] = ..., task_ids: _Optional[_Iterable[str]] = ..., close: _Optional[bool] = ..., positions: _Optional[_Iterable[_Union[LogsPosition, _Mapping]]] = ..., dial: _Optional[_Union[DialTarget, _Mapping]] = ...) -> None: ...
+
+class DialTarget(_message.Message):
+    __slots__ = ("manager_id", "address")
+    MANAGER_ID_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    manager_id: str
+    address: str
+    def __init__(self, manager_id: _Optional[str] = ..., address: _Optional[str] = ...) -> None: ...
 
 class LogsPosition(_message.Message):
     __slots__ = ("task_id", "moment_ns", "count")

@@ -67,7 +67,8 @@ class LogsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Listen(self, request, context):
-        """For nodes: receive orders for logs. The stream belongs to the session and ends with it.
+        """For nodes: receive orders for logs, and orders to open a tunnel (tunnel.proto). The stream
+        belongs to the session and ends with it.
         Errors: NOT_FOUND if the session has ended, UNAVAILABLE if this manager is not the leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

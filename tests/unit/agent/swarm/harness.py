@@ -20,7 +20,7 @@ from tests.fakes.manager_api import FakeManagerClient
 from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
 from tests.fakes.overlay_plane import idle_overlays
-from tests.fakes.workers import follow_no_events, idle_worker
+from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
 
 SELF = "10.0.0.9:2377"
 LOCAL = "127.0.0.1:2377"
@@ -83,6 +83,7 @@ class SwarmHarness:
                 clock=FakeClock(),
                 random=lambda: 0.0,
                 describe=self._describe,
+                serve_tunnel=serve_idle_tunnel,
                 follow_events=follow_no_events,
                 worker=idle_worker(FakeClock()),
                 overlays=idle_overlays(FakeClock()),

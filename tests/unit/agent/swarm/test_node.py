@@ -23,7 +23,7 @@ from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_messag
 from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
 from tests.fakes.overlay_plane import idle_overlays
-from tests.fakes.workers import follow_no_events, idle_worker
+from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
 from tests.unit.agent.waiting import until
 
 ADDRESSES = NodeAddresses("0.0.0.0:2377", "10.0.0.9:2377", "", "10.0.0.9")
@@ -57,6 +57,7 @@ class NodeHarness:
                 clock=self.clock,
                 random=lambda: 0.0,
                 describe=self._describe,
+                serve_tunnel=serve_idle_tunnel,
                 follow_events=follow_no_events,
                 worker=idle_worker(self.clock),
                 overlays=idle_overlays(self.clock),

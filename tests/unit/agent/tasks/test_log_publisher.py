@@ -49,7 +49,8 @@ class PublisherHarness:
 @asynccontextmanager
 async def running_publisher() -> AsyncIterator[PublisherHarness]:
     harness = PublisherHarness()
-    task = asyncio.ensure_future(harness.publisher.run(harness.manager, "s1"))
+    subscriptions = harness.manager.listen_orders("s1")
+    task = asyncio.ensure_future(harness.publisher.run(harness.manager, "s1", subscriptions))
     try:
         yield harness
     finally:

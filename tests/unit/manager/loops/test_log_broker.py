@@ -15,8 +15,10 @@ from manager.core.logs.selection import LogSelector
 from manager.core.objects.task import Task
 from manager.loops import log_broker
 from manager.loops.agent_sessions import AgentSessions
-from manager.loops.log_broker import LogBroker, NobodyReads, PublishedLogs, SubscriptionMessage
+from manager.loops.log_broker import LogBroker, NobodyReads, PublishedLogs
 from manager.ports.outcomes import NotLeader
+from manager.tunnel.broker import NodeBroker
+from manager.tunnel.core.orders import SubscriptionMessage
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until
 from tests.unit.manager.loops.test_agent_sessions import ARRIVAL
@@ -32,7 +34,8 @@ class BrokerHarness:
         self.cluster = cluster
         self.clock = FakeClock()
         self.sessions = AgentSessions("m1", cluster.store, self.clock)
-        self.broker = LogBroker(cluster.store, self.clock, self.sessions)
+        self.nodes = NodeBroker(self.sessions)
+        self.broker = LogBroker(cluster.store, self.clock, self.nodes)
         self.messages: dict[str, list[SubscriptionMessage]] = {}
         self.session_ids: dict[str, str] = {}
         self.tasks = [asyncio.create_task(self.broker.run())]
@@ -48,7 +51,7 @@ class BrokerHarness:
 
         async def listen() -> None:
             with suppress(SkepError):
-                async for message in self.broker.listen(node_id, session_id):
+                async for message in self.nodes.listen(node_id, session_id):
                     received.append(message)
 
         listener = asyncio.create_task(listen())

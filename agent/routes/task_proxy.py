@@ -1,0 +1,55 @@
+"""Forward requests for containers that are not on this node to the local manager.
+
+The manager finds the task, and reaches its node through a tunnel: see `manager.tunnel`.
+"""
+
+from __future__ import annotations
+
+from starlette.requests import Request
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from agent.core.swarm_status import is_control_available
+from agent.routes.manager_proxy import ManagerProxyEnv, relay_to_manager
+from api.access.operation import Operation, Transfer
+from api.access.table import find_operation
+from api.errors import AmbiguousPrefix, NoSuchContainer
+from api.http.principals import PRINCIPAL_KEY
+from engine.containers.env import ContainersEnv
+
+_PREFIXES = ("/containers/", "/exec/")
+
+
+class TaskProxy:
+    """ASGI middleware for the tunnelled operations. Local containers and execs come first."""
+
+    def __init__(self, app: ASGIApp, env: ManagerProxyEnv, containers: ContainersEnv) -> None:
+        self._app = app
+        self._env = env
+        self._containers = containers
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request."""
+        app = self._app
+        if (operation := self._find_remote_operation(scope)) is not None:
+            may_hijack = operation.transfer is Transfer.HIJACK
+            request = Request(scope, receive, send)
+            app = await relay_to_manager(self._env, request, may_hijack=may_hijack)
+        await app(scope, receive, send)
+
+    def _find_remote_operation(self, scope: Scope) -> Operation | None:
+        # A request that has its principal from another hop came through a tunnel, and ends here.
+        if not scope["path"].startswith(_PREFIXES) or PRINCIPAL_KEY in scope["state"]:
+            return None
+        match = find_operation(scope["method"], scope["path"])
+        if match is None or not match[0].is_tunnelled or self._is_local(scope["path"], match[1]):
+            return None
+        return match[0] if is_control_available(self._env.status()) else None
+
+    def _is_local(self, path: str, ref: str) -> bool:
+        if path.startswith("/exec/"):
+            return self._containers.live.find_exec(ref) is not None
+        try:
+            self._containers.store.resolve(ref)
+        except (NoSuchContainer, AmbiguousPrefix) as error:
+            return isinstance(error, AmbiguousPrefix)
+        return True

@@ -1,0 +1,109 @@
+"""One tunnelled request as the node's ASGI application sees it."""
+
+from __future__ import annotations
+
+import asyncio
+from http import HTTPStatus
+
+from starlette.types import Message
+
+from api.access.principal import decode_principal
+from api.http.hijack import Duplex
+from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
+from protos.tunnel import StreamBroken, TunnelStream, headers_to_wire
+
+
+class StreamConnection:
+    """Implements `Connection`, and ASGI's `receive` and `send`, on a stream.
+
+    The stream's data is never parsed as HTTP, so it cannot become a second request.
+    """
+
+    wants_upgrade = True
+    peer_process = ""
+
+    def __init__(self, stream: TunnelStream, request: RequestHead) -> None:
+        self.principal = decode_principal(request.principal)
+        self._stream = stream
+        self._request = request
+        self._has_more_body = True
+        self._buffered_response = b""
+
+    @property
+    def disconnected(self) -> asyncio.Event:
+        """Set when the stream has ended."""
+        return self._stream.ended
+
+    async def receive(self) -> Message:
+        """Return the next part of the request's body; after the last, wait for the disconnect."""
+        if not self._has_more_body:
+            await self._stream.closed()
+            return {"type": "http.disconnect"}
+        try:
+            body = await self._stream.read() if self._request.body_follows else self._request.body
+        except StreamBroken:
+            return {"type": "http.disconnect"}
+        self._has_more_body = self._request.body_follows and bool(body)
+        return {"type": "http.request", "body": body, "more_body": self._has_more_body}
+
+    async def send(self, message: Message) -> None:
+        """Send the response's head, or a part of its body. Errors: ConnectionResetError."""
+        if message["type"] == "http.response.start":
+            headers = headers_to_wire(message["headers"])
+            self._stream.write_head(ResponseHead(status=message["status"], headers=headers))
+        else:
+            await self._stream.write(message.get("body", b""))
+
+    def send_response(self, status: int, headers: bytes, content: bytes) -> None:
+        """Send the head of a complete response; `finish` sends its content."""
+        self._write_head(status, headers)
+        self._buffered_response = content
+
+    async def hijack(self, head: bytes) -> Duplex:
+        """Send the head, and hand over the stream. Errors: ConnectionResetError."""
+        if self._stream.ended.is_set():
+            raise ConnectionResetError("the client has disconnected")
+        self._write_head(HTTPStatus.SWITCHING_PROTOCOLS, head.partition(b"\r\n")[2])
+        return _HijackedStream(self._stream)
+
+    def abort(self) -> None:
+        """End the stream, so that the manager notices the incomplete response."""
+        self._stream.close()
+
+    async def finish(self) -> None:
+        """Mark the response as complete, unless it was aborted. Errors: ConnectionResetError."""
+        await self._stream.write(self._buffered_response)
+        self._stream.write_eof()
+
+    def _write_head(self, status: int, header_lines: bytes) -> None:
+        lines = (line.partition(b": ") for line in header_lines.splitlines())
+        headers = headers_to_wire((name, value) for name, _, value in lines)
+        self._stream.write_head(ResponseHead(status=status, headers=headers))
+
+
+class _HijackedStream:
+    """Implements `Duplex` for the engine, which expects the behaviour of a socket."""
+
+    def __init__(self, stream: TunnelStream) -> None:
+        self._stream = stream
+
+    async def read(self, limit: int = 65536) -> bytes:
+        try:
+            return await self._stream.read(limit)
+        except StreamBroken as error:
+            raise ConnectionResetError(error.message) from error
+
+    async def write(self, data: bytes) -> None:
+        await self._stream.write(data)
+
+    async def flush(self) -> None:
+        await self._stream.flush()
+
+    def write_eof(self) -> None:
+        self._stream.write_eof()
+
+    async def closed(self) -> None:
+        await self._stream.closed()
+
+    def close(self) -> None:
+        """Do nothing: a failed request also closes, and its output must not count as complete."""

@@ -1,0 +1,56 @@
+"""Open tunnels to managers when the leader orders it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+
+import structlog
+
+from agent.ports.dispatcher import DialOrder, LogSubscriptionMessage
+from api.errors import SkepError
+from process.tasks import cancel
+
+log = structlog.get_logger(__name__)
+
+
+class TunnelDialer:
+    """Owns the node's tunnels, which outlive the session that ordered them.
+
+    serve_tunnel: opens a tunnel to the manager at an address, and serves it until it ends.
+    """
+
+    def __init__(self, serve_tunnel: Callable[[str], Awaitable[None]]) -> None:
+        self._serve_tunnel = serve_tunnel
+        self._manager_ids: dict[asyncio.Task[None], str] = {}
+
+    async def run(self) -> None:
+        """Wait until cancelled, and then close all tunnels."""
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await cancel(*self._manager_ids)
+
+    async def take_dial_orders(
+        self, orders: AsyncIterator[LogSubscriptionMessage | DialOrder]
+    ) -> AsyncIterator[LogSubscriptionMessage]:
+        """Open a tunnel for each order to dial, and yield the other orders."""
+        async for order in orders:
+            if isinstance(order, DialOrder):
+                tunnel = asyncio.create_task(self._serve(order), name="swarm.tunnel")
+                self._manager_ids[tunnel] = order.manager_id
+                tunnel.add_done_callback(self._manager_ids.pop)
+            else:
+                yield order
+
+    def keep_only(self, manager_ids: Collection[str]) -> None:
+        """Close the tunnels to nodes that are no longer managers."""
+        for tunnel, manager_id in self._manager_ids.items():
+            if manager_id not in manager_ids and not tunnel.cancelling():
+                tunnel.cancel()
+
+    async def _serve(self, order: DialOrder) -> None:
+        try:
+            await self._serve_tunnel(order.address)
+        except SkepError as error:
+            log.info("tunnel.ended", manager=order.address, error=error.message)

@@ -1,0 +1,34 @@
+"""The node's end of a tunnel: a gRPC call on a connection of its own."""
+
+from __future__ import annotations
+
+import asyncio
+
+from agent.tunnel.server import TunnelServer
+from pki.channels import Credentials, open_channel
+from process.tasks import cancel
+from protos.errors import translate_rpc_errors
+from protos.skep.v1.tunnel_pb2 import RequestHead
+from protos.skep.v1.tunnel_pb2_grpc import TunnelStub
+from protos.tunnel import Multiplexer, TunnelStream
+
+
+async def serve_tunnel(server: TunnelServer, address: str, credentials: Credentials) -> None:
+    """Open a tunnel to the manager at host:port, and serve its streams until it ends.
+
+    Errors:  SkepError if the connection fails, or the manager refuses it.
+    """
+    requests: set[asyncio.Task[None]] = set()
+
+    def on_request(stream: TunnelStream, request: RequestHead) -> None:
+        task = asyncio.create_task(server.serve(stream, request))
+        requests.add(task)
+        task.add_done_callback(requests.discard)
+
+    tunnel = Multiplexer(on_request)
+    try:
+        async with open_channel(address, credentials) as channel:
+            with translate_rpc_errors():
+                await tunnel.receive(TunnelStub(channel).Connect(tunnel.send()))
+    finally:
+        await cancel(*requests)

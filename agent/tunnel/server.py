@@ -1,0 +1,86 @@
+"""Serve the requests that managers send through tunnels, on the daemon's own application."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+
+from starlette.types import ASGIApp, Scope
+
+from agent.tunnel.connection import StreamConnection
+from api.access.table import find_operation
+from api.errors import Forbidden, NoSuchContainer, SkepError
+from api.http.bodies import JsonResponse
+from api.http.hijack import CONNECTION_EXTENSION
+from api.http.principals import PRINCIPAL_KEY
+from api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
+from api.versions import split_version
+from protos.skep.v1.tunnel_pb2 import RequestHead
+from protos.tunnel import TunnelStream, headers_from_wire
+
+
+class TunnelServer:
+    """Serves the streams of all tunnels of a node, but only for tunnelled operations."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+        self._attached_containers: list[str] = []
+        # A client whose manager died may ask another manager for the exit code.
+        self._interrupted_execs: deque[str] = deque(maxlen=REMEMBERED_EXECS)
+
+    async def serve(self, stream: TunnelStream, request: RequestHead) -> None:
+        """Serve the request of one stream, and close the stream."""
+        connection = StreamConnection(stream, request)
+        scope = _build_scope(request, connection)
+        with closing(stream), suppress(ConnectionError):
+            try:
+                with self._admit(request, stream):
+                    await self._app(scope, connection.receive, connection.send)
+            except SkepError as error:
+                refusal = JsonResponse({"message": error.message}, error.http)
+                await refusal(scope, connection.receive, connection.send)
+            await connection.finish()
+
+    @contextmanager
+    def _admit(self, request: RequestHead, stream: TunnelStream) -> Iterator[None]:
+        """Check that a request may be served, and track it while the block runs.
+
+        Errors:  Forbidden, NoSuchContainer, ExecInterrupted.
+        """
+        match = find_operation(request.method, split_version(request.path)[1])
+        if match is None or not match[0].is_tunnelled:
+            raise Forbidden(f"{request.method} {request.path} cannot be sent to another node")
+        name, target = match[0].name, match[1]
+        # `docker attach` forwards signals with this operation; `docker kill` alone stays local.
+        if name == "ContainerKill" and target not in self._attached_containers:
+            raise NoSuchContainer(target)
+        if name == "ExecInspect" and target in self._interrupted_execs:
+            raise ExecInterrupted
+        if name == "ContainerAttach":
+            self._attached_containers.append(target)
+        try:
+            yield
+        finally:
+            if name == "ContainerAttach":
+                self._attached_containers.remove(target)
+            if name == "ExecStart" and stream.is_cut:
+                self._interrupted_execs.append(target)
+
+
+def _build_scope(request: RequestHead, connection: StreamConnection) -> Scope:
+    return {
+        "type": "http",
+        "asgi": {"version": "3.0"},
+        "http_version": "1.1",
+        "scheme": "http",
+        "method": request.method,
+        "path": request.path,
+        "root_path": "",
+        "query_string": request.query,
+        "headers": headers_from_wire(request.headers),
+        "client": None,
+        "server": None,
+        "state": {PRINCIPAL_KEY: connection.principal},
+        "extensions": {CONNECTION_EXTENSION: connection},
+    }

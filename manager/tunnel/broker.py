@@ -1,0 +1,130 @@
+"""The node broker: delivers the leader's orders to the nodes, which listen on no port."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Protocol
+
+from api.errors import Conflict, SkepError, Unavailable
+from manager.loops.agent_sessions import AgentSessions
+from manager.tunnel.core.orders import DialMessage, Order
+
+
+class NodeNotListening(Unavailable):
+    """The node has no session with the leader."""
+
+    def __init__(self) -> None:
+        super().__init__("it has no session with the leader; check that its daemon runs")
+
+
+class NodeCannotDial(Conflict):
+    """The node runs a release without tunnels."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "it runs a release of Skep before 0.3.0; upgrade it, or run the command on that node"
+        )
+
+
+class NodeObserver(Protocol):
+    """A component that needs to know which nodes receive orders."""
+
+    def on_node_connected(self, node_id: str) -> None:
+        """Handle a node that has begun to listen."""
+        ...
+
+    def on_node_lost(self, node_id: str) -> None:
+        """Handle a node that has stopped listening, and may have missed orders."""
+        ...
+
+
+class NodeBroker:
+    """The listening nodes of one term of leadership."""
+
+    def __init__(self, sessions: AgentSessions) -> None:
+        self._sessions = sessions
+        self._listeners: dict[str, _Listener] = {}
+        self._observers: list[NodeObserver] = []
+
+    def add_observer(self, observer: NodeObserver) -> None:
+        """Notify an observer whenever a node begins or stops to listen."""
+        self._observers.append(observer)
+
+    async def listen(
+        self, node_id: str, session_id: str, *, can_dial: bool = False
+    ) -> AsyncIterator[Order]:
+        """Yield the orders for a node, while its session lasts.
+
+        Errors:  NoSession when the session ends; NotLeader when leadership is lost.
+        """
+        listener = _Listener(session_id, can_dial=can_dial)
+        self._sessions.attach(node_id, session_id, listener.close)
+        if node_id in self._listeners:
+            self._remove(node_id)
+        self._listeners[node_id] = listener
+        try:
+            for observer in self._observers:
+                observer.on_node_connected(node_id)
+            while True:
+                for order in await listener.next_orders():
+                    yield order
+        finally:
+            if self._listeners.get(node_id) is listener:
+                self._remove(node_id)
+
+    def is_listening(self, node_id: str) -> bool:
+        """Return whether a node receives orders."""
+        return node_id in self._listeners
+
+    def is_current_session(self, node_id: str, session_id: str) -> bool:
+        """Return whether a node receives its orders in this session."""
+        listener = self._listeners.get(node_id)
+        return listener is not None and listener.session_id == session_id
+
+    def send(self, node_id: str, order: Order) -> None:
+        """Send an order; do nothing if the node is not listening."""
+        if (listener := self._listeners.get(node_id)) is not None:
+            listener.send(order)
+
+    def order_dial(self, node_id: str, order: DialMessage) -> None:
+        """Order a node to open a tunnel. Errors: NodeNotListening, NodeCannotDial."""
+        listener = self._listeners.get(node_id)
+        if listener is None:
+            raise NodeNotListening
+        if not listener.can_dial:
+            raise NodeCannotDial
+        listener.send(order)
+
+    def _remove(self, node_id: str) -> None:
+        del self._listeners[node_id]
+        for observer in self._observers:
+            observer.on_node_lost(node_id)
+
+
+class _Listener:
+    """The queue of orders for one node's session."""
+
+    def __init__(self, session_id: str, *, can_dial: bool) -> None:
+        self.session_id = session_id
+        self.can_dial = can_dial
+        self._orders: list[Order] = []
+        self._close_reason: SkepError | None = None
+        self._woken = asyncio.Event()
+
+    def send(self, order: Order) -> None:
+        self._orders.append(order)
+        self._woken.set()
+
+    def close(self, reason: SkepError) -> None:
+        self._close_reason = reason
+        self._woken.set()
+
+    async def next_orders(self) -> list[Order]:
+        """Wait for the next orders. Raises when the session ends."""
+        await self._woken.wait()
+        self._woken.clear()
+        if self._close_reason is not None:
+            raise self._close_reason
+        orders, self._orders = self._orders, []
+        return orders

@@ -1,0 +1,1 @@
+"""Pure decisions of tunnels: the task behind a reference, and the orders for nodes."""

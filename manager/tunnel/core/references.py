@@ -1,0 +1,100 @@
+"""Find the task that a client means where Docker's API expects a container or an exec."""
+
+from __future__ import annotations
+
+import re
+
+from api.errors import AmbiguousPrefix
+from api.ids import EXEC_CONTAINER_DIGITS
+from api.types.tasks import TaskState
+from manager.core.objects.task import Task
+from manager.core.store.query import View
+
+# A shorter prefix would often match by chance, and hide images and services from `docker inspect`.
+MIN_PREFIX_CHARACTERS = 6
+_CACHE_SIZE = 1024
+_HEX = re.compile(r"[0-9a-f]{1,64}")
+
+
+class TaskFinder:
+    """Resolves references.
+
+    Tasks have no index by container, which would cost every cluster memory. Instead, the finder
+    caches the containers that it has seen, so that the calls of one command scan at most once.
+    """
+
+    def __init__(self) -> None:
+        self._task_by_container: dict[str, str] = {}
+
+    def find(self, view: View, ref: str) -> Task | None:
+        """Return the task with this name, id or container id, or with such a prefix of an id.
+
+        Errors:  AmbiguousPrefix.
+        """
+        ref = ref.removeprefix("/")
+        task = _find_by_name(view, ref) if "." in ref else self._find_by_id(view, ref)
+        if task is not None and (container_id := get_container_id(task)):
+            if len(self._task_by_container) >= _CACHE_SIZE:
+                self._task_by_container.clear()
+            self._task_by_container[container_id[:EXEC_CONTAINER_DIGITS]] = task.id
+        return task
+
+    def _find_by_id(self, view: View, ref: str) -> Task | None:
+        if len(ref) < MIN_PREFIX_CHARACTERS:
+            return None
+        cached = view.tasks.get(self._task_by_container.get(ref[:EXEC_CONTAINER_DIGITS], ""))
+        if cached is not None and get_container_id(cached).startswith(ref):
+            return cached
+        tasks = view.tasks.find_by_prefix(ref)
+        if _HEX.fullmatch(ref):
+            tasks += [task for task in view.tasks.scan() if get_container_id(task).startswith(ref)]
+        if len(tasks) > 1:
+            raise AmbiguousPrefix(ref)
+        return tasks[0] if tasks else None
+
+
+def get_container_id(task: Task) -> str:
+    """Return the id of a task's container; "" if its node has reported none."""
+    container = task.status.ContainerStatus
+    return "" if container is None else container.ContainerID
+
+
+def is_task_reference(task: Task, ref: str) -> bool:
+    """Return whether `GET /tasks/{ref}` also finds the task by this reference."""
+    return task.id.startswith(ref) or ref == task.name
+
+
+def _find_by_name(view: View, name: str) -> Task | None:
+    """Resolve `SERVICE.SLOT` or `SERVICE.NODE`, optionally followed by `.` and a task id prefix."""
+    service_name, _, rest = name.partition(".")
+    position, _, id_prefix = rest.partition(".")
+    service = view.services.find(name=service_name)
+    if service is None:
+        return None
+    tasks = [
+        task
+        for task in view.tasks.by(service=service.id)
+        if task.name.startswith(f"{service_name}.{position}.{id_prefix}")
+    ]
+    if id_prefix and len(tasks) > 1:
+        raise AmbiguousPrefix(name)
+    return min(tasks, key=_rank, default=None)
+
+
+def _rank(task: Task) -> tuple[int, int]:
+    """Order a slot's tasks: serving, starting, stopping, stopped, and the rest.
+
+    Of two serving tasks the older comes first, so that a name keeps its meaning during a rollout
+    until the old version stops. Among the others, the newest comes first.
+    """
+    state, created_ns = task.status.State, task.meta.created_ns
+    should_run = task.desired_state <= TaskState.COMPLETE
+    if state is TaskState.RUNNING and should_run:
+        return 0, created_ns
+    if state is TaskState.STARTING and should_run:
+        return 1, -created_ns
+    if state is TaskState.RUNNING:
+        return 2, -created_ns
+    if state > TaskState.RUNNING and get_container_id(task):
+        return 3, -created_ns
+    return 4, -created_ns

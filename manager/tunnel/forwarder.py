@@ -1,0 +1,132 @@
+"""Send requests for a task's container, or for an exec in it, to the task's node."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from contextlib import closing
+from http import HTTPStatus
+
+import msgspec
+from starlette.requests import Request
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from api.access.operation import Operation
+from api.access.table import find_operation
+from api.errors import Conflict, NoSuchContainer, NoSuchExec, SkepError, Unavailable
+from api.http.bodies import JsonResponse, while_connected
+from api.ids import get_exec_container_prefix
+from api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
+from api.types.nodes import NodeState
+from manager.cluster.tasks.render import to_api
+from manager.core.objects.task import Task
+from manager.core.store.query import View
+from manager.tunnel.core.references import TaskFinder, get_container_id, is_task_reference
+from manager.tunnel.relay import Relay, build_request_head
+from manager.tunnel.tunnels import Tunnels
+from protos.skep.v1.tunnel_pb2 import RequestHead
+from protos.tunnel import TunnelStream
+
+
+class TunnelForwarder:
+    """ASGI middleware that serves the tunnelled operations, and passes on all others.
+
+    It reads this manager's state without a read barrier, so that a missing container is a prompt
+    404 even without a leader.
+    """
+
+    def __init__(self, app: ASGIApp, tunnels: Tunnels, get_view: Callable[[], View]) -> None:
+        self._app = app
+        self._tunnels = tunnels
+        self._get_view = get_view
+        self._finder = TaskFinder()
+        self._interrupted_execs: deque[str] = deque(maxlen=REMEMBERED_EXECS)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request. Errors: NoSuchContainer, NoSuchExec, Unavailable, Conflict."""
+        match = find_operation(scope["method"], scope["path"])
+        if match is None or not match[0].is_tunnelled:
+            await self._app(scope, receive, send)
+            return
+        operation, ref = match
+        request = Request(scope, receive)
+        if scope["path"].startswith("/exec/"):
+            await self._forward_exec(request, send, operation, ref)
+            return
+        task = self._find_container(ref)
+        path = f"/containers/{get_container_id(task)}/{scope['path'].rpartition('/')[2]}"
+        if operation.name == "ContainerInspect" and is_task_reference(task, ref):
+            await self._inspect_task(request, send, task, path)
+        else:
+            await self._forward(request, send, task, path, on_broken=lambda: None)
+
+    def _find_container(self, ref: str) -> Task:
+        task = self._finder.find(self._get_view(), ref)
+        if task is None:
+            raise NoSuchContainer(ref)
+        if not get_container_id(task):
+            reason = task.status.Err or task.status.Message
+            state = task.status.State.name.lower()
+            raise NoSuchContainer(f"{ref}: its task is {state} and has no container ({reason})")
+        return task
+
+    async def _forward_exec(
+        self, request: Request, send: Send, operation: Operation, exec_id: str
+    ) -> None:
+        if operation.name == "ExecInspect" and exec_id in self._interrupted_execs:
+            raise ExecInterrupted
+        task = self._finder.find(self._get_view(), get_exec_container_prefix(exec_id))
+        if task is None:
+            raise NoSuchExec(exec_id)
+        path = request.scope["path"]
+        await self._forward(
+            request, send, task, path, on_broken=lambda: self._interrupted_execs.append(exec_id)
+        )
+
+    async def _forward(
+        self, request: Request, send: Send, task: Task, path: str, on_broken: Callable[[], None]
+    ) -> None:
+        head = await build_request_head(request, path)
+        with closing(await self._open(request, task, head)) as stream:
+            relay = Relay(request, stream, self._get_node_name(task), on_broken)
+            response_head = await relay.read_response_head(body_follows=head.body_follows)
+            response = await relay.build_response(response_head)
+            await response(request.scope, request.receive, send)
+
+    async def _inspect_task(self, request: Request, send: Send, task: Task, path: str) -> None:
+        """Respond with the fields of both the container and the task.
+
+        `docker inspect TASK_ID` asks for a container first, and only after a 404 for a task.
+        Scripts expect the task's fields from it, even if the node is down. `docker exec TASK_ID`
+        sends the same request, and needs the container.
+        """
+        head = await build_request_head(request, path)
+        try:
+            with closing(await self._open(request, task, head)) as stream:
+                relay = Relay(request, stream, self._get_node_name(task), on_broken=lambda: None)
+                status = (await relay.read_response_head(body_follows=False)).status
+                body = await relay.read_response_body()
+        except (Unavailable, Conflict) as error:
+            raise NoSuchContainer(f"{task.id}: {error.message}") from error
+        fields = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
+        if status == HTTPStatus.OK:
+            for name, value in msgspec.to_builtins(to_api(task, self._get_view())).items():
+                fields.setdefault(name, value)
+        await JsonResponse(fields, status)(request.scope, request.receive, send)
+
+    async def _open(self, request: Request, task: Task, head: RequestHead) -> TunnelStream:
+        """Open a stream to a task's node. Errors: Unavailable, Conflict."""
+        node = self._get_view().nodes.get(task.node_id)
+        try:
+            if node is None or node.status.State is NodeState.DOWN:
+                raise Unavailable("it is down")
+            return await while_connected(request, self._tunnels.open(task.node_id, head))
+        except SkepError as error:
+            kind = Conflict if isinstance(error, Conflict) else Unavailable
+            raise kind(
+                f"cannot reach {task.name} on node {self._get_node_name(task)}: {error.message}"
+            ) from error
+
+    def _get_node_name(self, task: Task) -> str:
+        node = self._get_view().nodes.get(task.node_id)
+        return (node and node.description.Hostname) or task.node_id

@@ -1,0 +1,135 @@
+"""Relay one request of a client over a stream: its body, and its response or hijacked connection.
+
+A broken stream must never look like a complete one. Before the response, the client gets an error;
+in the middle of a body, its connection is aborted. A multiplexed stream also gets the reason.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
+from http import HTTPStatus
+
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+
+from api.access.principal import encode_principal
+from api.errors import SkepError, Unavailable
+from api.frames import Stream, pack_frame
+from api.http.bodies import StreamResponse, read_body, while_connected
+from api.http.hijack import Duplex, UpgradeResponse
+from api.http.principals import get_principal
+from api.http.splice import splice
+from api.http.stream_type import MULTIPLEXED, RAW
+from api.versions import format_version, get_api_version
+from process.tasks import cancel
+from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
+from protos.tunnel import StreamBroken, TunnelStream, headers_to_wire
+
+_BODY_LIMIT_BYTES = 2 << 20  # Linux's usual limit for a command's arguments and environment
+_BUFFERED_RESPONSE_LIMIT_BYTES = 16 << 20
+# The engine reads no other headers, so credentials in them never reach a node.
+_REQUEST_HEADERS = frozenset({b"content-type", b"user-agent"})
+_RESPONSE_HEADERS = frozenset({"content-type", "x-docker-container-path-stat"})
+
+
+class ConnectionLost(Unavailable):
+    """The stream to a node ended before the response was complete."""
+
+    def __init__(self, node_name: str) -> None:
+        super().__init__(f"the connection to node {node_name} was lost")
+
+
+async def build_request_head(request: Request, path: str) -> RequestHead:
+    """Return the head that sends a request to `path` on a node. Only a PUT's body is streamed.
+
+    Errors:  BodyTooLarge.
+    """
+    body_follows = request.method == "PUT"
+    headers = [header for header in request.scope["headers"] if header[0] in _REQUEST_HEADERS]
+    return RequestHead(
+        method=request.method,
+        path=f"/v{format_version(get_api_version(request))}{path}",
+        query=request.scope["query_string"],
+        headers=headers_to_wire(headers),
+        principal=encode_principal(get_principal(request.scope)),
+        body=b"" if body_follows else await read_body(request, _BODY_LIMIT_BYTES),
+        body_follows=body_follows,
+    )
+
+
+class Relay:
+    """One request on its way to a node.
+
+    on_broken: called when a hijacked connection is cut, before the client notices it.
+    """
+
+    def __init__(
+        self, request: Request, stream: TunnelStream, node_name: str, on_broken: Callable[[], None]
+    ) -> None:
+        self._request = request
+        self._stream = stream
+        self._node_name = node_name
+        self._on_broken = on_broken
+
+    async def read_response_head(self, *, body_follows: bool) -> ResponseHead:
+        """Send the request's body, and return the response's head. Errors: ConnectionLost."""
+        uploads = [asyncio.create_task(self._upload())] if body_follows else []
+        try:
+            return await while_connected(self._request, self._stream.read_response())
+        except StreamBroken as error:
+            raise ConnectionLost(self._node_name) from error
+        finally:
+            await cancel(*uploads)
+
+    async def read_response_body(self) -> bytes:
+        """Return the complete body of a short response. Errors: ConnectionLost, SkepError."""
+        body = bytearray()
+        async for chunk in self._iter_body(is_multiplexed=False):
+            body += chunk
+            if len(body) > _BUFFERED_RESPONSE_LIMIT_BYTES:
+                raise SkepError(f"the response of node {self._node_name} is too large")
+        return bytes(body)
+
+    async def build_response(self, head: ResponseHead) -> Response:
+        """Return the response for the client. Errors: ConnectionLost."""
+        received = {header.name: header.value for header in head.headers}
+        headers = {name: value for name, value in received.items() if name in _RESPONSE_HEADERS}
+        is_multiplexed = headers.get("content-type") == MULTIPLEXED
+        if head.status == HTTPStatus.SWITCHING_PROTOCOLS:
+            return self._build_upgrade(is_multiplexed=is_multiplexed)
+        if "content-length" in received or head.status == HTTPStatus.NO_CONTENT:
+            return Response(await self.read_response_body(), head.status, headers)
+        chunks = self._iter_body(is_multiplexed=is_multiplexed)
+        return StreamResponse(chunks, status=head.status, headers=headers)
+
+    def _build_upgrade(self, *, is_multiplexed: bool) -> Response:
+        async def serve(client: Duplex) -> None:
+            try:
+                await splice(client, self._stream)
+            except StreamBroken:
+                self._on_broken()
+                terminal_line = f"\r\n{ConnectionLost(self._node_name).message}\r\n".encode()
+                await client.write(self._build_error_frame() if is_multiplexed else terminal_line)
+
+        return UpgradeResponse(serve, MULTIPLEXED if is_multiplexed else RAW)
+
+    async def _upload(self) -> None:
+        """Send the request's body. An incomplete body is never marked as complete."""
+        with suppress(ConnectionError, ClientDisconnect):
+            async for chunk in self._request.stream():
+                await self._stream.write(chunk)
+            self._stream.write_eof()
+
+    async def _iter_body(self, *, is_multiplexed: bool) -> AsyncIterator[bytes]:
+        try:
+            while chunk := await self._stream.read():
+                yield chunk
+        except StreamBroken as error:
+            if is_multiplexed:
+                yield self._build_error_frame()
+            raise ConnectionLost(self._node_name) from error
+
+    def _build_error_frame(self) -> bytes:
+        return pack_frame(Stream.SYSTEM, ConnectionLost(self._node_name).message.encode())

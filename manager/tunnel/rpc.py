@@ -1,0 +1,95 @@
+"""The Tunnel gRPC service, and the client with which a manager orders a tunnel from the leader."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from typing import Any
+
+import grpc.aio
+import structlog
+
+from api.errors import Conflict, Expired, Unsupported
+from api.swarm_errors import NoLeader
+from manager.ports.outcomes import NotLeader
+from manager.rpc.auth import caller
+from manager.tunnel.broker import NodeBroker
+from manager.tunnel.core.orders import DialMessage
+from manager.tunnel.tunnels import Tunnels
+from process.tasks import cancel
+from protos.errors import translate_rpc_errors
+from protos.skep.v1.tunnel_pb2 import OrderDialRequest, OrderDialResponse, Packet
+from protos.skep.v1.tunnel_pb2_grpc import TunnelServicer, TunnelStub
+from protos.tunnel import Multiplexer, ProtocolViolation
+
+log = structlog.get_logger(__name__)
+
+IDLE_TIMEOUT_S = 300.0
+_ORDER_TIMEOUT_S = 3.0
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class TunnelService(TunnelServicer):
+    """Accepts tunnels on every manager; `get_broker` returns None on a follower."""
+
+    def __init__(
+        self,
+        tunnels: Tunnels,
+        get_broker: Callable[[], NodeBroker | None],
+        idle_timeout_s: float = IDLE_TIMEOUT_S,
+    ) -> None:
+        self._tunnels = tunnels
+        self._get_broker = get_broker
+        self._idle_timeout_s = idle_timeout_s
+
+    async def OrderDial(self, request: OrderDialRequest, context: Context) -> OrderDialResponse:
+        """Order a node to dial the caller. Errors: NotLeader, NodeNotListening, NodeCannotDial."""
+        broker = self._get_broker()
+        if broker is None:
+            raise NotLeader
+        broker.order_dial(request.node_id, DialMessage(caller().node_id, request.address))
+        return OrderDialResponse()
+
+    async def Connect(
+        self, packets: AsyncIterator[Packet], context: Context
+    ) -> AsyncIterator[Packet]:
+        """Carry the streams to the node that the caller's certificate names."""
+        with self._tunnels.accept(caller().node_id) as tunnel:
+            receiver = asyncio.create_task(_receive(tunnel, packets))
+            try:
+                async for packet in tunnel.send(self._idle_timeout_s):
+                    yield packet
+            finally:
+                await cancel(receiver)
+
+
+async def _receive(tunnel: Multiplexer, packets: AsyncIterator[Packet]) -> None:
+    try:
+        await tunnel.receive(packets)
+    except ProtocolViolation as error:
+        log.warning("tunnel.closed", node_id=caller().node_id, error=error.message)
+
+
+async def order_dial(
+    leader_address: Callable[[], str | None],
+    open_channel: Callable[[str], grpc.aio.Channel],
+    node_id: str,
+    address: str,
+) -> None:
+    """Ask the leader to send a node the order to dial an address. Errors: Unavailable, Conflict."""
+    leader = leader_address()
+    if leader is None:
+        raise NoLeader
+    request = OrderDialRequest(node_id=node_id, address=address)
+    try:
+        async with open_channel(leader) as channel:
+            with translate_rpc_errors():
+                await TunnelStub(channel).OrderDial(request, timeout=_ORDER_TIMEOUT_S)
+    except Expired as error:
+        raise NoLeader from error
+    except Unsupported as error:
+        raise Conflict(
+            "the leader runs a release of Skep before 0.3.0; upgrade the managers, "
+            "or run the command on the task's node"
+        ) from error

@@ -1,0 +1,277 @@
+"""Multiplex byte streams over one call of `Tunnel.Connect`; the manager and the node share this.
+
+As in SSH, each direction of a stream has a window: the sender waits while the receiver has not read
+that many bytes. Both sides therefore always read the call, a stalled stream stalls no other, and a
+stream's memory has a bound.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable
+from contextlib import suppress
+from itertools import count
+
+from api.errors import InvalidArgument, Unavailable
+from process.notifier import Notifier
+from protos.skep.v1.control_pb2 import Header
+from protos.skep.v1.tunnel_pb2 import Frame, Packet, RequestHead, ResponseHead
+
+WINDOW_BYTES = 2 << 20
+# gRPC costs much per message, so packets are large. A frame and a packet are full at this size, and
+# no write is larger. A packet thus stays below three times this size, and within gRPC's limit.
+_PACKET_BYTES = 1 << 20
+_MIN_CREDIT_BYTES = WINDOW_BYTES // 4
+
+
+class StreamBroken(Unavailable):
+    """The stream ended before its data was complete."""
+
+    def __init__(self) -> None:
+        super().__init__("the stream ended before it was complete")
+
+
+class ProtocolViolation(InvalidArgument):
+    """The peer sent a frame that the protocol forbids."""
+
+
+class TunnelStream:
+    """A byte stream with half-close and backpressure. Implements `Duplex`."""
+
+    def __init__(self, multiplexer: Multiplexer, stream_id: int) -> None:
+        self.id = stream_id
+        # Set when either side has closed the stream, or the tunnel has ended.
+        self.ended = asyncio.Event()
+        # Whether the tunnel ended while the stream was open.
+        self.is_cut = False
+        self._multiplexer = multiplexer
+        self._changed = Notifier()
+        self._response: ResponseHead | None = None
+        self._received: deque[bytes] = deque()
+        self._has_eof = False
+        self._unread_bytes = 0
+        self._unreported_bytes = 0  # read, but not yet returned to the peer as credit
+        self._credit_bytes = WINDOW_BYTES
+        self._unsent_head: RequestHead | ResponseHead | None = None
+        self._unsent: deque[bytes] = deque()
+        self._is_eof_written = False
+
+    def write_head(self, head: RequestHead | ResponseHead) -> None:
+        """Send the head, which precedes all data."""
+        self._unsent_head = head
+        self._schedule()
+
+    async def read_response(self) -> ResponseHead:
+        """Wait for the head of the response. Errors: StreamBroken."""
+        await self._changed.wait_for(lambda: self._response is not None or self.ended.is_set())
+        if self._response is None:
+            raise StreamBroken
+        return self._response
+
+    async def read(self, limit: int = WINDOW_BYTES) -> bytes:
+        """Return the next bytes, at most `limit`; b"" at the end. Errors: StreamBroken."""
+        while not self._received:
+            if self._has_eof:
+                return b""
+            if self.ended.is_set():
+                raise StreamBroken
+            await self._changed.wait()
+        data = self._received.popleft()
+        if len(data) > limit:
+            self._received.appendleft(data[limit:])
+            data = data[:limit]
+        self._unread_bytes -= len(data)
+        self._unreported_bytes += len(data)
+        if self._unreported_bytes >= _MIN_CREDIT_BYTES:
+            self._schedule()
+        return data
+
+    async def write(self, data: bytes) -> None:
+        """Send data, waiting while the peer is slow. Errors: ConnectionResetError."""
+        for start in range(0, len(data), _PACKET_BYTES):
+            await self._changed.wait_for(lambda: self._credit_bytes > 0 or self.ended.is_set())
+            if self.ended.is_set():
+                raise ConnectionResetError("the stream is closed")
+            # A piece may exceed the credit, so that the frames of Docker's streams stay whole.
+            piece = data[start : start + _PACKET_BYTES]
+            self._credit_bytes -= len(piece)
+            self._unsent.append(piece)
+            self._schedule()
+
+    async def flush(self) -> None:
+        """Do nothing: written data is sent even after `close`."""
+
+    def write_eof(self) -> None:
+        """Mark the written data as complete; the peer may still send."""
+        if not self.ended.is_set():
+            self._is_eof_written = True
+            self._schedule()
+
+    async def closed(self) -> None:
+        """Wait until the stream has ended; a half-close does not count."""
+        await self.ended.wait()
+
+    def close(self) -> None:
+        """End the stream. Without an earlier `write_eof`, the peer's read fails. Idempotent."""
+        self._schedule()
+        self._end()
+
+    # Methods for the multiplexer.
+
+    def apply_frame(self, frame: Frame) -> None:
+        """Apply a received frame. Errors: ProtocolViolation."""
+        if frame.HasField("response"):
+            self._response = frame.response
+        if data := frame.data:
+            self._received.append(data)
+            self._unread_bytes += len(data)
+            if self._unread_bytes > WINDOW_BYTES + _PACKET_BYTES:
+                raise ProtocolViolation("the peer exceeded the window of a stream")
+        self._credit_bytes = min(self._credit_bytes + frame.credit_bytes, WINDOW_BYTES)
+        self._has_eof |= frame.eof
+        if frame.close:
+            self._unsent.clear()
+            self._end()
+        self._changed.notify()
+
+    def fill_frame(self, frame: Frame) -> int:
+        """Move unsent output into a frame, and return its size."""
+        frame.stream_id = self.id
+        head, self._unsent_head = self._unsent_head, None
+        if isinstance(head, RequestHead):
+            frame.request.CopyFrom(head)
+        elif head is not None:
+            frame.response.CopyFrom(head)
+        pieces, size = [], 0 if head is None else head.ByteSize()
+        while self._unsent and size < _PACKET_BYTES:
+            pieces.append(self._unsent.popleft())
+            size += len(pieces[-1])
+        frame.data = b"".join(pieces)
+        frame.credit_bytes, self._unreported_bytes = self._unreported_bytes, 0
+        if self._unsent:
+            self._multiplexer.schedule(self)
+        else:
+            frame.eof, frame.close = self._is_eof_written, self.ended.is_set()
+        return size
+
+    def cut(self) -> None:
+        """End the stream because its tunnel has ended."""
+        self.is_cut = True
+        self._end()
+
+    def _schedule(self) -> None:
+        if not self.ended.is_set():
+            self._multiplexer.schedule(self)
+
+    def _end(self) -> None:
+        self.ended.set()
+        self._changed.notify()
+        self._multiplexer.remove(self)
+
+
+class Multiplexer:
+    """One end of a tunnel. Run `receive` and `send` together.
+
+    on_request: receives each stream that the peer opens. A manager has none: nodes open no streams.
+    """
+
+    def __init__(
+        self, on_request: Callable[[TunnelStream, RequestHead], None] | None = None
+    ) -> None:
+        self.is_closed = False
+        self._on_request = on_request
+        self._ids = count(1)
+        self._streams: dict[int, TunnelStream] = {}
+        self._scheduled: dict[TunnelStream, None] = {}  # an ordered set
+        self._changed = Notifier()
+
+    def __len__(self) -> int:
+        """Return the number of open streams."""
+        return len(self._streams)
+
+    def open(self, request: RequestHead) -> TunnelStream:
+        """Open a stream, which the caller must close."""
+        stream = self._add(next(self._ids))
+        stream.write_head(request)
+        if self.is_closed:
+            stream.cut()
+        return stream
+
+    async def receive(self, packets: AsyncIterable[Packet]) -> None:
+        """Deliver the peer's packets, and then close the tunnel. Errors: ProtocolViolation."""
+        try:
+            async for packet in packets:
+                for frame in packet.frames:
+                    self._deliver(frame)
+        finally:
+            self.close()
+
+    async def send(self, idle_timeout_s: float | None = None) -> AsyncIterator[Packet]:
+        """Yield the packets for the peer, until the tunnel is closed.
+
+        idle_timeout_s: close the tunnel when it has had no stream for this long.
+        """
+        while not self.is_closed:
+            if self._scheduled:
+                yield self._build_packet()
+            elif self._streams:
+                await self._changed.wait()
+            else:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(idle_timeout_s):
+                        await self._changed.wait()
+                        continue
+                if not self._streams and not self._scheduled:
+                    self.close()
+
+    def close(self) -> None:
+        """End the tunnel, and cut its streams. Idempotent."""
+        self.is_closed = True
+        for stream in list(self._streams.values()):
+            stream.cut()
+        self._changed.notify()
+
+    def schedule(self, stream: TunnelStream) -> None:
+        """Give a stream a frame in one of the next packets; streams take turns."""
+        self._scheduled[stream] = None
+        self._changed.notify()
+
+    def remove(self, stream: TunnelStream) -> None:
+        """Stop delivering frames to a stream that has ended."""
+        self._streams.pop(stream.id, None)
+        if not self._streams:
+            self._changed.notify()
+
+    def _add(self, stream_id: int) -> TunnelStream:
+        stream = self._streams[stream_id] = TunnelStream(self, stream_id)
+        return stream
+
+    def _deliver(self, frame: Frame) -> None:
+        if frame.HasField("request"):
+            if self._on_request is None or frame.stream_id in self._streams:
+                raise ProtocolViolation("the peer may not open this stream")
+            self._on_request(self._add(frame.stream_id), frame.request)
+        if (stream := self._streams.get(frame.stream_id)) is not None:
+            stream.apply_frame(frame)
+
+    def _build_packet(self) -> Packet:
+        packet, size = Packet(), 0
+        while self._scheduled and size < _PACKET_BYTES:
+            stream = next(iter(self._scheduled))
+            del self._scheduled[stream]
+            size += stream.fill_frame(packet.frames.add())
+        return packet
+
+
+def headers_to_wire(headers: Iterable[tuple[bytes, bytes]]) -> list[Header]:
+    """Convert ASGI's headers to messages."""
+    return [
+        Header(name=name.decode("latin-1").lower(), value=value.decode("latin-1"))
+        for name, value in headers
+    ]
+
+
+def headers_from_wire(headers: Iterable[Header]) -> list[tuple[bytes, bytes]]:
+    """Convert messages to ASGI's headers."""
+    return [(header.name.encode("latin-1"), header.value.encode("latin-1")) for header in headers]

@@ -1,0 +1,255 @@
+"""The docker command reaches a task on a worker through a follower, as docs/tasks.md describes."""
+
+from __future__ import annotations
+
+import os
+import pty
+import select
+import signal
+import socket
+import subprocess
+import termios
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO, Any
+
+import pytest
+
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.services import create_service, wait_for_tasks
+from tests.integration.cluster.swarm import leader_of, wait_for_managers
+from tests.integration.node.node import TIMEOUT_SCALE, wait_until
+
+MANAGERS = 2
+HEARTBEAT = "1m"  # a restart of the worker's daemon must not move its task
+TIMEOUT_S = 60 * TIMEOUT_SCALE
+# Serves a page on the task's loopback address only, prints a line each second, and reports SIGUSR1.
+SERVER = """
+mkdir /www; echo hello > /www/index.html; httpd -p 127.0.0.1:80 -h /www
+trap 'echo signalled' USR1
+while :; do echo tick; sleep 1 & wait; done
+"""
+
+
+@pytest.fixture(scope="module")
+def task(swarm: Cluster) -> dict[str, Any]:
+    """Provide the only task of the service `web`, which runs on the worker."""
+    on_worker = ("--constraint", "node.role==worker")
+    create_service(swarm[0], "web", *on_worker, "busybox", "sh", "-c", SERVER)
+    wait_for_tasks(swarm[0], "web", 1)
+    return wait_for_tasks(swarm[1], "web", 1)[0]
+
+
+@pytest.fixture
+def follower(swarm: Cluster, task: dict[str, Any]) -> Host:
+    """Provide the manager that is not the leader."""
+    return swarm[1] if leader_of(swarm[:2]) is swarm[0] else swarm[0]
+
+
+@contextmanager
+def start_docker(host: Host, *args: str, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
+    """Run a docker command in the background, with unbuffered pipes unless `options` differ."""
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    command = ["docker", "-H", host.url, *args]
+    with subprocess.Popen(command, bufsize=0, **{**pipes, **options}) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def read_until(file: IO[bytes] | None, text: bytes) -> bytes:
+    assert file is not None
+    output = b""
+    while text not in output:
+        assert select.select([file], [], [], TIMEOUT_S)[0], f"no {text!r} in {output!r}"
+        data = os.read(file.fileno(), 65536)
+        assert data, f"no {text!r} in {output!r}"
+        output += data
+    return output
+
+
+def container_id(task: dict[str, Any]) -> str:
+    return str(task["Status"]["ContainerStatus"]["ContainerID"])
+
+
+def test_every_kind_of_reference_finds_the_task(follower: Host, task: dict[str, Any]) -> None:
+    full_id = container_id(task)
+    refs = ["web.1", f"web.1.{task['ID']}", task["ID"], task["ID"][:8], full_id, full_id[:12]]
+
+    hostnames = [follower.docker("exec", ref, "hostname").stdout.strip() for ref in refs]
+
+    assert hostnames == [full_id[:12]] * len(refs)
+
+
+def test_exec_ends_with_its_input_and_keeps_all_output_and_the_exit_code(follower: Host) -> None:
+    text = "".join(f"{number}\n" for number in range(1_000_000))
+    command = ("exec", "-i", "web.1", "sh", "-c", "cat; echo done >&2; exit 7")
+
+    result = follower.docker(*command, stdin=text.encode(), check=False)
+
+    assert (result.returncode, result.stderr, result.stdout == text) == (7, "done\n", True)
+
+
+def test_exec_has_a_terminal_that_follows_its_size(follower: Host) -> None:
+    script = """for rows in 30 41; do
+        until [ "$(stty size)" = "$rows 90" ]; do usleep 20000; done; echo is$rows
+    done"""
+    primary, secondary = pty.openpty()
+    termios.tcsetwinsize(primary, (30, 90))
+    with (
+        open(primary, "rb", buffering=0) as screen,
+        open(secondary, "r+b", buffering=0) as terminal,
+        start_docker(
+            follower, "exec", "-it", "web.1", "sh", "-c", script, stdin=terminal, stdout=terminal
+        ) as process,
+    ):
+        read_until(screen, b"is30")
+        termios.tcsetwinsize(primary, (41, 90))
+        wait_until(
+            lambda: process.send_signal(signal.SIGWINCH) or process.poll() is not None, "the resize"
+        )
+
+        read_until(screen, b"is41")
+        assert process.returncode == 0
+
+
+def test_detached_exec_runs(follower: Host) -> None:
+    follower.docker("exec", "-d", "web.1", "touch", "/detached")
+
+    follower.docker("exec", "web.1", "sh", "-c", "until [ -e /detached ]; do usleep 10000; done")
+
+
+def test_exec_id_leads_to_its_node_through_any_manager(swarm: Cluster, follower: Host) -> None:
+    first, second = (host.api().api for host in swarm[:2])
+    exec_id = first.exec_create("web.1", ["sh", "-c", "echo hi; exit 3"])["Id"]
+
+    assert second.exec_start(exec_id) == b"hi\n"
+    assert first.exec_inspect(exec_id)["ExitCode"] == 3
+
+
+def test_logs_top_and_stats(follower: Host, task: dict[str, Any]) -> None:
+    assert follower.docker("logs", task["ID"]).stdout.startswith("tick\n")
+    assert "httpd" in follower.docker("top", "web.1").stdout
+    assert int(follower.docker("stats", "--no-stream", "--format", "{{.PIDs}}", "web.1").stdout) > 1
+
+
+def test_cp_in_both_directions(follower: Host, tmp_path: Path) -> None:
+    content = os.urandom(20 << 20)
+    (tmp_path / "sent").write_bytes(content)
+
+    follower.docker("cp", str(tmp_path / "sent"), "web.1:/file")
+    follower.docker("cp", "web.1:/file", str(tmp_path / "received"))
+    refused = follower.docker("cp", str(tmp_path / "sent"), "web.1:/no/such/", check=False)
+
+    assert (tmp_path / "received").read_bytes() == content
+    assert refused.returncode == 1
+
+
+def test_attach_shows_output_and_forwards_signals(follower: Host) -> None:
+    with start_docker(follower, "attach", "--no-stdin", "web.1") as process:
+        read_until(process.stdout, b"tick")
+
+        process.send_signal(signal.SIGUSR1)
+
+        read_until(process.stdout, b"signalled")
+
+
+def test_inspect_of_a_task_id_still_has_the_fields_of_the_task(
+    follower: Host, task: dict[str, Any]
+) -> None:
+    def inspect(template: str, ref: str) -> str:
+        return follower.docker("inspect", "-f", template, ref).stdout.strip()
+
+    assert inspect("{{.Id}} {{.State.Status}}", "web.1") == f"{container_id(task)} running"
+    assert inspect("{{.Status.ContainerStatus.ContainerID}}", task["ID"]) == container_id(task)
+    assert inspect("{{.ID}}", task["ID"]) == task["ID"]
+    assert inspect("{{.Spec.Name}}", "web") == "web"
+
+
+def test_other_operations_stay_local(swarm: Cluster, follower: Host) -> None:
+    assert follower.docker("ps", "-aq").stdout == ""
+    for command in ("stop", "kill", "rm", "diff"):
+        assert "No such container" in follower.docker(command, "web.1", check=False).stderr
+    for host, ref in ((follower, "web.2"), (follower, "nothing"), (swarm[2], "web.1")):
+        result = host.docker("exec", ref, "true", check=False)
+        assert result.stderr.endswith(f"No such container: {ref}\n")
+
+
+def test_local_container_wins(follower: Host) -> None:
+    local_id = follower.docker("create", "--name", "web.1", "busybox", "true").stdout.strip()
+    try:
+        assert follower.inspect("web.1")["Id"] == local_id
+    finally:
+        follower.docker("rm", local_id)
+
+
+def test_refused_upgrade_reaches_nothing_more(follower: Host, task: dict[str, Any]) -> None:
+    upgrade = "Host: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
+    with socket.socket(socket.AF_UNIX) as client:
+        client.settimeout(TIMEOUT_S)
+        client.connect(str(follower.socket))
+
+        client.sendall(
+            f"POST /containers/web.1/attach?detachKeys=bad-key HTTP/1.1\r\n{upgrade}"
+            "GET /containers/json HTTP/1.1\r\nHost: x\r\n\r\n".encode()
+        )
+        response = b"".join(iter(lambda: client.recv(65536), b""))
+
+    assert response.startswith(b"HTTP/1.1 400 ")
+    assert response.count(b"HTTP/1.1") == 1
+
+
+def test_stream_outlasts_the_leader(swarm: Cluster, follower: Host) -> None:
+    leader = swarm[1] if follower is swarm[0] else swarm[0]
+    with start_docker(follower, "exec", "-i", "web.1", "sh", "-c", "echo up; cat; exit 5") as cat:
+        read_until(cat.stdout, b"up\n")
+        leader.freeze()
+        try:
+            missing = follower.docker("container", "inspect", "0123456789ab", check=False)
+            output, _ = cat.communicate(b"still here\n", TIMEOUT_S)
+        finally:
+            leader.thaw()
+
+    assert (cat.returncode, output) == (5, b"still here\n")
+    assert "No such container" in missing.stderr
+    wait_for_managers(follower, 2)
+
+
+@pytest.mark.parametrize("fault", ["manager", "network", "daemon"])
+def test_broken_streams_end_with_an_error(swarm: Cluster, follower: Host, fault: str) -> None:
+    worker = swarm[2]
+
+    def is_reachable() -> bool:
+        return follower.docker("exec", "web.1", "true", check=False).returncode == 0
+
+    wait_until(is_reachable, "a tunnel", 60)
+    follower.docker("exec", "web.1", "truncate", "-s", "1G", "/large")
+    script = ("web.1", "sh", "-c", "echo tick; sleep 60")
+    with (
+        start_docker(follower, "exec", *script) as plain_exec,
+        start_docker(follower, "exec", "-t", *script) as terminal_exec,
+        start_docker(follower, "logs", "-f", "web.1") as logs,
+        start_docker(follower, "attach", "--no-stdin", "web.1") as attach,
+        start_docker(follower, "cp", "web.1:/large", "-") as cp,
+    ):
+        processes = [plain_exec, terminal_exec, logs, attach, cp]
+        for process in processes:
+            read_until(process.stdout, b"large" if process is cp else b"tick")
+
+        if fault == "manager":
+            follower.kill_manager()
+        elif fault == "network":
+            worker.network.partition(worker.number)
+        else:
+            worker.stop()
+        errors = [process.communicate(timeout=TIMEOUT_S)[1].decode() for process in processes]
+    worker.network.heal()
+    worker.revive()
+
+    assert 0 not in [process.returncode for process in processes], errors
+    if fault != "manager":
+        assert f"the connection to node {worker.hostname} was lost" in errors[0]
+    wait_until(is_reachable, "a new tunnel", 60)
