@@ -110,7 +110,9 @@ async def _serve(
     app.prepare()
     headers = build_default_headers(installed_version())
     server = ApiServer(app, listeners, headers, swarm_wiring.create_shortcut(swarm))
-    metrics_server = swarm_wiring.create_metrics_server(swarm, engine, metrics_listeners)
+    metrics_server = swarm_wiring.create_metrics_server(
+        swarm, engine, metrics_listeners, app.access
+    )
     # Objects created at startup live until exit, so the garbage collector can skip them.
     gc.collect()
     gc.freeze()

@@ -21,6 +21,7 @@ from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import get_manager_unavailable_error
 from agent.routes import networks as network_routes
+from agent.routes import openapi as openapi_routes
 from agent.routes import swarm as swarm_routes
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
 from agent.routes.metrics import NodeMetricsApp
@@ -30,6 +31,7 @@ from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.info import SwarmView
 from agent.swarm.networks import NodeNetworksEnv
 from agent.swarm.node import SwarmNode
+from api.access.control import AccessControl
 from api.http.app import Api
 from api.http.listeners import Listener, ListenerAccess, listen
 from api.http.server import ApiServer
@@ -151,6 +153,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         find_digest,
     )
     app.include_router(swarm_routes.router)
+    app.include_router(openapi_routes.router)
     app.add_forwarder(lambda inner: ManagerProxy(inner, proxy_env))
     app.add_forwarder(lambda inner: TaskProxy(inner, proxy_env, engine.containers))
     return env
@@ -166,11 +169,11 @@ def open_metrics_listeners(config: DaemonConfig) -> list[Listener]:
 
 
 def create_metrics_server(
-    swarm: SwarmWiring, engine: Engine, listeners: list[Listener]
+    swarm: SwarmWiring, engine: Engine, listeners: list[Listener], access: AccessControl
 ) -> ApiServer:
     """Return the HTTP server for metrics."""
     data_root = swarm.config.settings.data_root
-    app = NodeMetricsApp(data_root, engine.system.counts, swarm.membership, swarm.manager)
+    app = NodeMetricsApp(data_root, engine.system.counts, swarm.membership, swarm.manager, access)
     return ApiServer(app, listeners, [])
 
 

@@ -44,6 +44,7 @@ from manager.routes import (
     logs,
     networks,
     nodes,
+    openapi,
     rollouts,
     secrets_and_configs,
     services,
@@ -78,7 +79,7 @@ from pki.channels import Credentials
 from process.clock import Clock, SystemClock
 from process.malloc import limit_malloc_arenas
 
-_ROUTES = (
+ROUTES = (
     cluster,
     secrets_and_configs,
     gateway,
@@ -86,6 +87,7 @@ _ROUTES = (
     logs,
     networks,
     nodes,
+    openapi,
     traefik,
     rollouts,
     services,
@@ -242,7 +244,7 @@ def _create_app(
     app.add_forwarder(lambda inner: TunnelForwarder(inner, tunnels, cluster_env.store.view))
     app.state.cluster_env = cluster_env
     app.state.manager_env = manager_env
-    for routes in _ROUTES:
+    for routes in ROUTES:
         app.include_router(routes.router)
     app.prepare()
     return app

@@ -14,7 +14,9 @@ from starlette.types import Receive, Scope, Send
 from agent.core.swarm_status import is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
+from api.access.control import AccessControl
 from api.errors import SkepError
+from api.http.principals import get_principal
 from engine.system.env import ObjectCounts
 
 log = structlog.get_logger(__name__)
@@ -33,20 +35,28 @@ class NodeMetricsApp:
     counts: Callable[[], ObjectCounts]
     membership: SwarmMembership
     manager: LocalManagerClient
+    access: AccessControl
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         del receive
-        match scope["method"], scope["path"]:
-            case "GET" | "HEAD", "/metrics":
-                status, media_type, body = _OK, _PROMETHEUS_MEDIA_TYPE, await self._render_metrics()
-            case "GET" | "HEAD", "/traefik":
-                status, media_type, body = await self._fetch_traefik_config(scope["query_string"])
-            case _:
-                status, media_type, body = 404, _TEXT_PLAIN, b"the metrics are at /metrics\n"
+        try:
+            status, media_type, body = await self._respond(scope)
+        except SkepError as error:
+            status, media_type, body = error.http, _TEXT_PLAIN, f"{error.message}\n".encode()
         headers = [(b"content-type", media_type), (b"content-length", str(len(body)).encode())]
         await send({"type": "http.response.start", "status": status, "headers": headers})
         await send({"type": "http.response.body", "body": body})
+
+    async def _respond(self, scope: Scope) -> tuple[int, bytes, bytes]:
+        """Return the response's status, media type and body. Errors: those of the policy."""
+        path = scope["path"]
+        if scope["method"] not in ("GET", "HEAD") or path not in ("/metrics", "/traefik"):
+            return 404, _TEXT_PLAIN, b"the metrics are at /metrics\n"
+        async with self.access.check(get_principal(scope), "GET", path):
+            if path == "/traefik":
+                return await self._fetch_traefik_config(scope["query_string"])
+            return _OK, _PROMETHEUS_MEDIA_TYPE, await self._render_metrics()
 
     async def _fetch_traefik_config(self, query: bytes) -> tuple[int, bytes, bytes]:
         """Return the status, media type and body of the manager's Traefik configuration.

@@ -19,6 +19,7 @@ from agent.swarm.networks import (
 )
 from api.errors import NotFound
 from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.openapi import describe
 from api.http.query import Form, Query
 from api.types.networks import Network, NetworkCreateRequest
 from api.versions import get_api_version
@@ -70,7 +71,7 @@ async def prune_networks(env: Networks, engine: Containers, query: Form) -> Json
     return JsonResponse(await prune_node_networks(env, query.filters(), in_use))
 
 
-@router.get("/skep/networks/differences")
+@router.get("/skep/networks/differences", openapi_extra=describe(list[str]))
 async def get_differences(env: Networks) -> JsonResponse:
     """Compare the node's overlay networks with the state that the managers sent."""
     return JsonResponse(await diagnose(env.overlay))

@@ -14,6 +14,7 @@ from agent.swarm.leave import leave
 from agent.swarm.restore import RestoreRequest, restore
 from agent.swarm.unlock import unlock
 from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.openapi import describe
 from api.http.query import Query
 from api.newer_fields import without_newer_fields
 from api.types.swarm import SwarmInitRequest, SwarmJoinRequest, SwarmUnlockRequest
@@ -72,7 +73,7 @@ async def unlock_swarm(
     return EmptyResponse(200)
 
 
-@router.post("/cluster/restore")
+@router.post("/cluster/restore", openapi_extra=describe(str))
 async def restore_cluster(
     env: Swarm, swarm_request: Annotated[RestoreRequest, body(RestoreRequest)]
 ) -> JsonResponse:

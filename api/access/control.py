@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from enum import StrEnum
@@ -17,6 +17,9 @@ from api.access.table import find_operation
 from api.errors import Forbidden, NotFound, Unauthenticated
 
 log = structlog.get_logger(__name__)
+
+CallCheck = Callable[[str], AbstractAsyncContextManager[None]]
+"""`AccessControl.check` for the gRPC calls of one connection; it takes the method's path."""
 
 
 class AccessRequest(Struct, frozen=True):

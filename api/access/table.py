@@ -32,6 +32,7 @@ SKEP_OPERATIONS: Final = (
     Operation("HealthLive", "GET /health/live", "inspect", "system", HEALTH_PORT),
     Operation("HealthReady", "GET /health/ready", "inspect", "system", HEALTH_PORT),
     Operation("Metrics", "GET /metrics", "inspect", "system", HEALTH_PORT | METRICS_PORT),
+    Operation("OpenApi", "GET /openapi.json", "inspect", "system", DAEMON | MANAGER_LOCAL),
 
     Operation("ClusterStatus", "GET /cluster/status", "inspect", "cluster", MANAGER_LOCAL),
     Operation("ClusterEvents", "GET /cluster/events", "watch", "cluster", MANAGER_LOCAL, STREAM),

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 import msgspec
 from fastapi import Depends
+from fastapi.dependencies.models import Dependant
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
@@ -32,6 +33,7 @@ T = TypeVar("T")
 _ENCODER = msgspec.json.Encoder()
 _JSON_TYPE = re.compile(r"\s*application/json\s*(;.*)?", re.IGNORECASE)
 _EMPTY_BODY_MESSAGE = "invalid JSON: got EOF while reading request body"
+_JSON_BODIES: dict[object, tuple[type[Any], bool]] = {}
 
 
 class BodyTooLarge(SkepError):
@@ -64,7 +66,14 @@ def body(kind: type[Any], *, optional: bool = False) -> Any:
             return kind()
         raise InvalidArgument(_EMPTY_BODY_MESSAGE)
 
+    _JSON_BODIES[read] = kind, optional
     return Depends(read)
+
+
+def find_json_body(route: Dependant) -> tuple[type[Any], bool] | None:
+    """Return the type of a route's `body` and whether it is optional; None if it has none."""
+    calls = (dependency.call for dependency in route.dependencies)
+    return next((_JSON_BODIES[call] for call in calls if call in _JSON_BODIES), None)
 
 
 def build_json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:

@@ -7,8 +7,10 @@ from functools import partial
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
+from api.access.control import CallCheck
 from api.errors import InvalidArgument
 from api.http.hijack import Duplex, UpgradeResponse, get_connection
+from api.http.principals import get_principal
 from engine.routes.buildx import track_buildkit_connection
 from engine.routes.envs import BuildKit
 
@@ -22,7 +24,7 @@ async def serve_grpc(request: Request, server: BuildKit) -> Response:
 
     async def serve(duplex: Duplex) -> None:
         with track_buildkit_connection(request):
-            await server.serve(duplex)
+            await server.serve(duplex, _create_call_check(request))
 
     return UpgradeResponse(serve, protocol="h2c")
 
@@ -34,9 +36,15 @@ async def accept_session(request: Request, server: BuildKit) -> Response:
     Responds with 400 without an upgrade request.
     """
     _check_upgrade(request)
+    headers, check = request.headers.items(), _create_call_check(request)
     return UpgradeResponse(
-        partial(server.serve_session, headers=request.headers.items()), protocol="h2c"
+        partial(server.serve_session, headers=headers, check=check), protocol="h2c"
     )
+
+
+def _create_call_check(request: Request) -> CallCheck:
+    """Return the access check for the calls inside a connection, which share its principal."""
+    return partial(request.app.access.check, get_principal(request.scope), "POST")
 
 
 def _check_upgrade(request: Request) -> None:

@@ -56,6 +56,7 @@ async def run_process(
     Errors:  SkepError if it cannot start, after removing everything it created; LogFailed and
              others if it cannot continue; RemovedFromCluster.
     """
+    has_daemon = not options.peers
     unlocker = Unlocker(state.keys, access)
     api = SwitchableApp(create_bootstrap_app(access) if options.health else unlocker.app)
     async with AsyncExitStack() as stack:
@@ -76,7 +77,7 @@ async def run_process(
         async def open_listeners(node_id: str) -> None:
             state.commit()
             socket = listen_on_socket(options.socket)
-            await stack.enter_async_context(serve_http(api, socket, is_behind_daemon=True))
+            await stack.enter_async_context(serve_http(api, socket, is_behind_daemon=has_daemon))
             if options.hosts:
                 docker_api = DockerApiApp(api, lambda: api.app is unlocker.app, access)
                 listeners = listen(options.hosts, ListenerAccess(tls=options.tls))

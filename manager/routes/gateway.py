@@ -7,13 +7,15 @@ import asyncio
 from fastapi import APIRouter
 
 from api.http.bodies import JsonResponse
+from api.http.openapi import describe
+from api.types.gateway_status import GatewayStatus
 from manager.gateway.core.status import build_gateway_status
 from manager.routes.envs import Cluster, Manager
 
 router = APIRouter()
 
 
-@router.get("/cluster/gateway")
+@router.get("/cluster/gateway", openapi_extra=describe(GatewayStatus))
 async def get_gateway(env: Cluster, manager: Manager) -> JsonResponse:
     """Return the gateway's HTTP routes, certificates and problems.
 

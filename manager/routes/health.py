@@ -6,6 +6,7 @@ from fastapi import APIRouter
 from starlette.responses import Response
 
 from api.http.bodies import JsonResponse
+from api.http.openapi import describe
 from manager.cluster.metrics import render_metrics
 from manager.cluster.readiness import check_ready
 from manager.routes.envs import Cluster, Manager
@@ -13,20 +14,20 @@ from manager.routes.envs import Cluster, Manager
 router = APIRouter()
 
 
-@router.get("/health/live")
+@router.get("/health/live", openapi_extra=describe(dict[str, str]))
 async def live() -> JsonResponse:
     """Liveness probe: always succeeds."""
     return JsonResponse({"status": "live"})
 
 
-@router.get("/health/ready")
+@router.get("/health/ready", openapi_extra=describe(dict[str, str]))
 async def ready(env: Manager) -> JsonResponse:
     """Readiness probe: 503 while this manager is locked or has no leader."""
     await check_ready(env)
     return JsonResponse({"status": "ready"})
 
 
-@router.get("/metrics")
+@router.get("/metrics", openapi_extra=describe(str, media_type="text/plain"))
 async def metrics(env: Manager, cluster: Cluster) -> Response:
     """Return the metrics in Prometheus' format."""
     return Response(

@@ -7,8 +7,10 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument
 from api.http.bodies import JsonResponse
+from api.http.openapi import describe
 from api.http.principals import get_principal
 from api.http.query import Query
+from api.types.rollouts import RolloutResult, RolloutStatus
 from manager.cluster.services.rollout import (
     control_rollout,
     inspect_rollout,
@@ -24,26 +26,35 @@ router = APIRouter()
 _RETRY_COMMAND = "retry"
 
 
-@router.get("/cluster/rollouts")
+@router.get("/cluster/rollouts", openapi_extra=describe(list[RolloutStatus]))
 async def get_rollouts(env: Cluster) -> JsonResponse:
     """List the rollouts in progress."""
     return JsonResponse(list_rollouts(env))
 
 
-@router.get("/services/{ref}/rollout")
+@router.get("/services/{ref}/rollout", openapi_extra=describe(RolloutStatus))
 async def get_rollout(request: Request, ref: str, env: Cluster) -> JsonResponse:
     """Show a service's last rollout."""
     is_stale = request.scope["state"].get(IS_STALE_KEY, False)
     return JsonResponse(replace(inspect_rollout(env, ref), IsStale=is_stale))
 
 
-@router.get("/services/{ref}/rollouts")
+@router.get("/services/{ref}/rollouts", openapi_extra=describe(list[RolloutResult]))
 async def get_results(ref: str, env: Cluster) -> JsonResponse:
     """List the results of a service's past rollouts."""
     return JsonResponse(list_rollout_results(env, ref))
 
 
-@router.post("/services/{ref}/rollout/{verb}")
+@router.post(
+    "/services/{ref}/rollout/{verb}",
+    openapi_extra=describe(
+        RolloutStatus,
+        query={
+            "revision": (int, "Act only if the rollout is of this revision."),
+            "step": (int, "Act only if the rollout is still at this step."),
+        },
+    ),
+)
 async def post_rollout(
     request: Request, ref: str, verb: str, env: Cluster, query: Query
 ) -> JsonResponse:

@@ -8,11 +8,12 @@ from fastapi import APIRouter, Request
 
 from api.errors import InvalidArgument
 from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.openapi import describe
 from api.http.principals import get_principal
 from api.http.query import Query
 from api.label_log import check_and_log_labels
 from api.labels import LabelScope
-from api.types.contents import ContentVersion
+from api.types.contents import ContentVersion, RotateResponse
 from api.versions import format_version, get_api_version
 from manager.cluster.configs import CONFIG
 from manager.cluster.secret_rotation import rotate_secret_or_config
@@ -82,7 +83,7 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
             await update_object(env, kind, ref, version, spec)
         return EmptyResponse(200)
 
-    @router.post(f"{prefix}/{{ref}}/rotate")
+    @router.post(f"{prefix}/{{ref}}/rotate", openapi_extra=describe(RotateResponse))
     async def post_rotate(
         ref: str,
         env: Cluster,

@@ -9,8 +9,10 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument
 from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.openapi import describe
 from api.http.principals import get_principal
 from api.http.query import Arguments, Query
+from api.types.revisions import ServiceRevision
 from api.types.services import ServiceCreateResponse, ServiceSpec, ServiceUpdateResponse
 from api.versions import get_api_version
 from manager.cluster.services.create import create_service
@@ -85,13 +87,13 @@ async def post_service_update(
             raise InvalidArgument(f"unrecognized rollback option {other}")
 
 
-@router.get("/services/{ref}/revisions")
+@router.get("/services/{ref}/revisions", openapi_extra=describe(list[ServiceRevision]))
 async def get_revisions(ref: str, env: Cluster) -> JsonResponse:
     """List a service's revisions, newest first."""
     return JsonResponse(await list_revisions(env, ref))
 
 
-@router.post("/services/{ref}/revisions/{number}")
+@router.post("/services/{ref}/revisions/{number}", openapi_extra=describe(ServiceUpdateResponse))
 async def post_revision(ref: str, number: int, env: Cluster, request: Request) -> JsonResponse:
     """Roll a service back to an earlier revision."""
     return JsonResponse(await roll_back_to_revision(env, ref, number, get_principal(request.scope)))

@@ -5,14 +5,20 @@ from __future__ import annotations
 from fastapi import APIRouter
 
 from api.http.bodies import JsonResponse
+from api.http.openapi import describe
 from api.http.query import Query
-from manager.gateway.core.traefik_provider import build_traefik_configuration
+from manager.gateway.core.traefik_provider import Document, build_traefik_configuration
 from manager.routes.envs import Cluster
 
 router = APIRouter()
 
 
-@router.get("/cluster/traefik")
+@router.get(
+    "/cluster/traefik",
+    openapi_extra=describe(
+        Document, query={"network": (str, "The network of services that name none.")}
+    ),
+)
 async def get_traefik(env: Cluster, query: Query) -> JsonResponse:
     """Show the configuration for Traefik's HTTP provider."""
     return JsonResponse(build_traefik_configuration(env.store.view(), query.text("network")))

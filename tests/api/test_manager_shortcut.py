@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import getpass
-import os
-import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -15,12 +12,12 @@ import pytest
 
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_shortcut import ManagerShortcut
-from api.access.principal import Principal, PrincipalKind
 from api.http.app import Api, build_default_headers
 from api.http.listeners import ListenerAccess, UnixAddress, listen
 from api.http.principals import with_principal
 from api.http.server import ApiServer
 from tests.api.served import Reply, parse_reply
+from tests.fakes.access import local_user
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 _LARGE = b"x" * (8 << 20)
@@ -115,9 +112,7 @@ async def test_requests_are_forwarded_verbatim_with_keep_alive(harness: Shortcut
         reply = await read_response(reader)
         assert (201, content) == (reply.status, reply.body)
 
-    author = f"{getpass.getuser()}@{socket.gethostname()}"
-    principal = Principal(PrincipalKind.UNIX_USER, author, os.geteuid())
-    assert with_principal(post(b'{"Name":"a"}'), principal) == harness.manager.requests[0]
+    assert with_principal(post(b'{"Name":"a"}'), local_user()) == harness.manager.requests[0]
     writer.close()
 
 

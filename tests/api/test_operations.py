@@ -11,15 +11,20 @@ from pathlib import Path
 from typing import Any, get_args
 
 import pytest
+from fastapi import APIRouter
 from fastapi.routing import iter_route_contexts
 
 from api.access.control import ALLOW_ALL
 from api.access.operation import Action, Operation, Resource, Server, Transfer
 from api.access.table import DOCKER_OPERATIONS, OPERATIONS, find_operation
 from api.http.app import Api
+from engine.builder.buildkit import client as session_client
+from engine.builder.buildkit import session_auth, session_content_store
+from engine.builder.buildkit.server import SESSION_METHOD, BuildKitServer
 from engine.routes import unsupported
 from manager.standalone.api import DockerApiApp
 from tests.api.served import serve
+from tests.fakes.builder import FakeBuilder
 
 ROOT = Path(__file__).parents[2]
 MANAGERS = (
@@ -42,22 +47,22 @@ def list_routes(routes: Iterable[Any]) -> list[tuple[str, str]]:
 
 
 @cache
-def find_routes(*packages: str) -> list[tuple[str, str]]:
-    """Return the method and path of each route of every module's `router` in these packages."""
-    routes = []
-    for package in packages:
-        for file in (ROOT / package).rglob("*.py"):
-            if "\nrouter = APIRouter(" in file.read_text():
-                module = ".".join(file.relative_to(ROOT).with_suffix("").parts)
-                routes += importlib.import_module(module).router.routes
-    return list_routes(routes)
+def find_routers(*packages: str) -> list[APIRouter]:
+    """Return the `router` of every module in these packages."""
+    return [
+        importlib.import_module(".".join(file.relative_to(ROOT).with_suffix("").parts)).router
+        for package in packages
+        for file in (ROOT / package).rglob("*.py")
+        if "\nrouter = APIRouter(" in file.read_text()
+    ]
 
 
 def get_routes(process: str) -> list[tuple[str, str]]:
     if process == "standalone":
         routes = list_routes(DockerApiApp(Api(), lambda: False, ALLOW_ALL)._local_api.routes)
         return [route for route in routes if route[1] != "/{rest:path}"]  # it only responds 501
-    return find_routes("agent", "engine") if process == "daemon" else find_routes("manager")
+    routers = find_routers("agent", "engine") if process == "daemon" else find_routers("manager")
+    return list_routes(route for router in routers for route in router.routes)
 
 
 SERVERS = {"daemon": Server.DAEMON, "manager": MANAGERS, "standalone": Server.STANDALONE}
@@ -98,6 +103,25 @@ def test_request_for_a_route_finds_the_row_of_that_route(process: str) -> None:
 
         assert match is not None, example
         assert shape(match[0].path) == shape(path)
+
+
+def test_buildkit_calls_match_their_rows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    server = BuildKitServer(FakeBuilder(tmp_path).create_server(monkeypatch)._env)
+
+    rows = {row.path for row in OPERATIONS if Server.BUILDKIT in row.server}
+
+    assert {*server._handlers, SESSION_METHOD} == rows
+
+
+def test_session_calls_match_their_rows() -> None:
+    methods = {
+        value
+        for module in (session_client, session_auth, session_content_store)
+        for value in vars(module).values()
+        if isinstance(value, str) and re.fullmatch(r"/\w+(\.\w+)+/\w+", value)
+    }
+
+    assert methods == {row.path for row in OPERATIONS if Server.BUILD_CLIENT in row.server}
 
 
 def test_names_and_routes_are_unique() -> None:

@@ -1,10 +1,52 @@
-"""Principals for tests."""
+"""Principals for tests, and a policy and recorder that the test controls."""
 
 from __future__ import annotations
 
+import asyncio
+import os
+import pwd
+import socket
+
+from api.access.control import AccessControl, AccessRequest, AccessResult
 from api.access.principal import Principal, PrincipalKind
+from api.errors import Forbidden
+from process.notifier import Notifier
 
 
 def user(name: str) -> Principal:
     """Return a Unix user whose name in histories is `name`."""
     return Principal(PrincipalKind.UNIX_USER, name, uid=1000)
+
+
+class FakeAuditLog:
+    """A policy that refuses the operations in `refused`, and a recorder that keeps everything."""
+
+    def __init__(self) -> None:
+        self.refused: set[str] = set()
+        self.authorized: list[AccessRequest] = []
+        self.records: list[tuple[AccessRequest, AccessResult]] = []
+        self.access = AccessControl(self, self)
+        self._recorded = Notifier()
+
+    async def authorize(self, request: AccessRequest) -> None:
+        self.authorized.append(request)
+        if request.operation.name in self.refused:
+            raise Forbidden(f"{request.principal.name} may not {request.operation.name}")
+
+    def record(self, request: AccessRequest, result: AccessResult, error: Exception | None) -> None:
+        self.records.append((request, result))
+        self._recorded.notify()
+
+    async def take(self, count: int = 1) -> list[tuple[str, Principal, str, str]]:
+        """Wait for `count` records, then remove and return all of them."""
+        async with asyncio.timeout(20):
+            while len(self.records) < count:
+                await self._recorded.wait()
+        records, self.records = self.records, []
+        return [(r.operation.name, r.principal, r.target, result) for r, result in records]
+
+
+def local_user() -> Principal:
+    """Return this process's principal at a Unix socket."""
+    name = f"{pwd.getpwuid(os.geteuid()).pw_name}@{socket.gethostname()}"
+    return Principal(PrincipalKind.UNIX_USER, name, os.geteuid())

@@ -16,7 +16,6 @@ from engine.builder.buildkit.http2.server import Handler
 from engine.builder.buildkit.http2.status import CANCELLED
 from engine.builder.buildkit.progress import to_status_responses
 from engine.builder.buildkit.solver import BuildKitSolver, parse_exporters
-from engine.builder.buildkit.tunnel import SessionTunnel
 from engine.builder.buildkit.usage import parse_filters, to_prune_rule, to_usage_record
 from engine.builder.buildkit.worker import describe_worker, get_builder_version
 from engine.builder.cache.core.usage import matches_filters
@@ -31,7 +30,7 @@ from protos.buildkit.status_pb2 import Status
 
 
 class ControlService:
-    """Implements the Control service."""
+    """Implements the Control service, except `Session`, which `BuildKitServer` serves."""
 
     def __init__(
         self, env: BuildEnv, solver: BuildKitSolver, builds: BuildRegistry, history: BuildHistory
@@ -48,7 +47,6 @@ class ControlService:
             "Info": unary_handler(wire.InfoRequest, self._info),
             "Solve": unary_handler(wire.SolveRequest, self._solve),
             "Status": server_streaming_handler(wire.StatusRequest, self._status),
-            "Session": self._session,
             "DiskUsage": unary_handler(wire.DiskUsageRequest, self._disk_usage),
             "Prune": server_streaming_handler(wire.PruneRequest, self._prune),
             "ListenBuildHistory": server_streaming_handler(
@@ -120,10 +118,6 @@ class ControlService:
         async for events in build.journal.follow():
             for response in to_status_responses(events):
                 yield response
-
-    async def _session(self, call: Call) -> None:
-        """Serve a session tunneled through this call, until the client closes it."""
-        await self._solver.sessions.serve(SessionTunnel(call), call.headers)
 
     async def _disk_usage(self, request: wire.DiskUsageRequest, _: Call) -> wire.DiskUsageResponse:
         filters = parse_filters(request.filter)

@@ -7,6 +7,7 @@ import importlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, cast
 
+from api.access.control import CallCheck
 from api.http.hijack import Duplex
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
@@ -27,16 +28,18 @@ class LazyBuildServer:
         self._env = env
         self._instance: BuildKitServer | None = None
 
-    async def serve(self, client: Duplex) -> None:
+    async def serve(self, client: Duplex, check: CallCheck) -> None:
         """Serve gRPC calls on a client's connection, until either side closes it."""
-        await (await self._load_server()).serve(client)
+        await (await self._load_server()).serve(client, check)
 
-    async def serve_session(self, client: Duplex, headers: Sequence[tuple[str, str]]) -> None:
+    async def serve_session(
+        self, client: Duplex, headers: Sequence[tuple[str, str]], check: CallCheck
+    ) -> None:
         """Serve a session, through which builds get files and secrets, until it closes.
 
         `headers` are the HTTP request headers, with lowercase names; they carry the session ID.
         """
-        await (await self._load_server()).serve_session(client, headers)
+        await (await self._load_server()).serve_session(client, headers, check)
 
     async def get_client(self, session_id: str) -> BuildClient:
         """Implement `BuildSessions.get_client`."""

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import AbstractAsyncContextManager, suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
 from typing import TypeVar
 
 import structlog
 from google.protobuf.message import DecodeError, Message
 
+from api.access.control import CallCheck
 from api.errors import NotFound, SkepError, Unavailable, Unsupported
 from engine.builder.buildkit.http2.call import Call, Headers
 from engine.builder.buildkit.http2.client import GrpcClient
@@ -33,7 +35,7 @@ ResponseT = TypeVar("ResponseT", bound=Message)
 class Session:
     """A client's session. `shared_key` identifies the client's host and context directory."""
 
-    def __init__(self, connection: GrpcClient, headers: Headers) -> None:
+    def __init__(self, connection: GrpcClient, headers: Headers, check: CallCheck) -> None:
         """Create a session from the HTTP headers of the request that opened it."""
         session_headers = [
             (name, value) for name, value in headers if name.startswith(_HEADER_PREFIX)
@@ -45,6 +47,7 @@ class Session:
             value for name, value in session_headers if name == _METHOD_HEADER
         )
         self._connection = connection
+        self._check = check
 
     def supports(self, method: str) -> bool:
         """Return whether the client serves a method (`/package.Service/Method`).
@@ -54,11 +57,13 @@ class Session:
         """
         return method in self._methods or not self._methods
 
-    def call(self, method: str, metadata: Headers = ()) -> AbstractAsyncContextManager[Call]:
-        """Open a streaming call for the block. Errors: Unsupported, Unavailable."""
+    @asynccontextmanager
+    async def call(self, method: str, metadata: Headers = ()) -> AsyncIterator[Call]:
+        """Open a streaming call for the block. Errors: Unsupported, Unavailable, Forbidden."""
         if not self.supports(method):
             raise Unsupported(f"the client does not serve {method}")
-        return self._connection.call(method, metadata)
+        async with self._check(method), self._connection.call(method, metadata) as call:
+            yield call
 
     async def call_unary(
         self, method: str, request: Message, response_type: type[ResponseT], metadata: Headers = ()
@@ -96,10 +101,10 @@ class SessionManager:
         self._sessions: dict[str, Session] = {}
         self._changed = Notifier()
 
-    async def serve(self, client: ByteTransport, headers: Headers) -> None:
+    async def serve(self, client: ByteTransport, headers: Headers, check: CallCheck) -> None:
         """Keep a client's session open until either side closes it."""
         connection = GrpcClient(client)
-        session = Session(connection, headers)
+        session = Session(connection, headers, check)
         self._sessions[session.id] = session
         self._changed.notify()
         try:

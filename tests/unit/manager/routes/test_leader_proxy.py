@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -10,11 +11,13 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 from starlette.types import Message, Scope
 
+from api.access.operation import Operation, Server
 from api.http.bodies import JsonResponse
 from manager.ports.leadership import ApiRequest, ApiResponse
-from manager.ports.outcomes import NotDone, NotLeader
+from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
 from manager.routes import leader_proxy
 from manager.routes.app import ManagerHttpApi
+from manager.routes.local_call import serve_forwarded, serve_local
 from tests.api.served import serve
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster
@@ -225,3 +228,40 @@ async def test_forwarded_request_is_not_forwarded_again() -> None:
     assert isinstance(forwarded.not_done, NotLeader)
     assert 503 == sent[0]["status"]
     assert not harness.leader.requests
+
+
+async def test_leader_without_the_operation_is_named_as_the_cause() -> None:
+    """The harness has no such route, like an older release."""
+    leader = ProxyHarness(FakeLeadership(), FakeLeader())
+    follower = ProxyHarness(
+        _follower_of("a:1"), FakeLeader({"a:1": partial(serve_forwarded, leader.app)})
+    )
+
+    response = await serve_local(
+        follower.app, ApiRequest("POST", "/secrets/a/update", b"", (), b"")
+    )
+
+    assert response.status == 409
+    assert b"the leader runs an older version of Skep" in response.body
+
+
+async def test_read_from_the_leaders_memory_is_repeated_if_its_response_is_lost(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    row = Operation("ThingList", "GET /things", "list", "cluster", Server.LEADER)
+    monkeypatch.setattr(leader_proxy, "find_operation", lambda *_: (row, ""))
+    leader, follower = (
+        ProxyHarness(FakeLeadership(), FakeLeader()),
+        ProxyHarness(_follower_of("a:1"), FakeLeader()),
+    )
+
+    async def vanish(request: ApiRequest) -> ApiResponse:
+        follower.leadership.set_leader(is_leader=False, leader_address="b:1")
+        raise OutcomeUnknown
+
+    follower.leader.managers = {"a:1": vanish, "b:1": partial(serve_forwarded, leader.app)}
+
+    response = await serve_local(follower.app, ApiRequest("GET", "/things", b"", (), b""))
+
+    assert (response.status, leader.leadership.barriers) == (200, 1)
+    assert [address for address, _ in follower.leader.requests] == ["a:1", "b:1"]

@@ -1,0 +1,39 @@
+"""The daemon's OpenAPI document, which also describes the managers' operations."""
+
+from __future__ import annotations
+
+import subprocess
+
+import msgspec
+from fastapi import APIRouter, Request
+
+from agent.own_program import build_command
+from api.errors import Internal
+from api.http.bodies import EncodedJsonResponse
+from api.http.openapi import Document, describe, serve_document
+
+_TIMEOUT_S = 60.0
+
+router = APIRouter()
+
+
+@router.get("/openapi.json", openapi_extra=describe(Document))
+async def get_openapi(request: Request) -> EncodedJsonResponse:
+    """Return this document."""
+    return await serve_document(request.app, _build_manager_document)
+
+
+def _build_manager_document() -> Document:
+    """Build the managers' document in a child process, so that the daemon never imports them."""
+    command = build_command("manager.openapi")
+    try:
+        child = subprocess.run(
+            command,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            timeout=_TIMEOUT_S,
+            check=True,
+        )
+    except (OSError, subprocess.SubprocessError) as error:
+        raise Internal("cannot describe the manager's routes: see the daemon's log") from error
+    return msgspec.json.decode(child.stdout, type=Document)

@@ -1,0 +1,126 @@
+"""Build the OpenAPI document of Skep's own operations.
+
+FastAPI generates the paths from the routes, and msgspec the schemas from the Structs.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+from fastapi import APIRouter
+from fastapi.openapi.utils import get_openapi
+from fastapi.routing import RouteContext, iter_route_contexts
+from msgspec import Struct
+from starlette.responses import Response
+from starlette.routing import BaseRoute
+
+from api.access.operation import Operation
+from api.access.table import SKEP_OPERATIONS, find_operation
+from api.http.bodies import find_json_body
+from api.http.openapi import DESCRIPTION_KEY, Document, RouteDescription
+from process.version import installed_version
+
+_JSON = "application/json"
+_REF_TEMPLATE = "#/components/schemas/{name}"
+_DESCRIPTION = (
+    "Skep's additions to the Docker Engine API. Like Docker's paths, each path may start with an "
+    "API version, such as /v1.47."
+)
+
+
+class ErrorBody(Struct):
+    """The body of a response with an error status."""
+
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class _DescribedRoute:
+    operation: Operation
+    context: RouteContext
+    description: RouteDescription
+    request: Any
+    is_request_optional: bool
+
+    @property
+    def types(self) -> list[Any]:
+        query_types = [kind for kind, _ in self.description.query.values()]
+        return [self.request, self.description.response, *query_types]
+
+
+def build_document(routes: Sequence[BaseRoute]) -> Document:
+    """Return the document of the routes that have a description and a row in `SKEP_OPERATIONS`."""
+    described = list(_find_described_routes(routes))
+    types = [ErrorBody, *(kind for route in described for kind in route.types)]
+    schemas, components = msgspec.json.schema_components(types, ref_template=_REF_TEMPLATE)
+    schema_by_type = dict(zip(types, schemas, strict=True))
+    router = APIRouter()
+    for route in described:
+        _add_route(router, route, schema_by_type)
+    document = get_openapi(
+        title="Skep", version=installed_version(), description=_DESCRIPTION, routes=router.routes
+    )
+    return {**document, "components": {"schemas": msgspec.to_builtins(components)}}
+
+
+def _find_described_routes(routes: Sequence[BaseRoute]) -> Iterator[_DescribedRoute]:
+    for context in iter_route_contexts(routes):
+        description = (getattr(context, "openapi_extra", None) or {}).get(DESCRIPTION_KEY)
+        if description is None:
+            continue
+        body = find_json_body(context.dependant) or (description.request, False)
+        for method in context.methods or ():
+            match = find_operation(method, context.path_format or "")
+            if match is not None and match[0] in SKEP_OPERATIONS:
+                yield _DescribedRoute(match[0], context, description, *body)
+
+
+def _add_route(router: APIRouter, route: _DescribedRoute, schemas: dict[Any, Any]) -> None:
+    operation, description, endpoint = route.operation, route.description, route.context.endpoint
+    assert endpoint is not None
+    extra: dict[str, Any] = {
+        "x-skep-action": operation.action,
+        "parameters": [
+            {"name": name, "in": "query", "description": text, "schema": schemas[kind]}
+            for name, (kind, text) in description.query.items()
+        ],
+    }
+    if route.request is not None:
+        extra["requestBody"] = {
+            "required": not route.is_request_optional,
+            **_describe_content(route.request, _JSON, schemas),
+        }
+    summary, _, details = (inspect.getdoc(endpoint) or "").partition("\n\n")
+    summary = " ".join(summary.split())
+    router.add_api_route(
+        route.context.path_format or "",
+        endpoint,
+        methods=[operation.method],
+        operation_id=operation.name,
+        tags=[operation.resource],
+        summary=summary,
+        description=details or summary,
+        status_code=description.status,
+        response_model=None,
+        response_class=Response,
+        responses={
+            description.status: _describe_content(
+                description.response, description.media_type, schemas
+            ),
+            "default": {"description": "Error", **_describe_content(ErrorBody, _JSON, schemas)},
+        },
+        openapi_extra=extra,
+    )
+
+
+def _describe_content(kind: Any, media_type: str, schemas: dict[Any, Any]) -> dict[str, Any]:
+    if kind is None:
+        return {}
+    if kind is bytes:
+        media_type = "application/octet-stream" if media_type == _JSON else media_type
+        return {"content": {media_type: {"schema": {"contentMediaType": media_type}}}}
+    return {"content": {media_type: {"schema": schemas[kind]}}}

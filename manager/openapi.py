@@ -1,0 +1,14 @@
+"""Print the OpenAPI document of the manager's routes, which the daemon merges with its own."""
+
+from __future__ import annotations
+
+import sys
+
+import msgspec
+
+from api.http.openapi_document import build_document
+from manager.wiring import ROUTES
+
+if __name__ == "__main__":
+    document = build_document([route for module in ROUTES for route in module.router.routes])
+    sys.stdout.buffer.write(msgspec.json.encode(document))

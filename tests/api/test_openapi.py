@@ -1,0 +1,88 @@
+"""The OpenAPI document describes each of Skep's own operations."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+import pytest
+from openapi_spec_validator import OpenAPIV31SpecValidator, validate
+
+from agent.routes import openapi
+from api.access.operation import Operation, Server
+from api.access.table import SKEP_OPERATIONS
+from api.http.app import Api
+from tests.api.served import serve
+from tests.api.test_operations import find_routers, shape
+
+# The metrics port's /traefik is no FastAPI route. It repeats /cluster/traefik.
+DOCUMENTED = [row for row in SKEP_OPERATIONS if row.server is not Server.METRICS_PORT]
+
+
+async def fetch_daemon_document(path: Path) -> Any:
+    app = Api()
+    for router in find_routers("agent", "engine"):
+        app.include_router(router)
+    async with serve(app, path / "api.sock") as client:
+        reply = await client.request("GET", "/v1.47/openapi.json")
+    assert reply.status == 200, reply.body
+    return reply.json()
+
+
+@pytest.fixture(scope="module")
+def document(tmp_path_factory: pytest.TempPathFactory) -> Any:
+    return asyncio.run(fetch_daemon_document(tmp_path_factory.mktemp("openapi")))
+
+
+def index_operations(document: Any) -> dict[str, Any]:
+    return {
+        shape(f"{method.upper()} {path}"): operation
+        for path, methods in document["paths"].items()
+        for method, operation in methods.items()
+    }
+
+
+def test_document_is_valid(document: Any) -> None:
+    validate(document, cls=OpenAPIV31SpecValidator)
+
+
+@pytest.mark.parametrize("row", DOCUMENTED, ids=lambda row: row.name)
+def test_operation_has_a_summary_and_schemas(document: Any, row: Operation) -> None:
+    operation = index_operations(document).get(shape(row.route))
+
+    assert operation is not None, "add `openapi_extra=describe(...)` to the route"
+    assert operation["operationId"] == row.name
+    assert operation["summary"].endswith("."), "the route needs a docstring"
+    for message in (*operation["responses"].values(), operation.get("requestBody", {})):
+        assert all(content["schema"] for content in message.get("content", {}).values())
+
+
+def test_document_has_none_of_dockers_operations(document: Any) -> None:
+    assert set(index_operations(document)) == {shape(row.route) for row in DOCUMENTED}
+
+
+def test_schemas_come_from_the_structs(document: Any) -> None:
+    rotate = document["paths"]["/secrets/{ref}/rotate"]["post"]
+    request, response = (
+        message["content"]["application/json"]["schema"]["$ref"].rpartition("/")[2]
+        for message in (rotate["requestBody"], rotate["responses"]["200"])
+    )
+
+    assert (request, response) == ("ContentVersion", "RotateResponse")
+    assert "Data" in document["components"]["schemas"][request]["properties"]
+
+
+async def test_failed_build_is_reported_and_tried_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    empty = '{"paths": {}, "components": {"schemas": {}}}'
+    commands = [["false"], ["echo", empty]]
+    monkeypatch.setattr(openapi, "build_command", lambda _: commands.pop(0))
+    app = Api()
+    app.include_router(openapi.router)
+
+    async with serve(app, tmp_path / "api.sock") as client:
+        statuses = [(await client.request("GET", "/openapi.json")).status for _ in range(3)]
+
+    assert statuses == [500, 200, 200]
