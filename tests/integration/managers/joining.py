@@ -19,10 +19,11 @@ _TIMEOUT_S = 15.0
 
 def get_certificate(manager: ManagerProcess, token: str, through: ManagerProcess) -> str:
     """Obtain a node certificate with a manager or worker token; return the node ID."""
-    return asyncio.run(_get_certificate(manager, token, through))
+    return asyncio.run(fetch_certificate(manager, token, through))
 
 
-async def _get_certificate(manager: ManagerProcess, text: str, through: ManagerProcess) -> str:
+async def fetch_certificate(manager: ManagerProcess, text: str, through: ManagerProcess) -> str:
+    """Obtain a node certificate in the running event loop; return the node ID."""
     token = parse_join_token(text)
     key = new_key()
     async with open_join_channel(through.address, token) as channel:
