@@ -12,9 +12,8 @@ from starlette.types import ASGIApp
 from uvicorn.config import Config
 from uvicorn.server import ServerState
 
-from api.access.principal import Principal
 from api.http.listeners import Listener
-from api.http.principals import BEHIND_DAEMON_KEY, PRINCIPAL_KEY
+from api.http.principals import BEHIND_DAEMON_KEY
 from api.http.protocol import HijackProtocol
 from api.http.shortcut import Shortcut, ShortcutProtocol
 from api.http.tls import TlsProtocol
@@ -73,11 +72,6 @@ class ApiServer:
             )
             server = await loop.create_server(factory, sock=listener.socket, backlog=BACKLOG)
             self._servers.append(server)
-
-    async def serve_connection(self, sock: socket.socket, principal: Principal) -> None:
-        """Start serving a connected socket that an authenticated hop opened for `principal`."""
-        protocol = HijackProtocol(self._config, self._state, {PRINCIPAL_KEY: principal})
-        await asyncio.get_running_loop().connect_accepted_socket(lambda: protocol, sock)
 
     async def stop(self, grace_s: float = 5.0) -> None:
         """Stop accepting, let requests finish within `grace_s`, then cancel them.

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from fastapi import APIRouter
 
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
 from api.http.query import Query
-from manager.gateway.core.traefik_provider import Document, build_traefik_configuration
+from manager.gateway.core.traefik_provider import build_traefik_configuration
 from manager.routes.envs import Cluster
 
 router = APIRouter()
@@ -16,7 +18,7 @@ router = APIRouter()
 @router.get(
     "/cluster/traefik",
     openapi_extra=describe(
-        Document, query={"network": (str, "The network of services that name none.")}
+        dict[str, Any], query={"network": (str, "The network of services that name none.")}
     ),
 )
 async def get_traefik(env: Cluster, query: Query) -> JsonResponse:

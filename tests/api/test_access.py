@@ -13,6 +13,7 @@ import pytest
 from agent.adapters.manager_http import ManagerHttp
 from agent.routes.metrics import NodeMetricsApp
 from agent.swarm.env import SwarmMembership
+from agent.tunnel.server import TunnelServer
 from api.access.principal import SYSTEM, Principal, PrincipalKind, encode_principal
 from api.errors import Forbidden
 from api.http.app import Api
@@ -20,8 +21,10 @@ from api.http.listeners import Listener
 from api.http.server import ApiServer
 from engine.routes import buildkit, unsupported
 from protos.buildkit.control_pb2 import SolveRequest
+from protos.skep.v1.tunnel_pb2 import RequestHead
+from protos.tunnel import Multiplexer
 from tests.api.served import Client, parse_reply, serve
-from tests.fakes.access import FakeAuditLog, local_user
+from tests.fakes.access import FakeAuditLog, local_user, user
 from tests.fakes.builder import FakeBuilder
 from tests.fakes.buildkit_client import FILES, connect_grpc, create_sync_handler, serve_session
 from tests.fakes.carrier import exchange_messages
@@ -138,6 +141,20 @@ async def test_connection_that_starts_with_http2_is_checked(daemon: AuditedDaemo
 
     assert parse_reply(await reader.read()).status == 403
     writer.close()
+
+
+async def test_tunnelled_request_is_checked_as_the_principal_of_its_stream(
+    daemon: AuditedDaemon,
+) -> None:
+    daemon.audit.refused = {"ContainerTop"}
+    ann, server = user("ann@host"), TunnelServer(daemon.app)
+    head = RequestHead(
+        method="GET", path="/v1.47/containers/a/top", principal=encode_principal(ann)
+    )
+
+    await server.serve(Multiplexer().open(head), head)
+
+    assert await daemon.audit.take() == [("ContainerTop", ann, "a", "refused")]
 
 
 async def test_metrics_port_is_checked(tmp_path: Path) -> None:

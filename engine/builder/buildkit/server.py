@@ -44,7 +44,10 @@ class BuildKitServer:
 
     async def serve(self, client: Duplex, check: CallCheck) -> None:
         """Serve gRPC calls on a client's connection, until either side closes it."""
-        handlers = {**self._handlers, SESSION_METHOD: partial(self._serve_tunneled_session, check)}
+        handlers: dict[str, Handler] = {
+            **self._handlers,
+            SESSION_METHOD: partial(self._serve_tunneled_session, check),
+        }
         checked: dict[str, Handler] = {
             method: partial(_run_checked, check, method, handler)
             for method, handler in handlers.items()
