@@ -1,1 +1,1 @@
-"""The skep command."""
+"""The commands of `skep` that run or inspect a node on this machine."""

@@ -20,16 +20,12 @@ from agent.core.requirements import (
     format_install_command,
 )
 from api.errors import Unsupported
+from client.command import Command
 from engine.gateway.haproxy.process import find_binary
 from process.version import DISTRIBUTION
 
 _PACKAGE_MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
-_SKEP_PACKAGES = ("process", "api", "agent", "engine", "manager", "protos", "pki")
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add nothing: the command has no arguments."""
-    del parser
+_SKEP_PACKAGES = ("process", "api", "client", "agent", "engine", "manager", "protos", "pki")
 
 
 def run(parsed: argparse.Namespace) -> int:
@@ -135,3 +131,13 @@ def _read_text_or_empty(path: Path) -> str:
         return path.read_text(encoding="utf-8", errors="replace")
     except OSError:
         return ""
+
+
+COMMAND = Command(
+    description="Check this system for the programs and kernel features that a node needs, and "
+    "print the command that installs the missing ones. It needs no daemon; `skep "
+    "doctor` checks a running node.",
+    examples=("skep check",),
+    run=run,
+    has_connection_flags=False,
+)

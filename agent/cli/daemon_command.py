@@ -9,10 +9,11 @@ from functools import partial
 from pathlib import Path
 
 from agent.cli.daemon_flags import add_flags, flags_to_config
-from agent.cli.version_flag import add_version_flag
 from agent.startup.config import DEFAULT_FILE, DaemonConfig, read_config
 from api.errors import SkepError
 from api.http.listeners import check_access
+from client.command import Command
+from client.commands.version import add_version_flag
 from process.gc_tuning import freeze_imports
 
 
@@ -53,3 +54,14 @@ def _run_daemon(config: DaemonConfig, reread_config: Callable[[], DaemonConfig])
         from agent import daemon  # noqa: PLC0415 - slow to import; --validate skips it
     daemon.run(config, reread_config)
     return 0
+
+
+COMMAND = Command(
+    description="Run a node: the container engine, its API, and the swarm's agent and manager "
+    "once the node has joined one. The daemon needs root. Each flag is also a key "
+    "of the configuration file.",
+    examples=("skep daemon", "skep daemon --config-file daemon.json --validate"),
+    add_arguments=add_arguments,
+    run=run,
+    has_connection_flags=False,
+)

@@ -1,4 +1,4 @@
-"""The `--host` flag of commands that contact a daemon or manager on this machine."""
+"""The `--host` flag of commands that work only with the daemon on this machine."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from agent.startup.config import DEFAULT_HOST
 from api.errors import InvalidArgument
 
 
-def add_host_flag(parser: argparse.ArgumentParser, owner: str) -> None:
-    """Add the flag. `owner` says whose socket it is in the help text, such as "the daemon's"."""
+def add_host_flag(parser: argparse.ArgumentParser) -> None:
+    """Add the flag."""
     parser.add_argument(
         "-H",
         "--host",
-        default=os.environ.get("DOCKER_HOST", DEFAULT_HOST),
+        default=os.environ.get("DOCKER_HOST") or DEFAULT_HOST,
         metavar="ADDRESS",
-        help=f"{owner} socket (default: $DOCKER_HOST, or {DEFAULT_HOST})",
+        help=f"the daemon's socket (default: $DOCKER_HOST, or {DEFAULT_HOST})",
     )
 
 

@@ -32,12 +32,13 @@ from agent.core.installation import (
 )
 from agent.startup.config import read_config
 from api.errors import InvalidArgument
+from client.command import Command
 
 _SOURCE_TREE_UNIT = Path(__file__).parents[2] / "packaging/skep.service"
 _INSTALLED_UNIT = Path(sys.prefix) / "share/skep/skep.service"
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
+def _add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the flags."""
     parser.add_argument(
         "--replace-docker",
@@ -143,3 +144,13 @@ def _execute(step: InstallStep, root: Path) -> None:
 
 def _run_systemctl(arguments: Sequence[str]) -> None:
     subprocess.run(["systemctl", *arguments], check=True, env=os.environ)
+
+
+COMMAND = Command(
+    description="Set up the systemd service that runs the daemon. The command shows its steps, "
+    "and asks before it executes them.",
+    examples=("skep install", "skep install --replace-docker"),
+    add_arguments=_add_arguments,
+    run=run,
+    has_connection_flags=False,
+)

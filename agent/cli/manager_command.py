@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
+import argparse
 import os
-from collections.abc import Sequence
 
 from agent.own_program import build_command
+from client.command import Command
 
 
-def exec_program(arguments: Sequence[str]) -> int:
+def _exec_manager(args: argparse.Namespace) -> int:
     """Exec the manager in place of this process; the manager parses its own flags."""
-    argv = build_command("manager", arguments)
+    argv = build_command("manager", args.arguments)
     os.execv(argv[0], argv)  # noqa: S606 - no shell
+
+
+COMMAND = Command(
+    description="Run a standalone manager, without an engine.",
+    examples=("skep manager --help",),
+    run=_exec_manager,
+    has_connection_flags=False,
+    parses_own_arguments=True,
+)

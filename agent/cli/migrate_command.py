@@ -23,9 +23,10 @@ from agent.migration.swarm import load_swarm, save_swarm
 from agent.migration.switch import finish_switchover
 from agent.startup.config import DEFAULT_HOST
 from api.errors import InvalidArgument, SkepError
+from client.command import Command
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
+def _add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the flags."""
     parser.add_argument(
         "--from",
@@ -178,3 +179,14 @@ def _load_swarm(skep_api: DaemonClient, parsed: argparse.Namespace) -> int:
         return 1
     print_line("Done.")
     return 0
+
+
+COMMAND = Command(
+    description="Transfer images, networks, volumes and containers, or a swarm's objects, from "
+    "a Docker daemon on this machine. The command shows its plan, and asks before "
+    "it executes it.",
+    examples=("skep migrate --dry-run", "skep migrate --only images,volumes"),
+    add_arguments=_add_arguments,
+    run=run,
+    has_connection_flags=False,
+)

@@ -45,6 +45,7 @@ from api.errors import InvalidArgument, SkepError
 from api.formats import CLUSTER_SCHEMA, FILES
 from api.types.services import Service
 from api.versions import SKEP_COMPONENT
+from client.command import Command
 from engine.settings import Settings
 from process.version import installed_version
 
@@ -61,7 +62,7 @@ class _Release:
     file_versions: Mapping[str, int]
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
+def _add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the flags."""
     parser.add_argument(
         "--check",
@@ -72,6 +73,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--data-root",
         type=Path,
+        metavar="DIR",
         help=f"the node's data root, if no daemon is running (default: {Settings().data_root})",
     )
     parser.add_argument(
@@ -85,7 +87,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="do not fail if containers stop, or managers lose their quorum, during the restart",
     )
-    add_host_flag(parser, "the daemon's")
+    add_host_flag(parser)
 
 
 def run(parsed: argparse.Namespace) -> int:
@@ -256,3 +258,13 @@ def _read_database_version(path: Path) -> int | None:
     except sqlite3.Error:
         return None
     return int(row[0]) if row else None
+
+
+COMMAND = Command(
+    description="Report what a restart of this node's daemon with the installed version would "
+    "do to the node and its swarm. Exit with 1 if the restart should wait.",
+    examples=("skep upgrade --check",),
+    add_arguments=_add_arguments,
+    run=run,
+    has_connection_flags=False,
+)

@@ -41,13 +41,7 @@ def render(
     Errors:  TemplateError; its subclasses CallError and LimitError.
     """
     functions = {**PREDEFINED, **functions}
-    lexer = Lexer(source, budget)
-    try:
-        budget.spend_tokens(_TOKENS_PER_TEMPLATE)
-        templates = Parser(lexer, {*functions, *_SHORT_CIRCUIT_ON}).parse(name.encode())
-    except TemplateError as error:
-        line = source.count(b"\n", 0, lexer.position) + 1
-        raise type(error)(f"template: {name}:{line}: {error.message}") from None
+    templates = _parse(name, source, functions, budget)
     execution = _Execution(templates, functions, budget)
     try:
         execution.run_template(name.encode(), data)
@@ -59,6 +53,23 @@ def render(
             f"{error.message}"
         ) from None
     return b"".join(execution.output)
+
+
+def check_syntax(name: str, source: bytes, functions: Mapping[str, Function]) -> None:
+    """Parse a template without executing it. Errors: TemplateError."""
+    _parse(name, source, functions, Budget())
+
+
+def _parse(
+    name: str, source: bytes, functions: Mapping[str, Function], budget: Budget
+) -> dict[bytes, list[Node]]:
+    lexer = Lexer(source, budget)
+    try:
+        budget.spend_tokens(_TOKENS_PER_TEMPLATE)
+        return Parser(lexer, {*PREDEFINED, *functions, *_SHORT_CIRCUIT_ON}).parse(name.encode())
+    except TemplateError as error:
+        line = source.count(b"\n", 0, lexer.position) + 1
+        raise type(error)(f"template: {name}:{line}: {error.message}") from None
 
 
 class _Scope:

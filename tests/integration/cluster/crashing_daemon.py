@@ -118,7 +118,7 @@ def _with_step(call: Callable[..., Any], count_step: Callable[..., None]) -> Cal
 
 
 if __name__ == "__main__":
-    from agent.cli.main import main
+    from client.main import main
 
     _install_hooks(os.environ[_COUNTER_VARIABLE])
     sys.exit(main())

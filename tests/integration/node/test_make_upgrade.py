@@ -24,7 +24,8 @@ from tests.manual.pages import example
 
 REPOSITORY = Path(__file__).parents[3]
 SOURCE = (
-    "agent", "api", "engine", "manager", "pki", "process", "protos", "packaging", "pyproject.toml",
+    "agent", "api", "client", "engine", "manager", "pki", "process", "protos", "packaging",
+    "pyproject.toml",
     "Makefile",
 )  # fmt: skip
 

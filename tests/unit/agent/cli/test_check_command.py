@@ -2,7 +2,7 @@
 
 import os
 
-from agent.cli.main import main
+from client.main import main
 
 
 def test_old_haproxy_is_named(tmp_path, monkeypatch, capsys):

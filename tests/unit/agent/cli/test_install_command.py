@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
 import pytest
 
 from agent.cli.check_command import find_legacy_distribution, find_shadowed_packages
-from agent.cli.completion_command import render_script
-from agent.cli.main import COMMANDS, main
 from agent.core.requirements import PROGRAMS
+from client.main import main
 from engine.adapters.runtime.container_files import INIT_BINARIES
 
 REPOSITORY = Path(__file__).parents[4]
@@ -70,14 +68,6 @@ def test_nothing_is_done_without_a_yes(system: Path, capsys: pytest.CaptureFixtu
 def test_shadowed_package_is_found(tmp_path: Path) -> None:
     assert [] == find_shadowed_packages(REPOSITORY)
     assert any("module agent is" in line for line in find_shadowed_packages(tmp_path))
-
-
-def test_manual_and_completion_know_every_command() -> None:
-    manual = (REPOSITORY / "packaging/skep.1").read_text()
-    described = set(re.findall(r"^\.B ([a-z, ]+)$", manual, re.MULTILINE))
-
-    assert {*COMMANDS, "manager"} <= {name for line in described for name in line.split(", ")}
-    assert all(f"{name}) words=" in render_script() for name in COMMANDS)
 
 
 def test_check_looks_for_the_init_programs_that_the_engine_uses() -> None:

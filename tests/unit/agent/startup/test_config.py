@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from agent.cli.main import main
 from agent.startup.config import apply_reload, build_config, read_config
 from agent.startup.engine_settings import InvalidConfiguration
 from api.http.listeners import TcpAddress, UnixAddress
+from client.main import main
 from engine.settings import AddressPool, RuntimeBinary, Settings
 
 

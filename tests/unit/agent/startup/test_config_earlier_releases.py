@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from agent.cli.main import main
 from agent.startup import tls
 from agent.startup.config import DaemonConfig, read_config
 from agent.startup.origin import write_origin
 from api.http.listeners import build_tls_context, check_access
+from client.main import main
 from engine.adapters.registry.registry_hosts import RegistryHosts
 from engine.settings import LiveSettings
 from tests.certificates import make_certificates

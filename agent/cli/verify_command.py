@@ -1,0 +1,56 @@
+"""`skep cluster verify`: read a whole backup, as a manager would when it restores it."""
+
+from __future__ import annotations
+
+import argparse
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from agent.own_program import build_command
+from api.errors import InvalidArgument
+from client.command import Command
+from client.commands.backup_key import add_key_file_flag, read_or_prompt_key
+from client.exit_codes import ExitCode
+from client.output.terminal import print_lines
+
+
+def verify_backup(file: Path, key: str) -> None:
+    """Verify the backup in a child process. Errors: InvalidArgument with the reason."""
+    result = subprocess.run(
+        build_command("manager.check_backup", [str(file)]),
+        input=key.encode(),
+        capture_output=True,
+        check=False,
+    )
+    try:
+        summary = msgspec.json.decode(result.stdout, type=dict[str, Any])
+    except msgspec.MsgspecError as error:
+        raise InvalidArgument(f"{file}: cannot be checked: {result.stderr.decode()}") from error
+    if "error" in summary:
+        raise InvalidArgument(f"{file}: {summary['error']}")
+    object_counts = ", ".join(
+        f"{count} {name}" for name, count in summary.items() if name != "cluster"
+    )
+    print_lines([f"{file} can be restored: cluster {summary['cluster']}, {object_counts}."])
+
+
+def _add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("file", type=Path, metavar="FILE", help="the backup to verify")
+    add_key_file_flag(parser)
+
+
+def _run(args: argparse.Namespace) -> int:
+    verify_backup(args.file, read_or_prompt_key(args.key_file))
+    return ExitCode.OK
+
+
+COMMAND = Command(
+    description="Verify that a backup can be restored, by reading all of it. This needs Linux, "
+    "but neither root nor a daemon.",
+    examples=("skep cluster verify cluster.bak --key-file backup.key",),
+    add_arguments=_add_arguments,
+    run=_run,
+)

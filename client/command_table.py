@@ -1,0 +1,130 @@
+"""The table of all commands, from which help and completion are made.
+
+A command's module is imported only when the command is used, which keeps the start fast, and lets
+`skep` run on systems that cannot import the node's code.
+"""
+
+from __future__ import annotations
+
+import importlib
+import sys
+from collections.abc import Mapping, Sequence
+from types import ModuleType
+
+from msgspec import Struct
+
+from api.errors import Unsupported
+from client.command import Command
+
+
+class Entry(Struct, frozen=True):
+    """A command, or a group of commands."""
+
+    name: str
+    """The words after `skep`, such as `rollout ls`."""
+    target: str
+    """`MODULE:NAME` of the Command; "" for a group."""
+    summary: str
+
+    @property
+    def needs_linux(self) -> bool:
+        """Whether the command is part of the node."""
+        return not self.target.startswith("client.") and bool(self.target)
+
+
+# fmt: off
+# ruff: noqa: E501 - one line for each command
+SECTIONS: Mapping[str, Sequence[Entry]] = {
+    "Deploy": (
+        Entry("stack", "", "plan, deploy and roll back whole stacks"),
+
+        Entry("rollout", "", "control canaries and blue-green rollouts"),
+        Entry("rollout ls", "client.commands.rollout:LS", "list the rollouts in progress"),
+        Entry("rollout status", "client.commands.rollout:STATUS", "show the state of a rollout, or wait for its result"),
+        Entry("rollout history", "client.commands.rollout:HISTORY", "show a service's revisions and past rollouts"),
+        Entry("rollout promote", "client.commands.rollout_actions:PROMOTE", "advance to the next step"),
+        Entry("rollout promote-full", "client.commands.rollout_actions:PROMOTE_FULL", "skip to the last step"),
+        Entry("rollout complete", "client.commands.rollout_actions:COMPLETE", "stop the old tasks now, instead of keeping them for a rollback"),
+        Entry("rollout pause", "client.commands.rollout_actions:PAUSE", "pause at this step"),
+        Entry("rollout resume", "client.commands.rollout_actions:RESUME", "continue after a pause"),
+        Entry("rollout abort", "client.commands.rollout_actions:ABORT", "return all traffic to the old tasks, and stop the new ones"),
+        Entry("rollout retry", "client.commands.rollout_actions:RETRY", "repeat an aborted rollout from the first step"),
+
+        Entry("service", "", "show a service's history, and roll back to an earlier revision"),
+        Entry("service history", "client.commands.service:HISTORY", "show the service's revisions, and who requested them"),
+        Entry("service rollback", "client.commands.service:ROLLBACK", "roll back to an earlier revision"),
+
+        Entry("secret", "", "create new versions of secrets"),
+        Entry("secret rotate", "client.commands.rotate:SECRET", "create a new version, and update the services that use it"),
+        Entry("config", "", "create new versions of configs"),
+        Entry("config rotate", "client.commands.rotate:CONFIG", "create a new version, and update the services that use it"),
+    ),
+    "Observe and debug": (
+        Entry("gateway", "", "show HTTP routes and their certificates"),
+        Entry("gateway status", "client.commands.gateway:STATUS", "show routes, certificates and problems"),
+
+        Entry("doctor", "client.commands.doctor:DOCTOR", "diagnose a node"),
+
+        Entry("network", "", "diagnose overlay networks"),
+        Entry("network doctor", "client.commands.doctor:NETWORK_DOCTOR", "compare a node's overlay networks with the managers' state"),
+    ),
+    "Maintain the swarm": (
+        Entry("node", "", "take nodes out of service"),
+
+        Entry("cluster", "", "show the managers, and back up their state"),
+        Entry("cluster status", "client.commands.cluster:STATUS", "show the managers' Raft roles and replication progress"),
+        Entry("cluster label", "client.commands.cluster:LABEL", "set labels of the cluster, such as skep.rebalance=auto"),
+        Entry("cluster backup", "client.commands.backup:BACKUP", "write the cluster's whole state to a file"),
+        Entry("cluster verify", "agent.cli.verify_command:COMMAND", "verify a backup by reading all of it"),
+        Entry("cluster restore", "client.commands.backup:RESTORE", "create a cluster from a backup"),
+        Entry("backup", "client.commands.backup:BACKUP", "short for `skep cluster backup`"),
+    ),
+    "Run a node (Linux)": (
+        Entry("daemon", "agent.cli.daemon_command:COMMAND", "run a node: the engine and its API"),
+        Entry("manager", "agent.cli.manager_command:COMMAND", "run a standalone manager, without an engine"),
+        Entry("check", "agent.cli.check_command:COMMAND", "check this system for Skep's requirements"),
+        Entry("install", "agent.cli.install_command:COMMAND", "set up the systemd service, or replace Docker's"),
+        Entry("migrate", "agent.cli.migrate_command:COMMAND", "transfer everything from a Docker daemon"),
+        Entry("upgrade", "agent.cli.upgrade_command:COMMAND", "check whether this node is ready for an upgrade"),
+    ),
+    "Other": (
+        Entry("dial-stdio", "client.commands.dial_stdio:DIAL_STDIO", "connect standard input and output to the daemon, for ssh"),
+        Entry("version", "client.commands.version:VERSION", "show the version"),
+        Entry("help", "client.help:HELP", "show the help of a command"),
+    ),
+}
+# fmt: on
+ENTRIES: Mapping[str, Entry] = {
+    entry.name: entry for entries in SECTIONS.values() for entry in entries
+}
+ROOT = Entry("", "", "run containers and swarms, and operate them from any machine")
+
+
+def list_children(group: Entry) -> dict[str, Entry]:
+    """Return the commands and groups directly below a group, by their last word."""
+    return {
+        name.rpartition(" ")[2]: entry
+        for name, entry in ENTRIES.items()
+        if name.rpartition(" ")[0] == group.name
+    }
+
+
+def load_command(entry: Entry) -> Command:
+    """Import a command. Errors: Unsupported if it needs Linux, and this is another system."""
+    module_name, _, attribute = entry.target.partition(":")
+    if entry.needs_linux:
+        module = import_node_module(module_name, "this command")
+    else:
+        module = importlib.import_module(module_name)
+    command: Command = getattr(module, attribute)
+    return command
+
+
+def import_node_module(name: str, feature: str) -> ModuleType:
+    """Import a module of the node for a feature. Errors: Unsupported on other systems."""
+    if sys.platform != "linux":
+        raise Unsupported(
+            f"{feature} needs Linux: run it on a node. The commands that use the API work here; "
+            "see `skep help`"
+        )
+    return importlib.import_module(name)

@@ -1,0 +1,1 @@
+"""The commands that use the API. `client.command_table` lists them."""

@@ -1,0 +1,79 @@
+"""`skep cluster status` and `skep cluster label`."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+from typing import Any
+
+from api.errors import InvalidArgument
+from client.command import Command
+from client.connection.api_client import connect
+from client.exit_codes import ExitCode
+from client.output.formats import add_format_flags, format_items, print_listing
+from client.output.terminal import colored, print_lines, print_warning
+
+_HEADINGS = ("NODE", "HOSTNAME", "ADDRESS", "STATE", "COMMIT", "APPLIED", "LAG", "VERSION")
+
+
+def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
+    add_format_flags(
+        parser,
+        quiet_help="print only the managers' node ids",
+        json_help="print the full status as one JSON object",
+    )
+
+
+def _show_status(args: argparse.Namespace) -> int:
+    status = connect(args).get("/cluster/status", dict[str, Any])
+    if args.json:
+        print_lines(format_items("json", [status]))
+        return ExitCode.OK
+    if not (args.format or args.quiet):
+        quorum = "has a quorum" if status["HasQuorum"] else colored("HAS NO QUORUM", "red")
+        print_lines([f"Cluster {status['ClusterID']}: {quorum}, term {status['Term']}"])
+    elif not status["HasQuorum"]:
+        print_warning("the cluster has no quorum")
+    print_listing(args, status["Members"], _HEADINGS, _format_row)
+    return ExitCode.OK
+
+
+def _format_row(member: dict[str, Any]) -> Sequence[str]:
+    state = "leader" if member["IsLeader"] else "voter" if member["IsVoter"] else "learner"
+    if not member["IsReachable"]:
+        state = colored(f"{state}, unreachable", "red")
+    columns = ("CommitIndex", "AppliedIndex", "Lag", "Version")
+    cells = [str(member[name]) if member["IsReachable"] else "-" for name in columns]
+    return (member["NodeID"], member["Hostname"], member["Address"], state, *cells)
+
+
+def _add_label_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("labels", nargs="+", metavar="KEY=VALUE", help="a label to add or replace")
+
+
+def _set_labels(args: argparse.Namespace) -> int:
+    for label in args.labels:
+        if not label.partition("=")[0] or "=" not in label:
+            raise InvalidArgument(f"{label} is not KEY=VALUE")
+    api = connect(args)
+    swarm = api.get("/swarm", dict[str, Any])
+    spec = swarm["Spec"]
+    labels = {**(spec.get("Labels") or {}), **dict(label.split("=", 1) for label in args.labels)}
+    query = {"version": swarm["Version"]["Index"]}
+    api.call("POST", "/swarm/update", query=query, body={**spec, "Labels": labels})
+    return ExitCode.OK
+
+
+STATUS = Command(
+    description="List the managers with their Raft roles, their versions, and how many log entries "
+    "each lags behind the leader.",
+    examples=("skep cluster status", "skep cluster status --format '{{.Hostname}} {{.Lag}}'"),
+    add_arguments=_add_status_arguments,
+    run=_show_status,
+)
+LABEL = Command(
+    description="Add labels to the cluster's spec, and replace existing labels with the same keys.",
+    examples=("skep cluster label skep.rebalance=auto",),
+    add_arguments=_add_label_arguments,
+    run=_set_labels,
+)

@@ -1,0 +1,107 @@
+"""`skep doctor` and `skep network doctor`: find the problems of a node."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from api.errors import SkepError
+from api.types.gateway_status import GatewayStatus
+from client.command import Command
+from client.command_table import import_node_module
+from client.connection.api_client import ApiClient, ErrorResponse, connect
+from client.core.diagnosis import (
+    ClusterStatusView,
+    SystemInfoView,
+    diagnose_managers,
+    diagnose_node,
+)
+from client.exit_codes import ExitCode
+from client.output.formats import add_format_flags, print_object
+from client.output.terminal import colored, print_lines, print_warning
+
+
+class DoctorReport(Struct, frozen=True):
+    """The output of --format."""
+
+    Problems: Sequence[str]
+
+
+def _add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_format_flags(parser, quiet_help="print only the problems")
+
+
+def _run_doctor(args: argparse.Namespace) -> int:
+    api = connect(args)
+    try:
+        problems = _diagnose(api)
+    except SkepError as error:
+        problems = [f"daemon: {error.message}"]
+    return _print_problems(args, problems, "This node has no known faults.")
+
+
+def _run_network_doctor(args: argparse.Namespace) -> int:
+    differences = _get_network_differences(connect(args))
+    return _print_problems(args, differences, "The networks match the managers' state.")
+
+
+def _print_problems(args: argparse.Namespace, problems: Sequence[str], all_clear: str) -> int:
+    if args.quiet:
+        print_lines(problems)
+    else:
+        lines = [colored(problem, "red") for problem in problems] or [colored(all_clear, "green")]
+        print_object(args, DoctorReport(problems), lines)
+    return ExitCode.FAILED if problems else ExitCode.OK
+
+
+def _diagnose(api: ApiClient) -> list[str]:
+    info = api.get("/info", SystemInfoView)
+    problems = _diagnose_data_root(api, info.DockerRootDir) + diagnose_node(info.Swarm)
+    if info.Swarm.ControlAvailable:
+        cluster = api.get("/cluster/status", ClusterStatusView)
+        problems += diagnose_managers(cluster)
+        problems += _diagnose_gateway(api) if cluster.HasQuorum else []
+    return problems + [f"network: {difference}" for difference in _get_network_differences(api)]
+
+
+def _diagnose_data_root(api: ApiClient, data_root: str) -> list[str]:
+    # A unix socket may be forwarded from another machine, which has the directory.
+    if api.endpoint.scheme != "unix" or sys.platform != "linux" or not os.path.isdir(data_root):
+        print_warning("the disk and the certificate are checked only by `skep doctor` on the node")
+        return []
+    checks = import_node_module("agent.cli.data_root_checks", "checking the disk")
+    return list(checks.diagnose_data_root(data_root))
+
+
+def _diagnose_gateway(api: ApiClient) -> list[str]:
+    try:
+        problems = api.get("/cluster/gateway", GatewayStatus).Problems
+    except ErrorResponse as error:
+        # A leader of an older version has no gateway.
+        problems = [] if error.http_status == 404 else [error.message]
+    return [f"gateway: {problem}" for problem in problems]
+
+
+def _get_network_differences(api: ApiClient) -> list[str]:
+    return api.get("/skep/networks/differences", list[str])
+
+
+DOCTOR = Command(
+    description="Check a running node: its swarm session, managers, HTTP gateway and networks; on "
+    "the node itself, also its disk and certificate. Print a line for each problem, and exit with "
+    "1 if there is any.",
+    examples=("skep doctor", "skep doctor -H ssh://admin@node2 --format json"),
+    add_arguments=_add_arguments,
+    run=_run_doctor,
+)
+NETWORK_DOCTOR = Command(
+    description="Compare a node's tunnels, neighbour tables, virtual IPs and DNS names with the "
+    "managers' state. Print a line for each difference, and exit with 1 if there is any.",
+    examples=("skep network doctor", "skep network doctor -H ssh://admin@node2"),
+    add_arguments=_add_arguments,
+    run=_run_network_doctor,
+)

@@ -1,0 +1,103 @@
+"""`skep service`: show a service's revision history, and roll back to an earlier revision."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from functools import partial
+from itertools import pairwise
+
+from api.types.revisions import ServiceRevision
+from api.types.services import ServiceUpdateResponse
+from client.command import Command
+from client.commands.rollout_watch import WAIT_HELP, add_wait_flags, is_waiting, watch_rollout
+from client.connection.api_client import ApiClient, api_path, connect
+from client.core.spec_changes import describe_changes
+from client.exit_codes import ExitCode
+from client.output.formats import add_format_flags, format_items, print_listing
+from client.output.terminal import print_lines, print_warning
+
+_HEADINGS = ("REVISION", "CREATED", "BY", "IMAGE", "CHANGES")
+
+
+def add_service_argument(parser: argparse.ArgumentParser) -> None:
+    """Add the argument that names a service."""
+    parser.add_argument("service", metavar="SERVICE", help="name or id of the service")
+
+
+def print_revisions(api: ApiClient, args: argparse.Namespace) -> None:
+    """Print the revisions of a service, newest first."""
+    revisions = api.get(api_path("services", args.service, "revisions"), list[ServiceRevision])
+    if args.json:
+        print_lines(format_items("json", [revisions]))
+        return
+    changes = {
+        revision.Number: describe_changes(previous.Spec, revision.Spec)
+        for revision, previous in pairwise(revisions)
+    }
+    format_row = partial(_format_row, changes)
+    print_listing(args, revisions, _HEADINGS, format_row, key=lambda revision: str(revision.Number))
+
+
+def _format_row(changes: dict[int, list[str]], revision: ServiceRevision) -> Sequence[str]:
+    container = revision.Spec.TaskTemplate.ContainerSpec
+    created = datetime.fromisoformat(revision.CreatedAt).astimezone(UTC)
+    return (
+        f"{revision.Number}{' (current)' if revision.IsCurrent else ''}",
+        created.strftime("%Y-%m-%d %H:%M:%S UTC"),
+        revision.Author or "-",
+        "" if container is None else container.Image.partition("@")[0],
+        ", ".join(changes.get(revision.Number, ["-"])),
+    )
+
+
+def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
+    add_service_argument(parser)
+    add_format_flags(
+        parser,
+        quiet_help="print only revision numbers",
+        json_help="print the revisions and their specs as one JSON array",
+    )
+
+
+def _show_history(args: argparse.Namespace) -> int:
+    print_revisions(connect(args), args)
+    return ExitCode.OK
+
+
+def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
+    add_service_argument(parser)
+    parser.add_argument(
+        "--to",
+        type=int,
+        required=True,
+        metavar="REVISION",
+        help="a revision number from `skep service history`",
+    )
+    add_wait_flags(parser)
+
+
+def _roll_back(args: argparse.Namespace) -> int:
+    api = connect(args)
+    path = api_path("services", args.service, "revisions", args.to)
+    for warning in api.post(path, ServiceUpdateResponse).Warnings or ():
+        print_warning(warning)
+    print_lines([f"{args.service} goes back to revision {args.to}."])
+    return watch_rollout(api, args) if is_waiting(args) else ExitCode.OK
+
+
+HISTORY = Command(
+    description="List the revisions of a service, newest first: who requested each, and what it "
+    "changed.",
+    examples=("skep service history web", "skep service history web --format json"),
+    add_arguments=_add_history_arguments,
+    run=_show_history,
+)
+ROLLBACK = Command(
+    description="Update a service to the spec of an earlier revision. `docker service rollback` "
+    f"can return only to the previous one.\n\n{WAIT_HELP}",
+    examples=("skep service rollback web --to 3", "skep service rollback web --to 3 --timeout 5m"),
+    add_arguments=_add_rollback_arguments,
+    run=_roll_back,
+)

@@ -1,0 +1,278 @@
+"""A blocking client for the API: JSON calls, streamed responses, and hijacked connections."""
+
+from __future__ import annotations
+
+import argparse
+import threading
+import time
+import weakref
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+from contextvars import ContextVar
+from http.client import HTTPException, HTTPResponse, IncompleteRead
+from typing import TypedDict, TypeVar, Unpack
+from urllib.parse import quote, urlencode
+
+import msgspec
+
+from api.errors import InvalidArgument, SkepError, Unavailable
+from client.connection.resolve import resolve_endpoint
+from client.connection.stream import DaemonStream
+from client.connection.transport import RelayNotFound
+from client.core.endpoint import Endpoint
+
+T = TypeVar("T")
+
+DEFAULT_TIMEOUT_S = 60.0
+_MAX_IDLE_S = 3.0  # only a GET is repeated if the server has closed the connection meanwhile
+_CHUNK_BYTES = 1 << 20
+_MAX_ERROR_BYTES = 1 << 20
+_default_timeout_s = ContextVar("default_timeout_s", default=DEFAULT_TIMEOUT_S)
+_clients: weakref.WeakSet[ApiClient] = weakref.WeakSet()
+
+
+class ErrorResponse(SkepError):
+    """The server responded with an error; the message comes from the server."""
+
+    def __init__(self, message: str, http_status: int) -> None:
+        super().__init__(message)
+        self.http_status = http_status
+
+
+class RequestOptions(TypedDict, total=False):
+    """The optional parts of a request."""
+
+    query: Mapping[str, object]
+    """None omits a parameter, a list repeats it, and a mapping is sent as JSON."""
+    body: object
+    """Bytes are sent as they are, anything else as JSON."""
+    headers: Mapping[str, str]
+    timeout_s: float | None
+    """The longest silence of the server; None for no limit."""
+
+
+class ApiClient:
+    """The API of one daemon or manager. Threads may share a client.
+
+    Errors:  ErrorResponse for a status of 400 or higher; Unavailable if the connection fails;
+             another SkepError if a retry cannot help, as with a wrong certificate.
+    """
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self.endpoint = endpoint
+        self._ssh_relay = "docker"
+        self._idle: tuple[DaemonStream, float] | None = None
+        """The connection of the last request, and when it ended. It saves a handshake or login."""
+        self._lock = threading.Lock()
+        _clients.add(self)
+
+    def get(self, path: str, response_type: type[T], **options: Unpack[RequestOptions]) -> T:
+        """Send a GET request, and return the decoded response."""
+        return self._decode(self.call("GET", path, **options), response_type)
+
+    def post(self, path: str, response_type: type[T], **options: Unpack[RequestOptions]) -> T:
+        """Send a POST request, and return the decoded response."""
+        return self._decode(self.call("POST", path, **options), response_type)
+
+    def call(self, method: str, path: str, **options: Unpack[RequestOptions]) -> bytes:
+        """Send a request, and return the response's body."""
+        with self.open(method, path, **options) as response:
+            return response.read()
+
+    @contextmanager
+    def open(
+        self, method: str, path: str, **options: Unpack[RequestOptions]
+    ) -> Iterator[HTTPResponse]:
+        """Send a request, and yield the response. `read_chunks` notices a truncated body."""
+        stream, response = self._send(method, path, options)
+        is_reusable = False
+        try:
+            _check_status(response)
+            yield response
+            is_reusable = response.isclosed() and not response.will_close
+        except ErrorResponse:
+            is_reusable = response.isclosed() and not response.will_close
+            raise
+        except HTTPException as error:
+            raise Unavailable(f"incomplete response from {self.endpoint}") from error
+        finally:
+            if unused := self._swap_idle(stream) if is_reusable else stream:
+                unused.close()
+
+    def stream_lines(
+        self, path: str, *, method: str = "GET", **options: Unpack[RequestOptions]
+    ) -> Iterator[bytes]:
+        """Yield each line of a response as it arrives, without its end. No time-out by default."""
+        options.setdefault("timeout_s", None)
+        with self.open(method, path, **options) as response:
+            unfinished = b""
+            for chunk in read_chunks(response):
+                *lines, unfinished = (unfinished + chunk).split(b"\n")
+                yield from lines
+            if unfinished:
+                yield unfinished
+
+    @contextmanager
+    def hijack(
+        self, method: str, path: str, **options: Unpack[RequestOptions]
+    ) -> Iterator[DaemonStream]:
+        """Upgrade a connection to a raw stream, which has no time-out."""
+        upgrade = {"Connection": "Upgrade", "Upgrade": "tcp"}
+        options["headers"] = {**upgrade, **options.get("headers", {})}
+        stream, response = self._send(method, path, options, is_upgrade=True)
+        with closing(stream):
+            _check_status(response)
+            if response.status != 101:
+                raise SkepError(
+                    f"{self.endpoint} did not upgrade the connection (status {response.status}): "
+                    "a proxy in between must pass upgrades on"
+                )
+            stream.set_timeout(None)
+            yield stream
+
+    def close(self) -> None:
+        """Close the idle connection."""
+        if stream := self._swap_idle(None):
+            stream.close()
+
+    def __del__(self) -> None:
+        self.close()
+
+    def _send(
+        self, method: str, path: str, options: RequestOptions, *, is_upgrade: bool = False
+    ) -> tuple[DaemonStream, HTTPResponse]:
+        """Send a request, and read the head of its response."""
+        request = _encode_request(self.endpoint, method, path, options)
+        stream = None if is_upgrade else self._swap_idle(None)
+        while True:
+            is_reused, relay = stream is not None, self._ssh_relay
+            stream = stream or DaemonStream(self.endpoint, relay)
+            if is_upgrade:
+                stream.read_ahead_bytes = 1
+            try:
+                stream.set_timeout(options.get("timeout_s", _default_timeout_s.get()))
+                return stream, self._exchange(stream, method, request)
+            except BaseException as error:
+                stream.close()
+                stream = None
+                if isinstance(error, RelayNotFound) and relay == "docker":
+                    self._ssh_relay = "skep"
+                elif not (is_reused and method == "GET" and _is_lost_connection(error)):
+                    raise
+
+    def _exchange(self, stream: DaemonStream, method: str, request: bytes) -> HTTPResponse:
+        try:
+            stream.sendall(request)
+        except Unavailable as error:
+            # A server that refuses a request early, and ssh, give their reason in the response.
+            if not _is_lost_connection(error):
+                raise
+        response = HTTPResponse(stream, method=method)  # type: ignore[arg-type] # needs only makefile
+        try:
+            response.begin()
+        except HTTPException as error:
+            advice = ""
+            if self.endpoint.scheme == "tcp":
+                advice = (
+                    ". It may need a client certificate from its authority"
+                    if self.endpoint.tls
+                    else ". If it uses TLS, add --tlsverify"
+                )
+            raise Unavailable(f"{self.endpoint} sent no response{advice}") from error
+        return response
+
+    def _swap_idle(self, stream: DaemonStream | None) -> DaemonStream | None:
+        """Keep a connection for the next request; return the one kept before, if it is fresh."""
+        now_s = time.monotonic()
+        with self._lock:
+            previous, self._idle = self._idle, None if stream is None else (stream, now_s)
+        if previous is not None and now_s - previous[1] > _MAX_IDLE_S:
+            previous[0].close()
+            return None
+        return None if previous is None else previous[0]
+
+    def _decode(self, body: bytes, response_type: type[T]) -> T:
+        try:
+            return msgspec.json.decode(body, type=response_type)
+        except msgspec.ValidationError as error:
+            raise SkepError(f"unexpected response from {self.endpoint}: {error}") from error
+        except msgspec.DecodeError as error:
+            raise Unavailable(f"incomplete response from {self.endpoint}: {error}") from error
+
+
+def connect(args: argparse.Namespace) -> ApiClient:
+    """Return a client for the daemon that the command line and Docker's settings choose."""
+    return ApiClient(resolve_endpoint(args))
+
+
+def close_connections() -> None:
+    """Close the idle connections of all clients, so that no ssh process outlives the command."""
+    for client in list(_clients):
+        client.close()
+
+
+@contextmanager
+def limit_requests(timeout_s: float) -> Iterator[None]:
+    """Shorten the default time-out of requests in this block, so that a wait ends in time."""
+    token = _default_timeout_s.set(min(timeout_s, DEFAULT_TIMEOUT_S))
+    try:
+        yield
+    finally:
+        _default_timeout_s.reset(token)
+
+
+def api_path(*segments: object) -> str:
+    """Return the path of a route; each segment is quoted, so it may be a user's text."""
+    return "".join(f"/{quote(str(segment), safe='', errors='replace')}" for segment in segments)
+
+
+def read_chunks(response: HTTPResponse) -> Iterator[bytes]:
+    """Yield a response's body as it arrives. Use it within `ApiClient.open`."""
+    while chunk := response.read1(_CHUNK_BYTES):
+        yield chunk
+    if response.length:
+        raise IncompleteRead(b"", response.length)
+
+
+def _encode_request(endpoint: Endpoint, method: str, path: str, options: RequestOptions) -> bytes:
+    body = options.get("body")
+    content = (
+        body if isinstance(body, bytes) else b"" if body is None else msgspec.json.encode(body)
+    )
+    is_tcp = endpoint.scheme == "tcp"
+    headers = {
+        "Host": endpoint.authority if is_tcp else "localhost",
+        "User-Agent": "skep",
+        "Content-Type": "application/json",
+        "Content-Length": str(len(content)),
+        **options.get("headers", {}),
+    }
+    query = _encode_query(options.get("query", {}))
+    target = f"{endpoint.path if is_tcp else ''}{path}{'?' if query else ''}{query}"
+    lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {text}" for name, text in headers.items())]
+    if not all(line.isprintable() for line in lines):
+        raise InvalidArgument("a header of the request contains a control character")
+    return "\r\n".join([*lines, "", ""]).encode() + content
+
+
+def _encode_query(query: Mapping[str, object]) -> str:
+    parameters = {
+        name: msgspec.json.encode(value) if isinstance(value, Mapping | bool) else value
+        for name, value in query.items()
+        if value is not None
+    }
+    return urlencode(parameters, doseq=True, errors="replace")
+
+
+def _check_status(response: HTTPResponse) -> None:
+    if response.status < 400:
+        return
+    try:
+        message = str(msgspec.json.decode(response.read(_MAX_ERROR_BYTES))["message"])
+    except (msgspec.DecodeError, HTTPException, KeyError, TypeError):
+        message = f"status {response.status}"
+    raise ErrorResponse(message, response.status)
+
+
+def _is_lost_connection(error: BaseException) -> bool:
+    return isinstance(error, Unavailable) and not isinstance(error.__cause__, TimeoutError)

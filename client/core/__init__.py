@@ -1,0 +1,1 @@
+"""Decisions of the commands, without I/O."""

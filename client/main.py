@@ -1,0 +1,85 @@
+"""Entry point of the `skep` command, and of the Docker plugin `docker rollout`."""
+
+from __future__ import annotations
+
+import argparse
+import importlib
+import io
+import os
+import sys
+from collections.abc import Sequence
+
+from api.errors import SkepError
+from client.command import UsageError
+from client.command_line import CommandParser, find_command
+from client.command_table import ROOT, Entry, load_command
+from client.connection.api_client import close_connections
+from client.exit_codes import ExitCode
+from client.output.terminal import print_error
+
+# Entry points for programs: shells, and docker's search for plugins. Each gets the other words.
+_PROGRAM_REQUESTS = {
+    "docker-cli-plugin-metadata": ("client.commands.version", "print_plugin_metadata"),
+}
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run a command line, and return its exit code."""
+    if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
+        sys.stdout.reconfigure(errors="backslashreplace")
+    try:
+        exit_code = _run(sys.argv[1:] if arguments is None else arguments)
+        if sys.stdout is not None:
+            sys.stdout.flush()
+    except KeyboardInterrupt:
+        return ExitCode.INTERRUPTED
+    except BrokenPipeError:
+        # Python flushes the output again when it exits, and would report the error.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return ExitCode.BROKEN_PIPE
+    finally:
+        close_connections()
+    return exit_code
+
+
+def _run(words: Sequence[str]) -> int:
+    if words and words[0] in _PROGRAM_REQUESTS:
+        module, function = _PROGRAM_REQUESTS[words[0]]
+        getattr(importlib.import_module(module), function)(words[1:])
+        return ExitCode.OK
+    entry, flags, remaining = find_command(words)
+    prog = f"skep {entry.name}".rstrip()
+    try:
+        if entry.target:
+            return _run_command(entry, [*flags, *remaining])
+        return _run_group(entry, remaining)
+    except UsageError as error:
+        print_error(f"{prog}: {error.message}\nSee `{prog} --help`.")
+        return ExitCode.USAGE
+    except SkepError as error:
+        print_error(f"{prog}: {error.message}")
+        return ExitCode.FAILED
+
+
+def _run_command(entry: Entry, words: Sequence[str]) -> int:
+    command = load_command(entry)
+    if command.parses_own_arguments:
+        return command.run(argparse.Namespace(arguments=words))
+    return command.run(CommandParser(entry, command).parse_args(words))
+
+
+def _run_group(group: Entry, words: Sequence[str]) -> int:
+    """Handle a command line that names no command."""
+    from client.commands.version import add_version_flag  # noqa: PLC0415 - rarely needed
+    from client.help import explain_unknown_word, format_group_help  # noqa: PLC0415 - as above
+
+    if group is ROOT and words[:1] in (["-v"], ["--version"]):
+        parser = argparse.ArgumentParser()
+        add_version_flag(parser)
+        parser.parse_args(words[:1])
+    if words and words[0] not in ("-h", "--help", "help"):
+        raise UsageError(explain_unknown_word(group, words[0]))
+    # A script that names only a group has lost a word, and must not seem to succeed.
+    is_incomplete = not words and group is not ROOT
+    (sys.stderr if is_incomplete else sys.stdout).write(format_group_help(group))
+    return ExitCode.USAGE if is_incomplete else ExitCode.OK

@@ -1,0 +1,1 @@
+"""Output for terminals and scripts: tables, JSON, templates, colours and progress."""
