@@ -48,6 +48,7 @@ from manager.routes import (
     rollouts,
     secrets_and_configs,
     services,
+    stacks,
     swarm,
     tasks,
     traefik,
@@ -91,6 +92,7 @@ ROUTES = (
     traefik,
     rollouts,
     services,
+    stacks,
     swarm,
     tasks,
 )

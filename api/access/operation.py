@@ -34,6 +34,7 @@ Resource = Literal[
     "rollout",
     "secret",
     "service",
+    "stack",
     "system",
     "task",
     "volume",

@@ -54,6 +54,14 @@ SKEP_OPERATIONS: Final = (
     Operation("RolloutHistory", "GET /services/{id}/rollouts", "inspect", "rollout", LEADER_IF_REACHABLE),
     Operation("RolloutControl", "POST /services/{id}/rollout/{verb}", "control", "rollout", LEADER),
 
+    Operation("StackList", "GET /stacks", "list", "stack", MANAGER),
+    Operation("StackInspect", "GET /stacks/{name}", "inspect", "stack", MANAGER),
+    Operation("StackHistory", "GET /stacks/{name}/revisions", "inspect", "stack", MANAGER),
+    # A plan shows whether a secret has the data that the client sent, so it needs a deploy's right.
+    Operation("StackPlan", "POST /stacks/{name}/plan", "update", "stack", LEADER),
+    Operation("StackDeploy", "POST /stacks/{name}/deploy", "update", "stack", LEADER),
+    Operation("StackRollback", "POST /stacks/{name}/rollback", "update", "stack", LEADER),
+
     Operation("SecretRotate", "POST /secrets/{id}/rotate", "update", "secret", LEADER),
     Operation("ConfigRotate", "POST /configs/{id}/rotate", "update", "config", LEADER),
 )

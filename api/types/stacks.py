@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 from msgspec import Struct, field
 
 from api.types.configs import ConfigSpec
@@ -14,6 +16,9 @@ NAMESPACE_LABEL = "com.docker.stack.namespace"
 
 IMAGE_LABEL = "com.docker.stack.image"
 """The label of a service with its image as the stack file names it, without a resolved digest."""
+
+DEFAULT_DEADLINE_NS = 600 * 10**9
+"""How long a deploy may go without progress, unless its request sets another time."""
 
 
 class StackSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -32,3 +37,157 @@ class StackSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ExternalNetworks: list[str] = field(default_factory=list)
     ExternalSecrets: list[str] = field(default_factory=list)
     ExternalConfigs: list[str] = field(default_factory=list)
+
+
+class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The body of a request for a plan or a deploy.
+
+    Prune: remove the stack's objects that Spec lacks, once the deploy has succeeded.
+    RegistryAuth: credentials by service name, encoded as in X-Registry-Auth. Other services keep
+    their stored credentials.
+    Deadline: nanoseconds without progress after which the deploy is rolled back.
+    PlanID: deploy only if the changes are still those of this plan.
+    """
+
+    Spec: StackSpec
+    Prune: bool = False
+    RegistryAuth: dict[str, str] = field(default_factory=dict)
+    Deadline: int = DEFAULT_DEADLINE_NS
+    PlanID: str = ""
+
+
+class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The body of a rollback. Revision 0 means the previous revision that was deployed."""
+
+    Revision: int = 0
+    Deadline: int = DEFAULT_DEADLINE_NS
+
+
+class FieldChange(Struct, frozen=True):
+    """A changed field of a spec. Old or New is null if the field is absent."""
+
+    Path: str
+    Old: str | None
+    New: str | None
+
+
+class TaskForecast(Struct, frozen=True, kw_only=True):
+    """The effect of a change on a service's tasks.
+
+    Unplaced: the number of tasks that would find no node, by the scheduler's reason.
+    """
+
+    Started: int = 0
+    Replaced: int = 0
+    Stopped: int = 0
+    Unplaced: dict[str, int] = field(default_factory=dict)
+
+
+class StackChange(Struct, frozen=True, kw_only=True):
+    """A change of one `service`, `network`, `secret` or `config`: `create`, `update` or `remove`.
+
+    Strategy: `canary` or `blue-green` if the update is a rollout.
+    """
+
+    Kind: str
+    Name: str
+    Action: str
+    Fields: list[FieldChange] = field(default_factory=list)
+    Strategy: str = ""
+    Tasks: TaskForecast | None = None
+
+
+class StackPlan(Struct, frozen=True, kw_only=True):
+    """The changes that a deploy would make. It would be refused if there are any Faults."""
+
+    Stack: str
+    ID: str
+    Changes: list[StackChange]
+    Warnings: list[str]
+    Faults: list[str]
+
+
+class StackDeployResponse(Struct, frozen=True, kw_only=True):
+    """The revision that has started, or the current one if the stack IsUnchanged.
+
+    IsAborted: the request has made the deploy of this revision roll back.
+    """
+
+    Revision: int
+    IsUnchanged: bool = False
+    IsAborted: bool = False
+    Changes: list[StackChange] = field(default_factory=list)
+    Warnings: list[str] = field(default_factory=list)
+
+
+class DeployState(StrEnum):
+    """The state of a revision's deploy."""
+
+    DEPLOYING = "deploying"
+    PAUSED = "paused"
+    """A rollout waits for a user's decision, and nothing else is left to do."""
+    ROLLING_BACK = "rolling_back"
+    DEPLOYED = "deployed"
+    ROLLED_BACK = "rolled_back"
+    ROLLBACK_FAILED = "rollback_failed"
+    SUPERSEDED = "superseded"
+    """Another command replaced or removed a service during the deploy."""
+
+    @property
+    def is_final(self) -> bool:
+        """Whether a deploy ends with this state."""
+        return self not in (DeployState.DEPLOYING, DeployState.PAUSED, DeployState.ROLLING_BACK)
+
+
+class ServiceState(StrEnum):
+    """The state of a service that a deploy waits for."""
+
+    READY = "ready"
+    STARTING = "starting"
+    STOPPING = "stopping"
+    WAITING = "waiting"
+    """Its tasks wait for the services in `skep.depends_on`."""
+    CRASHING = "crashing"
+    ROLLING_OUT = "rolling_out"
+    PAUSED = "paused"
+    """Its rollout is at a gate, or a user has paused it."""
+    HALTED = "halted"
+    """Its rollout was paused by a failure or by missing data."""
+    FAILED = "failed"
+    SUPERSEDED = "superseded"
+
+
+class StackHistoryEntry(Struct, frozen=True, kw_only=True):
+    """A revision of a stack, and the result of its deploy.
+
+    Summary: the changed objects, or the revision that a rollback restored.
+    Errors: the errors of the tasks that made the deploy fail.
+    """
+
+    Number: int
+    State: DeployState
+    Reason: str
+    Summary: str
+    Author: str
+    CreatedAt: str
+    EndedAt: str | None
+    Errors: list[str]
+
+
+class StackServiceStatus(Struct, frozen=True, kw_only=True):
+    """A service of a stack. State is null unless a deploy in progress has changed the service."""
+
+    Name: str
+    Image: str
+    RunningTasks: int
+    DesiredTasks: int
+    State: ServiceState | None = None
+    Message: str = ""
+
+
+class StackStatus(Struct, frozen=True, kw_only=True):
+    """A stack. Revision is null if only `docker stack deploy` has deployed it."""
+
+    Name: str
+    Revision: StackHistoryEntry | None
+    Services: list[StackServiceStatus]

@@ -16,8 +16,17 @@ from manager.core.object_events import ObjectEvent, to_object_event
 from manager.core.rollout.events import to_rollout_event
 from manager.core.store.apply import StoreEvent
 from manager.core.store.errors import LaggedBehind
-from manager.core.store.tables import CONFIGS, NETWORKS, NODES, ROLLOUTS, SECRETS, SERVICES
+from manager.core.store.tables import (
+    CONFIGS,
+    NETWORKS,
+    NODES,
+    ROLLOUTS,
+    SECRETS,
+    SERVICES,
+    STACK_REVISIONS,
+)
 from manager.core.store.watch import WatchFilter
+from manager.stacks.core.events import to_stack_event
 
 # Minimum interval between two writes to the client; events within it are batched.
 _BATCH_DELAY_S = 0.02
@@ -29,7 +38,7 @@ async def stream_events(env: ManagerEnv) -> AsyncIterator[bytes]:
     An empty first line signals that this manager has caught up with the cluster: from then
     on, no event is missed. The first event after an idle period is sent immediately.
     """
-    tables = (NODES, SERVICES, ROLLOUTS, NETWORKS, SECRETS, CONFIGS)
+    tables = (NODES, SERVICES, ROLLOUTS, NETWORKS, SECRETS, CONFIGS, STACK_REVISIONS)
     filters: list[WatchFilter[Any]] = [WatchFilter(table) for table in tables]
     with suppress(LaggedBehind), env.store.watch(*filters) as changes:
         started_ns = env.clock.now_ns()
@@ -62,4 +71,6 @@ def _encode(env: ManagerEnv, events: list[StoreEvent]) -> bytes:
 def _to_api_events(env: ManagerEnv, event: StoreEvent) -> list[ObjectEvent | None]:
     if event.kind == ROLLOUTS.kind:
         return [to_rollout_event(env.store.view(), event)]
+    if event.kind == STACK_REVISIONS.kind:
+        return [to_stack_event(event)]
     return [to_object_event(event), to_scaling_event(event)]

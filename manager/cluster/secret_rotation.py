@@ -33,7 +33,7 @@ from manager.core.orchestrator.dirty import differs_beyond_versions
 from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, record_service_change, stable_service
 from manager.core.secret_labels import check_new_version, find_label_referrers
-from manager.core.store.transaction import Transaction
+from manager.core.store.transaction import EditableRows, Transaction
 
 _UNFINISHED_STATES = (UpdateState.UPDATING, UpdateState.PAUSED)
 
@@ -99,12 +99,16 @@ def _store_version(
     if current is not None and hmac.compare_digest(data, current.spec.Data):
         return rows.update(replace(current, spec=spec)), False
     if current is not None:
-        old_labels = {**current.spec.Labels, VERSION_OF_LABEL: name}
-        renamed = replace(
-            current.spec, Name=format_old_version_name(name, current.id), Labels=old_labels
-        )
-        rows.update(replace(current, spec=renamed))
+        retire_version(rows, current)
     return rows.create(kind.factory(new_object_id(), spec)), True
+
+
+def retire_version(rows: EditableRows[T], current: T) -> None:
+    """Turn the newest version into an older version, which frees its name."""
+    name = current.spec.Name
+    labels = {**current.spec.Labels, VERSION_OF_LABEL: name}
+    renamed = replace(current.spec, Name=format_old_version_name(name, current.id), Labels=labels)
+    rows.update(replace(current, spec=renamed))
 
 
 def _uses_old_version(tx: Transaction, service: Service, new_ids: Mapping[str, str]) -> bool:

@@ -7,7 +7,7 @@ versions are renamed, and carry the original name in their `VERSION_OF_LABEL` la
 from __future__ import annotations
 
 import hmac
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeAlias, TypeVar
 
@@ -36,6 +36,7 @@ from manager.gateway.core.certificate_admission import (
     check_certificate_secret,
     list_services_using_certificate,
 )
+from manager.stacks.core.history import list_referring_revisions
 
 T = TypeVar("T", Secret, Config)
 
@@ -123,7 +124,7 @@ async def update_object(
 
 
 async def remove_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> None:
-    """Remove an object that no service, label, running task or unfinished update needs.
+    """Remove an object that no service, label, running task, unfinished update or stack needs.
 
     The newest version cannot be removed while an older version is in use, because it holds the
     name that the services refer to and that the next rotation needs.
@@ -134,14 +135,22 @@ async def remove_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) 
         rows = tx.rows(kind.table)
         stored: T = resolve(kind.table, rows, ref)
         ids = {stored.id, *find_older_version_ids(tx, kind, stored.spec.Name)}
-        referrers = [service.spec.Name for service in tx.services if _uses_any(tx, service, ids)]
-        referrers += sorted(_find_referrer_names(tx, stored).difference(referrers))
-        if referrers:
-            raise UsedByServices(kind.table.kind, stored.spec.Name, referrers)
+        check_unused(tx, kind, stored, list_referring_revisions(tx, ids))
         rows.remove(stored.id)
         check_acme_ca(tx, stored.spec.Name)
 
     await env.store.update(change)
+
+
+def check_unused(
+    tx: Transaction, kind: SecretOrConfigKind[T], stored: T, other_referrers: Sequence[str] = ()
+) -> None:
+    """Reject the removal of an object that is in use. Errors: UsedByServices."""
+    ids = {stored.id, *find_older_version_ids(tx, kind, stored.spec.Name)}
+    referrers = [service.spec.Name for service in tx.services if _uses_any(tx, service, ids)]
+    referrers += sorted(_find_referrer_names(tx, stored).difference(referrers))
+    if referrers or other_referrers:
+        raise UsedByServices(kind.table.kind, stored.spec.Name, referrers or other_referrers)
 
 
 def find_older_version_ids(tx: Transaction, kind: SecretOrConfigKind[T], name: str) -> list[str]:

@@ -113,7 +113,7 @@ def check_cycles(tx: Transaction, service: Service) -> None:
                 raise InvalidSpec(f"label {LABEL}: these services depend on one another: {names}")
 
 
-def describe_unmet_dependencies(view: View, service: Service) -> str:
+def describe_unmet_dependencies(view: View | Transaction, service: Service) -> str:
     """Describe the dependencies that a service's tasks wait for; "" if all are met."""
     return ", ".join(
         f"{dependency.name} to be {dependency.condition}"

@@ -91,6 +91,7 @@ FEATURES: Final = (
         is_used=policy.uses_new_syntax,
     ),
     Feature(name="autoscaling policies", schema=3, label="skep.autoscale"),
+    Feature(name="stack plans and deploys", schema=3, routes=("/stacks/*",)),
     Feature(name="delayed stops", schema=3, label="skep.stop-delay"),
     Feature(name="stateful services", schema=3, label="skep.stateful"),
     Feature(name="HTTP routes", schema=3, label="skep.http"),

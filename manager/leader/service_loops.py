@@ -20,6 +20,7 @@ from manager.loops.rollouts import RolloutLoop
 from manager.loops.schedule import ScheduleLoop
 from manager.notifications.loop import NotificationLoop
 from manager.ports.metrics_provider import MetricsProvider
+from manager.stacks.loop import StackLoop
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
@@ -46,6 +47,7 @@ def create_service_loops(
         "orphans": OrphanLoop(store, clock, now_ns).run,
         "timetables": CronJobLoop(store, clock, now_ns).run,
         "rollouts": RolloutLoop(store, clock, now_ns, reports).run,
+        "stacks": StackLoop(store, clock, now_ns).run,
         "requests": RequestAnalysisLoop(store, clock, reports).run,
         "connections": ConnectionAnalysisLoop(store, clock, now_ns, connections, check_results).run,
         "results": RolloutResultLoop(store, clock, monitor).run,

@@ -107,6 +107,10 @@ class ReplicatedStore:
         states = [*self._watchers.replaced_since(table, object_id, version), current]
         return states if states[0].meta.version_index == version else []
 
+    def create_draft(self) -> EntryBuilder:
+        """Return a draft of the current state, on which any thread can try changes."""
+        return EntryBuilder(self._state, self.now_ns(), self._limits, FieldReader())
+
     # Writing
 
     async def update(self, change: Change[R]) -> R:

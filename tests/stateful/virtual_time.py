@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import selectors
+from typing import Any
 
 _EPOCH_NS = 1_700_000_000 * 10**9
 _MAX_TURNS = 100_000
@@ -51,6 +52,15 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     async def sleep(self, seconds: float) -> None:
         # As on a real machine, even the shortest sleep takes some time.
         await asyncio.sleep(max(seconds, 1e-6) if seconds > 0 else 0)
+
+    def run_in_executor(self, _executor: object, function: Any, *args: Any) -> asyncio.Future[Any]:
+        """Call a function at once: a thread could not wake this loop."""
+        future = self.create_future()
+        try:
+            future.set_result(function(*args))
+        except Exception as error:
+            future.set_exception(error)
+        return future
 
     def run_until_idle(self) -> None:
         """Run until every task waits; no time passes."""

@@ -49,6 +49,14 @@ async def create_network(env: ClusterEnv, request: NetworkCreateRequest) -> Netw
              SubnetOverlaps, PoolsExhausted, VnisExhausted, VniTaken; Unimplemented for drivers
              other than overlay.
     """
+    spec, warning = parse_network_request(request)
+    network = Network(id=new_object_id(), spec=spec)
+    await env.store.update(lambda tx: add_network(tx, network))
+    return NetworkCreateResponse(Id=network.id, Warning=warning)
+
+
+def parse_network_request(request: NetworkCreateRequest) -> tuple[NetworkSpec, str]:
+    """Validate a create request; return its spec and a warning. Errors: as `create_network`."""
     if request.ConfigFrom is not None and request.ConfigFrom.Network:
         raise Unimplemented(
             f"config-from {request.ConfigFrom.Network}: a network of the swarm cannot take its "
@@ -58,10 +66,7 @@ async def create_network(env: ClusterEnv, request: NetworkCreateRequest) -> Netw
     check_network_spec(spec)
     if request.EnableIPv4 is False and has_ipv4(spec):
         raise Ipv4Required
-    warning = check_network_labels(request)
-    network = Network(id=new_object_id(), spec=spec)
-    await env.store.update(lambda tx: add_network(tx, network))
-    return NetworkCreateResponse(Id=network.id, Warning=warning)
+    return spec, check_network_labels(request)
 
 
 def add_network(tx: Transaction, network: Network) -> None:

@@ -7,6 +7,7 @@ from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.allocator.vips import is_on_ingress
+from manager.core.objects.network import Network
 from manager.core.objects.task import Task
 from manager.core.specs_in_use import specs_in_use
 from manager.core.store.tables import NETWORKS
@@ -18,22 +19,22 @@ async def remove_network(env: ClusterEnv, ref: str) -> None:
 
     Errors:  NoSuchNetwork, AmbiguousRef, NetworkUsed, IngressUsed.
     """
+    await env.store.update(lambda tx: delete_network(tx, resolve(NETWORKS, tx.networks, ref)))
 
-    def change(tx: Transaction) -> None:
-        network = resolve(NETWORKS, tx.networks, ref)
-        for service in tx.services:
-            for spec in specs_in_use(tx, service):
-                if network.spec.Ingress and is_on_ingress(spec):
-                    raise IngressUsed(service.id)
-                attachments = (*spec.TaskTemplate.Networks, *spec.Networks)
-                if any(attachment.Target == network.id for attachment in attachments):
-                    raise NetworkUsed(network.id, "service", service.id)
-        for task in tx.tasks.by(network=network.id):
-            if _needs_network(task, tx):
-                raise NetworkUsed(network.id, "task", task.id)
-        tx.networks.remove(network.id)
 
-    await env.store.update(change)
+def delete_network(tx: Transaction, network: Network) -> None:
+    """Remove a network in a transaction. Errors: NetworkUsed, IngressUsed."""
+    for service in tx.services:
+        for spec in specs_in_use(tx, service):
+            if network.spec.Ingress and is_on_ingress(spec):
+                raise IngressUsed(service.id)
+            attachments = (*spec.TaskTemplate.Networks, *spec.Networks)
+            if any(attachment.Target == network.id for attachment in attachments):
+                raise NetworkUsed(network.id, "service", service.id)
+    for task in tx.tasks.by(network=network.id):
+        if _needs_network(task, tx):
+            raise NetworkUsed(network.id, "task", task.id)
+    tx.networks.remove(network.id)
 
 
 def _needs_network(task: Task, tx: Transaction) -> bool:

@@ -41,19 +41,31 @@ async def create_service(
     warnings = check_service_spec(spec)
 
     def change(tx: Transaction) -> list[str]:
-        resolved = keep_count(None, resolve_networks(tx, spec))
-        check_references(tx, resolved)
-        check_ports(tx, resolved, service_id)
-        certificate_warnings = check_certificate(tx, resolved, None)
-        is_job = resolved.Mode.ReplicatedJob is not None or resolved.Mode.GlobalJob is not None
-        is_cron_job = parse_schedule(resolved) is not None
-        job = JobRun(started_ns=tx.now_ns, is_waiting=is_cron_job) if is_job else None
-        service = tx.services.create(
-            Service(id=service_id, spec=resolved, registry_auth=registry_auth, job=job)
-        )
-        check_cycles(tx, service)
-        record_revision(tx, None, service, principal.author)
-        return [*certificate_warnings, *describe_ignored_count(sent, resolved)]
+        admission_warnings = add_service(tx, service_id, spec, registry_auth, principal.author)
+        stored = tx.services.require(service_id).spec
+        return [*admission_warnings, *describe_ignored_count(sent, stored)]
 
     warnings += await env.store.update(change)
     return ServiceCreateResponse(ID=service_id, Warnings=warnings or None)
+
+
+def add_service(
+    tx: Transaction, service_id: str, spec: ServiceSpec, registry_auth: str, author: str
+) -> list[str]:
+    """Admit and create a service with a valid, normalized spec; return warnings.
+
+    Errors:  as `create_service`.
+    """
+    resolved = keep_count(None, resolve_networks(tx, spec))
+    check_references(tx, resolved)
+    check_ports(tx, resolved, service_id)
+    warnings = check_certificate(tx, resolved, None)
+    is_job = resolved.Mode.ReplicatedJob is not None or resolved.Mode.GlobalJob is not None
+    is_cron_job = parse_schedule(resolved) is not None
+    job = JobRun(started_ns=tx.now_ns, is_waiting=is_cron_job) if is_job else None
+    service = tx.services.create(
+        Service(id=service_id, spec=resolved, registry_auth=registry_auth, job=job)
+    )
+    check_cycles(tx, service)
+    record_revision(tx, None, service, author)
+    return warnings

@@ -39,6 +39,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.validate.services import check_service_spec
 from manager.gateway.core.admission import admit_route_change
 from manager.gateway.core.certificate_admission import check_certificate
+from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.warnings import iter_gateway_warnings, iter_outage_warnings
 from process.times import to_api_time
 
@@ -74,32 +75,48 @@ async def update_service(
         new_spec, count_warnings = resolve_count(
             service, resolve_networks(tx, spec), sent, read.spec
         )
-        _check_immutable_fields(service.spec, new_spec)
-        check_references(tx, new_spec)
-        check_ports(tx, new_spec, service.id)
-        certificate_warnings = check_certificate(tx, new_spec, service)
         updated = replace(
             replace(_with_update_resumed(service), spec=new_spec)
             if _is_repeat_of_rotation(service, new_spec) or is_count_change(service.spec, new_spec)
             else with_new_spec(service, new_spec, tx.now_ns),
             registry_auth=_select_registry_auth(service, registry_auth),
         )
-        stored = tx.services.update(updated, version=_effective_version(env, service, version))
-        check_cycles(tx, stored)
-        previous_rollout = tx.rollouts.get(service.id)
-        record_service_change(tx, service, stored, principal.author)
+        read_meta = replace(service.meta, version_index=_effective_version(env, service, version))
+        updated = replace(updated, meta=read_meta)
         monitor = env.rollout_monitor()
-        return [
-            *count_warnings,
-            *certificate_warnings,
-            *admit_route_change(tx, service.spec, stored),
-            *admit_rollout(tx, stored, previous_rollout),
-            *iter_outage_warnings(service.spec, new_spec),
-            *iter_gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
-        ]
+        return [*count_warnings, *store_update(tx, service, updated, principal.author, monitor)]
 
     warnings += await env.store.update(change)
     return ServiceUpdateResponse(Warnings=warnings or None)
+
+
+def store_update(
+    tx: Transaction, service: Service, updated: Service, author: str, monitor: RolloutMonitor | None
+) -> list[str]:
+    """Admit and store a service with a new spec, and start its rollout; return warnings.
+
+    Errors:  as `update_service`.
+    """
+    certificate_warnings = check_replacement(tx, service, updated.spec)
+    stored = tx.services.update(updated)
+    check_cycles(tx, stored)
+    previous_rollout = tx.rollouts.get(service.id)
+    record_service_change(tx, service, stored, author)
+    return [
+        *certificate_warnings,
+        *admit_route_change(tx, service.spec, stored),
+        *admit_rollout(tx, stored, previous_rollout),
+        *iter_outage_warnings(service.spec, stored.spec),
+        *iter_gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
+    ]
+
+
+def check_replacement(tx: Transaction, service: Service, spec: ServiceSpec) -> list[str]:
+    """Reject a spec that cannot replace a service's spec in this cluster; return warnings."""
+    _check_immutable_fields(service.spec, spec)
+    check_references(tx, spec)
+    check_ports(tx, spec, service.id)
+    return check_certificate(tx, spec, service)
 
 
 def _list_stored_specs(env: ClusterEnv, ref: str) -> list[ServiceSpec]:

@@ -38,6 +38,7 @@ KINDS: Final[dict[str, int]] = {
     "rollout": 2,
     "certificate": 3,
     "claim": 3,
+    "stack_revision": 3,
     "acme_account": 3,
 }
 """Added kinds of objects and their schemas."""

@@ -23,6 +23,7 @@ from manager.core.store.tables import (
     ROLLOUTS,
     SECRETS,
     SERVICES,
+    STACK_REVISIONS,
     TASKS,
     VOLUMES,
     T,
@@ -167,6 +168,7 @@ class View:
     extensions = _RowsAttribute(EXTENSIONS)
     resources = _RowsAttribute(RESOURCES)
     revisions = _RowsAttribute(REVISIONS)
+    stack_revisions = _RowsAttribute(STACK_REVISIONS)
     rollouts = _RowsAttribute(ROLLOUTS)
     certificates = _RowsAttribute(CERTIFICATES)
     acme_accounts = _RowsAttribute(ACME_ACCOUNTS)

@@ -39,6 +39,7 @@ from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
+from manager.core.objects.stack import StackRevision
 from manager.core.objects.task import Task, intern_status
 from manager.core.objects.volume import Volume
 from manager.core.store.errors import NoSuchObject
@@ -288,6 +289,9 @@ REVISIONS: Table[Revision] = Table(
     "revision", Revision, {"service": _attribute_index("service_id")}, shared=frozenset({"spec"})
 )
 
+STACK_REVISIONS: Table[StackRevision] = Table(
+    "stack_revision", StackRevision, {"stack": _attribute_index("stack")}
+)
 ROLLOUTS: Table[Rollout] = Table("rollout", Rollout, {})
 
 CERTIFICATES: Table[Certificate] = Table("certificate", Certificate, {})
@@ -298,6 +302,6 @@ TABLES: Mapping[str, Table[Any]] = {
     for table in (
         CLUSTERS, NODES, SERVICES, TASKS, NETWORKS, CLAIMS,
         SECRETS, CONFIGS, VOLUMES, EXTENSIONS, RESOURCES, REVISIONS, ROLLOUTS,
-        CERTIFICATES, ACME_ACCOUNTS,
+        CERTIFICATES, ACME_ACCOUNTS, STACK_REVISIONS,
     )
 }  # fmt: skip

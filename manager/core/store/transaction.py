@@ -8,6 +8,7 @@ command, which is one Raft log entry.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Generic
 
 from msgspec import structs
@@ -31,6 +32,7 @@ from manager.core.store.tables import (
     ROLLOUTS,
     SECRETS,
     SERVICES,
+    STACK_REVISIONS,
     TASKS,
     VOLUMES,
     T,
@@ -141,6 +143,7 @@ class Transaction:
     extensions = _EditableRowsAttribute(EXTENSIONS)
     resources = _EditableRowsAttribute(RESOURCES)
     revisions = _EditableRowsAttribute(REVISIONS)
+    stack_revisions = _EditableRowsAttribute(STACK_REVISIONS)
     rollouts = _EditableRowsAttribute(ROLLOUTS)
     certificates = _EditableRowsAttribute(CERTIFICATES)
     acme_accounts = _EditableRowsAttribute(ACME_ACCOUNTS)
@@ -183,6 +186,20 @@ class Transaction:
             new: StoredObject | None = self._draft.table(table).get(object_id)
             if old is not None or new is not None:
                 yield table, old, new
+
+    @contextmanager
+    def savepoint(self) -> Iterator[None]:
+        """Undo the writes of the block if it raises, and keep the change's earlier writes."""
+        earlier, self._journal.originals = self._journal.originals, {}
+        try:
+            yield
+        except BaseException:
+            self.undo()
+            raise
+        finally:
+            for key, original in self._journal.originals.items():
+                earlier.setdefault(key, original)
+            self._journal.originals = earlier
 
     def undo(self) -> None:
         """Undo the running change."""

@@ -1,0 +1,77 @@
+"""Routes under /stacks."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from fastapi import APIRouter, Request
+
+from api.errors import InvalidArgument
+from api.http.bodies import JsonResponse, body
+from api.http.openapi import describe
+from api.http.principals import get_principal
+from api.http.query import Query
+from api.types.stacks import (
+    StackDeployRequest,
+    StackDeployResponse,
+    StackHistoryEntry,
+    StackPlan,
+    StackRollbackRequest,
+    StackStatus,
+)
+from manager.routes.envs import Cluster
+from manager.stacks.deploy import deploy_stack, plan_stack, roll_back_stack
+from manager.stacks.status import inspect_stack, list_history, list_stacks
+
+router = APIRouter()
+
+_DeployBody = Annotated[StackDeployRequest, body(StackDeployRequest)]
+_RollbackBody = Annotated[StackRollbackRequest, body(StackRollbackRequest, optional=True)]
+_REVISION_QUERY = {"revision": (int, "The revision to show, instead of the newest.")}
+
+
+@router.get("/stacks", openapi_extra=describe(list[StackStatus]))
+async def get_stacks(env: Cluster) -> JsonResponse:
+    """List stacks."""
+    return JsonResponse(list_stacks(env))
+
+
+@router.get("/stacks/{name}", openapi_extra=describe(StackStatus, query=_REVISION_QUERY))
+async def get_stack(name: str, env: Cluster, query: Query) -> JsonResponse:
+    """Show a stack's services, and the progress or result of its deploy."""
+    return JsonResponse(inspect_stack(env, name, query.integer("revision", 0)))
+
+
+@router.get("/stacks/{name}/revisions", openapi_extra=describe(list[StackHistoryEntry]))
+async def get_stack_revisions(name: str, env: Cluster) -> JsonResponse:
+    """List a stack's revisions, newest first."""
+    return JsonResponse(list_history(env, name))
+
+
+@router.post("/stacks/{name}/plan", openapi_extra=describe(StackPlan))
+async def post_stack_plan(name: str, env: Cluster, deploy: _DeployBody) -> JsonResponse:
+    """Show the changes and faults of a deploy, without changing anything."""
+    _check_name(name, deploy)
+    return JsonResponse(await plan_stack(env, deploy))
+
+
+@router.post("/stacks/{name}/deploy", openapi_extra=describe(StackDeployResponse))
+async def post_stack_deploy(
+    name: str, env: Cluster, request: Request, deploy: _DeployBody
+) -> JsonResponse:
+    """Start a deploy: 400 with all faults if there are any, 409 during another deploy."""
+    _check_name(name, deploy)
+    return JsonResponse(await deploy_stack(env, deploy, get_principal(request.scope)))
+
+
+@router.post("/stacks/{name}/rollback", openapi_extra=describe(StackDeployResponse))
+async def post_stack_rollback(
+    name: str, env: Cluster, request: Request, rollback: _RollbackBody
+) -> JsonResponse:
+    """Deploy an earlier revision again, or undo the deploy in progress."""
+    return JsonResponse(await roll_back_stack(env, name, rollback, get_principal(request.scope)))
+
+
+def _check_name(name: str, deploy: StackDeployRequest) -> None:
+    if deploy.Spec.Name != name:
+        raise InvalidArgument("the stack's name in the path differs from Spec.Name")

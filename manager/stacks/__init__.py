@@ -1,0 +1,18 @@
+"""Stacks: plan, deploy and roll back a group of services, networks, secrets and configs as one.
+
+    deploy.py        the operations: plan, deploy, roll back
+    apply.py         write a stack's spec, or an earlier snapshot, into a transaction
+    services.py      ... its services
+    contents.py      ... its secrets and configs
+    changeset.py     collect the changes, warnings and faults of those writes
+    transitions.py   start a revision; carry out the state machine's decisions
+    loop.py          run the state machine (core/machine.py) on the leader
+    status.py        list stacks, their progress and their history
+
+Invariants:
+- A plan is a deploy on a draft that is thrown away, so both make the same checks.
+- One transaction writes all changes of a deploy, and the revision that can undo them. One
+  transaction undoes them. Nothing depends on the client, or on a leader's memory.
+- A stack's objects are those with Docker's namespace label, whichever command created them.
+- Revisions refer to secrets by id, and never hold their data.
+"""

@@ -1,0 +1,172 @@
+"""Write a whole stack into a transaction: a new spec, or an earlier snapshot."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+
+from msgspec.structs import replace
+
+from api.errors import Conflict
+from api.ids import new_object_id
+from api.types.cluster_networks import IPAMOptions, NetworkSpec
+from api.types.stacks import StackDeployRequest
+from manager.cluster.configs import CONFIG
+from manager.cluster.networks.create import add_network, parse_network_request
+from manager.cluster.secrets import SECRET
+from manager.core.content_references import find_newest_versions, with_versions
+from manager.core.objects.network import Network
+from manager.core.objects.stack import SavedService, StackSnapshot
+from manager.gateway.core.admission import GatewayPortTaken, HostTaken
+from manager.stacks.changeset import Changeset
+from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
+from manager.stacks.core.admission import iter_hopeless_dependencies
+from manager.stacks.core.diff import diff_values
+from manager.stacks.core.members import (
+    is_older_version,
+    list_contents,
+    list_networks,
+    list_services,
+)
+from manager.stacks.services import put_service, restore_service, with_newest_contents
+
+
+def apply_spec(changeset: Changeset, request: StackDeployRequest) -> None:
+    """Write the objects of a stack's spec. Objects that it lacks are only marked for pruning."""
+    spec = request.Spec
+    for network in spec.Networks:
+        with changeset.attempt("network", network.Name):
+            labels = changeset.with_namespace(network.Labels)
+            network_spec, warning = parse_network_request(replace(network, Labels=labels))
+            changeset.warn("network", network.Name, [warning])
+            _put_network(changeset, network_spec)
+    for secret in spec.Secrets:
+        with changeset.attempt("secret", secret.Name):
+            put_content(changeset, SECRET, secret)
+    for config in spec.Configs:
+        with changeset.attempt("config", config.Name):
+            put_content(changeset, CONFIG, config)
+    services = [SavedService(s, request.RegistryAuth.get(s.Name, "")) for s in spec.Services]
+    _write_services(changeset, services, put_service)
+    check_new_contents(changeset)
+    declared = {
+        *(("service", service.Name) for service in spec.Services),
+        *(("network", n) for n in (*(n.Name for n in spec.Networks), *spec.ExternalNetworks)),
+        *(("secret", n) for n in (*(s.Name for s in spec.Secrets), *spec.ExternalSecrets)),
+        *(("config", n) for n in (*(c.Name for c in spec.Configs), *spec.ExternalConfigs)),
+    }
+    for kind, name, object_id in _list_members(changeset):
+        if (kind, name) not in declared and request.Prune:
+            _prune_later(changeset, kind, name, object_id)
+        elif (kind, name) not in declared and kind == "service":
+            changeset.warn(kind, name, ["it is not in the file, and stays: --prune removes it"])
+    _check_dependencies(changeset)
+
+
+def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
+    """Return a stack to an earlier revision. External secrets keep their newest versions."""
+
+    def write(changeset: Changeset, saved: SavedService) -> None:
+        spec = with_newest_contents(changeset.tx, saved.spec)
+        restore_service(changeset, replace(saved, spec=spec))
+
+    _restore_dependencies(changeset, snapshot, changeset.tx.now_ns)
+    _write_services(changeset, snapshot.services.values(), write)
+    check_new_contents(changeset)
+    kept = {
+        *(("service", name) for name in snapshot.services),
+        *(("network", network.Name) for network in snapshot.networks),
+    }
+    content_ids = {content.id for content in snapshot.contents}
+    for kind, name, object_id in _list_members(changeset):
+        if (kind, name) not in kept and object_id not in content_ids:
+            _prune_later(changeset, kind, name, object_id)
+
+
+def apply_baseline(changeset: Changeset, baseline: StackSnapshot, since_ns: int) -> None:
+    """Undo the deploy that started at `since_ns`. Rotations made since then stay in effect."""
+
+    def write(changeset: Changeset, saved: SavedService) -> None:
+        template = saved.spec.TaskTemplate
+        rotated = {
+            old_id: newest.id
+            for old_id, newest in find_newest_versions(changeset.tx, template).items()
+            if newest.meta.created_ns > since_ns
+        }
+        spec = replace(saved.spec, TaskTemplate=with_versions(template, rotated))
+        restore_service(changeset, replace(saved, spec=spec))
+
+    _restore_dependencies(changeset, baseline, since_ns)
+    _write_services(changeset, baseline.services.values(), write)
+
+
+def _restore_dependencies(changeset: Changeset, snapshot: StackSnapshot, since_ns: int) -> None:
+    for network in snapshot.networks:
+        with changeset.attempt("network", network.Name):
+            _put_network(changeset, network)
+    for content in snapshot.contents:
+        with changeset.attempt("secret or config", content.id):
+            restore_content(changeset, content, since_ns)
+
+
+def _write_services(
+    changeset: Changeset,
+    services: Iterable[SavedService],
+    write: Callable[[Changeset, SavedService], None],
+) -> None:
+    """Write services. One that takes a host name goes last: another may be giving that name up."""
+    deferred = []
+    for saved in services:
+        with changeset.attempt("service", saved.spec.Name):
+            try:
+                write(changeset, saved)
+            except (HostTaken, GatewayPortTaken):  # raised before any write
+                deferred.append(saved)
+    for saved in deferred:
+        with changeset.attempt("service", saved.spec.Name):
+            write(changeset, saved)
+
+
+def _put_network(changeset: Changeset, spec: NetworkSpec) -> None:
+    network = changeset.tx.networks.find(name=spec.Name)
+    if network is None:
+        network = Network(id=new_object_id(), spec=spec)
+        add_network(changeset.tx, network)
+        changeset.created_ids.append(network.id)
+        changeset.record("network", spec.Name, "create")
+    elif not changeset.owns(network.spec.Labels):
+        raise Conflict("a network outside the stack has this name: mark it as external")
+    elif fields := diff_values(_select_settings(network.spec), _select_settings(spec)):
+        paths = ", ".join(field.Path for field in fields)
+        warning = f"a network cannot change, and keeps its {paths}: give it a new name"
+        changeset.warn("network", spec.Name, [warning])
+
+
+def _select_settings(spec: NetworkSpec) -> NetworkSpec:
+    """Return a network's spec without the fields that clients and the allocator fill in."""
+    ipam = IPAMOptions(Configs=(spec.IPAMOptions or IPAMOptions()).Configs)
+    return replace(spec, IPAMOptions=ipam, IPv6Enabled=spec.IPv6Enabled or bool(ipam.Configs))
+
+
+def _list_members(changeset: Changeset) -> Collection[tuple[str, str, str]]:
+    """Return the kind, name and id of each of the stack's objects, without older versions."""
+    tx, stack = changeset.tx, changeset.stack
+    contents = [content for content in list_contents(tx, stack) if not is_older_version(content)]
+    return [
+        *(("service", service.spec.Name, service.id) for service in list_services(tx, stack)),
+        *(("network", network.spec.Name, network.id) for network in list_networks(tx, stack)),
+        *((get_kind(content).table.kind, content.spec.Name, content.id) for content in contents),
+    ]
+
+
+def _prune_later(changeset: Changeset, kind: str, name: str, object_id: str) -> None:
+    changeset.pruned_ids.append(object_id)
+    changeset.record(kind, name, "remove")
+
+
+def _check_dependencies(changeset: Changeset) -> None:
+    if changeset.faults:  # a refused service would look like a missing dependency
+        return
+    for watched in changeset.watched:
+        service = changeset.tx.services.require(watched.id)
+        problems = iter_hopeless_dependencies(changeset.tx, service)
+        changeset.faults += [f"service {watched.name}: {problem}" for problem in problems]

@@ -1,0 +1,76 @@
+"""Collect the changes, warnings and faults that arise while a stack is written."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Final
+
+from api.errors import SkepError
+from api.types.stacks import NAMESPACE_LABEL, FieldChange, StackChange
+from manager.core.objects.stack import WatchedService
+from manager.core.store.transaction import Transaction
+from manager.gateway.core.monitor import RolloutMonitor
+
+_RPC_PREFIX: Final = re.compile(r"^rpc error: code = \w+ desc = ")
+
+
+@dataclass(slots=True)
+class Changeset:
+    """The writes to one stack in one transaction, which must not commit if there are faults.
+
+    watched:     the services to wait for.
+    pruned_ids:  the objects to remove once the deploy has succeeded.
+    """
+
+    tx: Transaction
+    stack: str
+    author: str
+    monitor: RolloutMonitor | None = None
+    changes: list[StackChange] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    faults: list[str] = field(default_factory=list)
+    watched: list[WatchedService] = field(default_factory=list)
+    created_ids: list[str] = field(default_factory=list)
+    pruned_ids: list[str] = field(default_factory=list)
+
+    @contextmanager
+    def attempt(self, kind: str, name: str) -> Iterator[None]:
+        """Run the writes for one object. If they are refused, undo them and record the fault."""
+        try:
+            with self.tx.savepoint():
+                yield
+        except SkepError as error:
+            self.faults.append(f"{kind} {name}: {_RPC_PREFIX.sub('', error.message)}")
+
+    def record(
+        self,
+        kind: str,
+        name: str,
+        action: str,
+        fields: Iterable[FieldChange] = (),
+        strategy: str = "",
+    ) -> None:
+        """Record a change for the plan."""
+        self.changes.append(
+            StackChange(Kind=kind, Name=name, Action=action, Fields=[*fields], Strategy=strategy)
+        )
+
+    def warn(self, kind: str, name: str, warnings: Iterable[str]) -> None:
+        """Record the warnings about an object."""
+        self.warnings += [f"{kind} {name}: {warning}" for warning in warnings if warning]
+
+    def watch(self, service_id: str) -> None:
+        """Make the deploy wait for a service, as it is stored now."""
+        service = self.tx.services.require(service_id)
+        self.watched.append(WatchedService(service.id, service.spec.Name, service.spec_version))
+
+    def owns(self, labels: Mapping[str, str]) -> bool:
+        """Return whether an object with these labels belongs to the stack."""
+        return labels.get(NAMESPACE_LABEL) == self.stack
+
+    def with_namespace(self, labels: Mapping[str, str] | None) -> dict[str, str]:
+        """Return labels that mark an object as the stack's."""
+        return {**(labels or {}), NAMESPACE_LABEL: self.stack}

@@ -1,0 +1,128 @@
+"""Write the secrets and configs of a stack. New data becomes a new version, as in a rotation."""
+
+from __future__ import annotations
+
+import hmac
+from typing import Any
+
+from msgspec.structs import replace
+
+from api.cluster_errors import InvalidSpec
+from api.errors import Conflict, InvalidArgument
+from api.ids import new_object_id
+from api.labels import LabelScope, check_labels
+from api.types.stacks import FieldChange
+from manager.cluster.configs import CONFIG
+from manager.cluster.secret_rotation import retire_version
+from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import (
+    SecretOrConfigKind,
+    Spec,
+    check_gateway_tls_use,
+    find_older_version_ids,
+)
+from manager.core.content_names import ROTATE_LABEL, get_original_name
+from manager.core.content_references import find_newest_versions
+from manager.core.objects.config import Config
+from manager.core.objects.secret import Secret
+from manager.core.objects.stack import SavedContent
+from manager.core.secret_labels import check_new_version
+from manager.stacks.changeset import Changeset
+from manager.stacks.core.diff import diff_values
+
+_DATA_CHANGE = FieldChange("Data", "(old content)", "(new content)")
+
+
+def get_kind(content: Secret | Config) -> SecretOrConfigKind[Any]:
+    """Return the kind of a secret or config."""
+    return SECRET if isinstance(content, Secret) else CONFIG
+
+
+def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec) -> None:
+    """Make a spec the newest version of its name. Errors: InvalidArgument, Conflict."""
+    rows = changeset.tx.rows(kind.table)
+    current = rows.find(name=spec.Name)
+    spec = replace(spec, Labels=changeset.with_namespace(spec.Labels))
+    _check_spec(kind, spec)
+    stored_labels = [] if current is None else [current.spec.Labels]
+    warnings = check_labels(spec.Labels, LabelScope.SECRET, stored_labels)
+    changeset.warn(kind.table.kind, spec.Name, warnings)
+    is_same = current is not None and _has_same_content(current.spec, spec)
+    if current is not None and not changeset.owns(current.spec.Labels):
+        if is_same:
+            return
+        raise Conflict("it exists outside the stack with other content: mark it as external")
+    if current is not None and not is_same and spec.Labels.get(ROTATE_LABEL, "auto") != "auto":
+        raise Conflict(f"its content has changed, but its label {ROTATE_LABEL} forbids that")
+    older = map(rows.require, find_older_version_ids(changeset.tx, kind, spec.Name))
+    reusable = (
+        current if is_same else next((v for v in older if _has_same_content(v.spec, spec)), None)
+    )
+    _make_newest(changeset, reusable or kind.factory(new_object_id(), spec), spec.Labels)
+
+
+def restore_content(changeset: Changeset, saved: SavedContent, since_ns: int) -> None:
+    """Make a saved version the newest again, unless a rotation after `since_ns` has replaced it."""
+    tx = changeset.tx
+    version = tx.secrets.get(saved.id) or tx.configs.require(saved.id)
+    current = tx.rows(get_kind(version).table).find(name=get_original_name(version))
+    if current is not None and not changeset.owns(current.spec.Labels):
+        raise Conflict(f"{current.spec.Name} now exists outside the stack")
+    if current is None or current.meta.created_ns <= since_ns:
+        _make_newest(changeset, version, saved.labels)
+
+
+def check_new_contents(changeset: Changeset) -> None:
+    """Check new data against the services that use it. Call this once the services are written."""
+    tx = changeset.tx
+    for change in changeset.changes:
+        if change.Kind in ("secret", "config") and change.Action != "remove":
+            content = (tx.secrets if change.Kind == "secret" else tx.configs).find(name=change.Name)
+            assert content is not None
+            with changeset.attempt(change.Kind, change.Name):
+                if isinstance(content, Secret):
+                    check_new_version(tx, content)
+                changeset.warn(change.Kind, change.Name, check_gateway_tls_use(tx, content)[1])
+    changed = {(c.Kind, c.Name) for c in changeset.changes if _DATA_CHANGE in c.Fields}
+    for service in tx.services if changed else ():
+        for newest in find_newest_versions(tx, service.spec.TaskTemplate).values():
+            key = (get_kind(newest).table.kind, newest.spec.Name)
+            if (
+                key in changed
+                and not service.is_removed
+                and not changeset.owns(service.spec.Labels)
+            ):
+                changeset.warn(*key, [f"service {service.spec.Name} keeps the old content"])
+
+
+def _make_newest(changeset: Changeset, version: Secret | Config, labels: dict[str, str]) -> None:
+    """Give a new or stored version its original name and these labels."""
+    table, name = get_kind(version).table, get_original_name(version)
+    rows = changeset.tx.rows(table)
+    current = rows.find(name=name)
+    fields = [] if current is None else diff_values(current.spec.Labels, labels, "Labels")
+    if current is not None and current.id != version.id:
+        retire_version(rows, current)
+        fields.append(_DATA_CHANGE)
+    elif current is not None and not fields:
+        return
+    newest = replace(version, spec=replace(version.spec, Name=name, Labels=labels))
+    if current is None or version.id not in rows:
+        changeset.created_ids.append(version.id)
+    (rows.update if version.id in rows else rows.create)(newest)
+    changeset.record(table.kind, name, "create" if current is None else "update", fields)
+
+
+def _check_spec(kind: SecretOrConfigKind[Any], spec: Spec) -> None:
+    if kind is not SECRET or spec.Templating is None:
+        kind.check(spec)
+        return
+    kind.check(replace(spec, Templating=None))
+    try:
+        kind.check(spec)
+    except InvalidSpec:  # the error may quote the data
+        raise InvalidArgument("it is not a valid template for the driver golang") from None
+
+
+def _has_same_content(first: Spec, second: Spec) -> bool:
+    return hmac.compare_digest(first.Data, second.Data) and first.Templating == second.Templating

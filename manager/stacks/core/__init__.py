@@ -1,0 +1,1 @@
+"""Pure decisions about stacks: history, differences, placement, progress, the state machine."""

@@ -1,0 +1,86 @@
+"""Checks of a stack as a whole. Each object also passes the checks of its own kind."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+from api.errors import InvalidArgument
+from api.types.stacks import StackSpec
+from manager.core.dependencies import (
+    LABEL,
+    Condition,
+    find_service,
+    meets_condition,
+    parse_dependencies,
+)
+from manager.core.objects.service import Service
+from manager.core.orchestrator.defaults import SECOND_NS
+from manager.core.orchestrator.replicated import get_replicas
+from manager.core.store.transaction import Transaction
+from manager.core.validate.names import quoted
+from manager.core.validate.services import REPLICA_LIMIT
+from manager.stacks.core.slots import count_wanted_tasks
+
+OBJECT_LIMIT: Final = 250
+"""The most objects of each kind. The leader checks and writes them without a pause."""
+
+_MAX_DEADLINE_NS: Final = 7 * 24 * 3600 * SECOND_NS
+_NAME: Final = re.compile(r"[a-zA-Z0-9][-_.a-zA-Z0-9]{0,62}")
+
+
+def check_stack_spec(spec: StackSpec) -> None:
+    """Reject a stack with an invalid name, with duplicates, or past a limit.
+
+    Errors:  InvalidArgument.
+    """
+    if not _NAME.fullmatch(spec.Name):
+        raise InvalidArgument(
+            f"invalid stack name {quoted(spec.Name[:100])}: use at most 63 letters, digits, "
+            "`-`, `_` and `.`, and start with a letter or digit"
+        )
+    if not spec.Services:
+        raise InvalidArgument(
+            f"stack {spec.Name} has no services: to remove it, run docker stack rm {spec.Name}"
+        )
+    _check_names("service", [service.Name for service in spec.Services])
+    _check_names("network", [network.Name for network in spec.Networks])
+    _check_names("secret", [secret.Name for secret in spec.Secrets])
+    _check_names("config", [config.Name for config in spec.Configs])
+    # A service past its own limit is reported with the other faults.
+    replicas = sum(n for n in map(get_replicas, spec.Services) if n <= REPLICA_LIMIT)
+    if replicas > REPLICA_LIMIT:
+        raise InvalidArgument(f"the stack has {replicas} replicas: the limit is {REPLICA_LIMIT}")
+
+
+def check_deadline(deadline_ns: int) -> None:
+    """Reject a deadline that is out of range. Errors: InvalidArgument."""
+    if not SECOND_NS <= deadline_ns <= _MAX_DEADLINE_NS:
+        raise InvalidArgument("the deadline must be between one second and seven days")
+
+
+def iter_hopeless_dependencies(tx: Transaction, service: Service) -> Iterator[str]:
+    """Describe each dependency for which a service's tasks would wait for ever."""
+    for dependency in parse_dependencies(service.spec) if count_wanted_tasks(tx, service) else ():
+        target = find_service(tx, service.spec, dependency.name)
+        if target is None:
+            problem = "there is no such service"
+        elif meets_condition(tx, target, dependency.condition):
+            continue
+        elif dependency.condition is Condition.COMPLETE and target.job is None:
+            problem = "it is not a job"
+        elif target.spec.Mode.Replicated is not None and not get_replicas(target.spec):
+            problem = "it has no replicas"
+        else:
+            continue
+        yield f"label {LABEL}: {dependency.name} can never be {dependency.condition}: {problem}"
+
+
+def _check_names(kind: str, names: list[str]) -> None:
+    if len(names) > OBJECT_LIMIT:
+        raise InvalidArgument(f"the stack has {len(names)} {kind}s: the limit is {OBJECT_LIMIT}")
+    for name, count in Counter(name.lower() for name in names).items():
+        if count > 1:
+            raise InvalidArgument(f"the stack has {count} {kind}s named {quoted(name[:100])}")

@@ -1,0 +1,110 @@
+"""The state machine of a deploy.
+
+    DEPLOYING ◄──► PAUSED          a rollout waits for a user; no deadline runs
+      │  └─ all ready ─► DEPLOYED
+      └─ failure, deadline ─► ROLLING_BACK ─ all ready ─► ROLLED_BACK
+                                   └─ failure, deadline ─► ROLLBACK_FAILED
+
+    any state ─ another command replaces or removes a service ─► SUPERSEDED
+
+A service that was ready once stays ready, so that a node which fails during a long canary does not
+undo the deploy. The functions are pure: transitions.py carries out the effects of a new state.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.types.stacks import DeployState, ServiceState
+from manager.core.objects.stack import StackRevision
+from manager.stacks.core.progress import ServiceProgress
+
+_MAX_ERRORS: Final = 20
+_NEEDS_USER: Final = frozenset({ServiceState.PAUSED, ServiceState.HALTED})
+_IN_ROLLOUT: Final = _NEEDS_USER | {ServiceState.ROLLING_OUT}
+
+
+def advance(
+    revision: StackRevision, services: Sequence[ServiceProgress], now_ns: int
+) -> tuple[StackRevision, int]:
+    """Return the revision in its next state, and the time at which to evaluate it again.
+
+    A time of 0 means that only a change in the store needs a new evaluation.
+    """
+    if superseded := _find(services, ServiceState.SUPERSEDED):
+        return _enter(revision, DeployState.SUPERSEDED, now_ns, _describe(superseded)), 0
+    unready = [service for service in services if service.state is not ServiceState.READY]
+    if not unready:
+        is_rollback = revision.state is DeployState.ROLLING_BACK
+        state = DeployState.ROLLED_BACK if is_rollback else DeployState.DEPLOYED
+        return _enter(revision, state, now_ns, revision.reason if is_rollback else ""), 0
+    if failed := _find(unready, ServiceState.FAILED):
+        return fail(revision, _describe(failed), now_ns, unready), 0
+    ready_ids = [service.id for service in services if service.state is ServiceState.READY]
+    if ready_ids != revision.ready_ids:
+        return replace(revision, ready_ids=ready_ids, progress_ns=now_ns), 0
+    return _wait(revision, unready, now_ns)
+
+
+def fail(
+    revision: StackRevision, reason: str, now_ns: int, services: Sequence[ServiceProgress] = ()
+) -> StackRevision:
+    """Return the revision after its deploy, or its rollback, has failed."""
+    errors = [*revision.errors, *(error for service in services for error in service.errors)]
+    revision = replace(revision, errors=[*dict.fromkeys(errors)][:_MAX_ERRORS], ready_ids=[])
+    if revision.state is DeployState.ROLLING_BACK:
+        reason = f"{revision.reason}; then the rollback failed: {reason}"
+        return _enter(revision, DeployState.ROLLBACK_FAILED, now_ns, reason)
+    return _enter(revision, DeployState.ROLLING_BACK, now_ns, reason)
+
+
+def _wait(
+    revision: StackRevision, unready: Sequence[ServiceProgress], now_ns: int
+) -> tuple[StackRevision, int]:
+    states = {service.state for service in unready}
+    crashing = _find(unready, ServiceState.CRASHING)
+    # A service may crash only because another one, which it needs, is still starting.
+    if crashing and ServiceState.STARTING not in states:
+        return fail(revision, _describe(crashing), now_ns, unready), 0
+    if revision.state is not DeployState.ROLLING_BACK:
+        paused = _find(unready, *_NEEDS_USER)
+        is_paused = states <= _NEEDS_USER | {ServiceState.WAITING}
+        state, reason = (
+            (DeployState.PAUSED, _describe(paused))
+            if paused and is_paused
+            else (DeployState.DEPLOYING, "")
+        )
+        if (state, reason) != (revision.state, revision.reason):
+            return _enter(revision, state, now_ns, reason), 0
+    wake_times_ns = [service.wake_ns for service in unready if service.wake_ns]
+    if late := _find_subject_to_deadline(unready):
+        progress_ns = max(revision.progress_ns, *(service.progress_ns for service in unready))
+        due_ns = progress_ns + revision.deadline_ns
+        if now_ns >= due_ns:
+            reason = f"no progress for {revision.deadline_ns / 1e9:g} s: {_describe(late)}"
+            return fail(revision, reason, now_ns, unready), 0
+        wake_times_ns.append(due_ns)
+    return revision, min(wake_times_ns, default=0)
+
+
+def _find_subject_to_deadline(unready: Sequence[ServiceProgress]) -> ServiceProgress | None:
+    """Return the service to blame at the deadline; None while rollouts set the pace."""
+    active = _find(unready, ServiceState.CRASHING, ServiceState.STARTING, ServiceState.STOPPING)
+    if active is not None or _find(unready, *_IN_ROLLOUT):
+        return active
+    return unready[0]
+
+
+def _find(services: Sequence[ServiceProgress], *states: ServiceState) -> ServiceProgress | None:
+    return next((service for service in services if service.state in states), None)
+
+
+def _describe(service: ServiceProgress) -> str:
+    return f"service {service.name}: {service.message or service.state}"
+
+
+def _enter(revision: StackRevision, state: DeployState, now_ns: int, reason: str) -> StackRevision:
+    return replace(revision, state=state, reason=reason, progress_ns=now_ns)

@@ -1,0 +1,88 @@
+"""Find the objects of a stack, and take a snapshot of them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from msgspec.structs import replace
+
+from api.types.cluster_networks import NetworkAttachmentConfig
+from api.types.services import ServiceSpec
+from api.types.stacks import NAMESPACE_LABEL
+from manager.core.content_names import VERSION_OF_LABEL
+from manager.core.objects.config import Config
+from manager.core.objects.network import Network
+from manager.core.objects.secret import Secret
+from manager.core.objects.service import Service
+from manager.core.objects.stack import SavedContent, SavedService, StackSnapshot
+from manager.core.rollout.changes import active_rollout, stable_service
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+
+
+def list_services(view: View | Transaction, stack: str) -> list[Service]:
+    """Return a stack's services, sorted by name."""
+    services = view.services.by(label=f"{NAMESPACE_LABEL}={stack}")
+    return sorted((s for s in services if not s.is_removed), key=lambda s: s.spec.Name)
+
+
+def list_networks(view: View | Transaction, stack: str) -> list[Network]:
+    """Return a stack's networks, sorted by name."""
+    networks = view.networks.by(label=f"{NAMESPACE_LABEL}={stack}")
+    return sorted(networks, key=lambda network: network.spec.Name)
+
+
+def list_contents(view: View | Transaction, stack: str) -> list[Secret | Config]:
+    """Return all versions of a stack's secrets and configs, sorted by name."""
+    label = f"{NAMESPACE_LABEL}={stack}"
+    contents: list[Secret | Config] = [*view.secrets.by(label=label), *view.configs.by(label=label)]
+    return sorted(contents, key=lambda content: content.spec.Name)
+
+
+def is_older_version(content: Secret | Config) -> bool:
+    """Return whether a newer version has replaced a secret or config."""
+    return VERSION_OF_LABEL in content.spec.Labels
+
+
+def take_snapshot(
+    view: View | Transaction,
+    stack: str,
+    *,
+    without_ids: Collection[str] = (),
+    uses_stable_side: bool = False,
+) -> StackSnapshot:
+    """Return a stack's present objects.
+
+    uses_stable_side: save the stable spec of a service in a rollout, instead of its canary spec.
+    """
+    services = {}
+    for service in list_services(view, stack):
+        rollout = active_rollout(view, service.id) if uses_stable_side else None
+        saved = service if rollout is None else stable_service(view, service, rollout)
+        if service.id not in without_ids:
+            spec = with_network_names(view, saved.spec)
+            services[spec.Name] = SavedService(spec, saved.registry_auth)
+    return StackSnapshot(
+        services=services,
+        networks=[net.spec for net in list_networks(view, stack) if net.id not in without_ids],
+        contents=[
+            SavedContent(content.id, content.spec.Labels)
+            for content in list_contents(view, stack)
+            if content.id not in without_ids and not is_older_version(content)
+        ],
+    )
+
+
+def with_network_names(view: View | Transaction, spec: ServiceSpec) -> ServiceSpec:
+    """Return a stored spec with network names instead of ids."""
+
+    def rename(attachments: list[NetworkAttachmentConfig]) -> list[NetworkAttachmentConfig]:
+        return [
+            replace(attachment, Target=network.spec.Name)
+            if (network := view.networks.get(attachment.Target))
+            else attachment
+            for attachment in attachments
+        ]
+
+    template = replace(spec.TaskTemplate, Networks=rename(spec.TaskTemplate.Networks))
+    return replace(spec, TaskTemplate=template, Networks=rename(spec.Networks))

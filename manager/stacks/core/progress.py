@@ -1,0 +1,287 @@
+"""Assess how far the services of a deploy have come."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from api.types.services import UpdateState
+from api.types.stacks import DeployState, ServiceState
+from api.types.tasks import TaskState
+from manager.core.dependencies import describe_unmet_dependencies
+from manager.core.dispatcher.network_members import is_target
+from manager.core.objects.rollout import Rollout, RolloutState
+from manager.core.objects.service import Service
+from manager.core.objects.stack import StackRevision, WatchedService
+from manager.core.objects.task import Task
+from manager.core.orchestrator.defaults import SECOND_NS, update_policy
+from manager.core.orchestrator.restart import is_finished
+from manager.core.orchestrator.view import is_up
+from manager.core.rollout.changes import active_rollout, describe
+from manager.core.rollout.failures import died_with_node
+from manager.core.rollout.reasons import is_halted, sanitize_line
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.stacks.core.diff import is_same_release
+from manager.stacks.core.members import with_network_names
+from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
+
+NO_NODE_NS: Final = 30 * SECOND_NS
+"""How long a task may wait for a node."""
+
+MAX_CRASHES: Final = 3
+"""A slot whose tasks have failed this often in a row is crashing."""
+
+_MAX_ERRORS: Final = 3
+_ROLLBACK_STATES: Final = (
+    UpdateState.ROLLBACK_STARTED,
+    UpdateState.ROLLBACK_PAUSED,
+    UpdateState.ROLLBACK_COMPLETED,
+)
+_PAUSED_STATES: Final = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
+_EXITED_STATES: Final = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
+
+
+class ServiceProgress(Struct, frozen=True):
+    """The state of one service in a deploy.
+
+    progress_ns:  when the service last came closer to being ready.
+    wake_ns:      when its state may change without any change in the store; 0 for never.
+    errors:       the newest errors of its tasks.
+    """
+
+    id: str
+    name: str
+    state: ServiceState
+    message: str = ""
+    progress_ns: int = 0
+    wake_ns: int = 0
+    errors: tuple[str, ...] = ()
+
+
+def assess_deploy(
+    view: View | Transaction, revision: StackRevision, now_ns: int
+) -> list[ServiceProgress]:
+    """Return the progress of each service that a deploy, or its rollback, waits for."""
+    services = [_assess_service(view, revision, watched, now_ns) for watched in revision.watched]
+    if revision.state is DeployState.ROLLING_BACK:
+        services += _iter_stopping_services(view, revision)
+    return services
+
+
+def has_stalled(view: View | Transaction, service: Service, now_ns: int) -> bool:
+    """Return whether a service's update is paused, or a job has failed for good."""
+    if service.job is None:
+        return active_rollout(view, service.id) is None and _is_update_paused(service)
+    slots = group_slots(view, service, now_ns) if count_wanted_tasks(view, service) else {}
+    return any(_has_failed_for_good(tasks[-1], now_ns) for tasks in slots.values())
+
+
+def is_updating(service: Service) -> bool:
+    """Return whether a service's update, rollout or rollback has not ended."""
+    status = service.update_status
+    return service.job is None and status is not None and not status.CompletedAt
+
+
+def _assess_service(
+    view: View | Transaction, revision: StackRevision, watched: WatchedService, now_ns: int
+) -> ServiceProgress:
+    progress = ServiceProgress(watched.id, watched.name, ServiceState.READY)
+    service = view.services.get(watched.id)
+    if service is None or service.is_removed:
+        return replace(
+            progress, state=ServiceState.SUPERSEDED, message="another command removed it"
+        )
+    is_changed = service.spec_version != watched.spec_version
+    if is_changed and (verdict := _judge_change(view, revision, service)):
+        errors = _describe_errors(_list_failures(view, revision, service))
+        return replace(progress, state=verdict[0], message=verdict[1], errors=errors)
+    if watched.id in revision.ready_ids:
+        return progress
+    rollout = view.rollouts.get(service.id)
+    if rollout is not None:
+        progress = replace(progress, progress_ns=rollout.since_ns)
+    if rollout is not None and not rollout.is_finished:
+        return replace(progress, state=_get_rollout_state(rollout), message=describe(rollout))
+    return _assess_tasks(view, revision, service, progress, now_ns)
+
+
+def _judge_change(
+    view: View | Transaction, revision: StackRevision, service: Service
+) -> tuple[ServiceState, str] | None:
+    """Judge a later change of a service's spec. Scaling and rotations do not affect the deploy."""
+    status = service.update_status
+    if status is not None and status.State in _ROLLBACK_STATES:
+        return ServiceState.FAILED, status.Message
+    spec, baseline = with_network_names(view, service.spec), revision.baseline
+    target = baseline if revision.state is DeployState.ROLLING_BACK else revision.snapshot
+    if is_same_release(spec, target.services[spec.Name].spec):
+        return None
+    if spec.Name in baseline.services and is_same_release(spec, baseline.services[spec.Name].spec):
+        return ServiceState.FAILED, "the service was changed back"
+    return ServiceState.SUPERSEDED, "another command updated it"
+
+
+def _get_rollout_state(rollout: Rollout) -> ServiceState:
+    if rollout.state is RolloutState.PAUSED:
+        return ServiceState.HALTED if is_halted(rollout) else ServiceState.PAUSED
+    is_starting = rollout.state is RolloutState.STARTING
+    return ServiceState.STARTING if is_starting else ServiceState.ROLLING_OUT
+
+
+def _assess_tasks(
+    view: View | Transaction,
+    revision: StackRevision,
+    service: Service,
+    progress: ServiceProgress,
+    now_ns: int,
+) -> ServiceProgress:
+    """Assess a service that is not in a rollout."""
+    wanted = count_wanted_tasks(view, service)
+    if not wanted:
+        return progress
+    tasks = [
+        task
+        for slot in group_slots(view, service, now_ns).values()
+        if not any(is_outdated(view, service, task) for task in slot)
+        for task in slot[-1:]
+    ]
+    failures = [t for t in _list_failures(view, revision, service) if _is_current(view, service, t)]
+    policy = update_policy(service.spec, is_rollback=revision.state is DeployState.ROLLING_BACK)
+    started = [task for task in tasks if _has_succeeded(view, task, revision, now_ns)]
+    monitored_ns = [t.running_ns + policy.monitor_ns for t in started if not t.ended_ns]
+    is_monitored = max(monitored_ns, default=0) > now_ns
+    if len(started) >= wanted and not is_monitored and not is_updating(service):
+        return progress
+    # Only first attempts count as progress, or a crash loop would defer the deadline for ever.
+    times_ns = [max(t.running_ns, t.ended_ns) for t in started if not t.attempt]
+    quiet_ns = max(policy.monitor_ns, policy.delay_ns)
+    pending = _find_unplaced(view, service, tasks)
+    wake_times_ns = [*monitored_ns, *([pending.meta.updated_ns + NO_NODE_NS] if pending else [])]
+    state, message = _find_obstacle(view, revision, service, failures, pending, now_ns) or (
+        ServiceState.STARTING,
+        _describe_start(service, tasks, len(started), wanted),
+    )
+    return replace(
+        progress,
+        state=state,
+        message=sanitize_line(message),
+        progress_ns=max([progress.progress_ns, *(time_ns + quiet_ns for time_ns in times_ns)]),
+        wake_ns=min((time_ns for time_ns in wake_times_ns if time_ns > now_ns), default=0),
+        errors=_describe_errors(failures),
+    )
+
+
+def _find_obstacle(
+    view: View | Transaction,
+    revision: StackRevision,
+    service: Service,
+    failures: list[Task],
+    pending: Task | None,
+    now_ns: int,
+) -> tuple[ServiceState, str] | None:
+    """Return the state of a service whose tasks do not simply start, and the reason."""
+    if service.job is None and service.update_status and _is_update_paused(service):
+        return ServiceState.FAILED, service.update_status.Message
+    for task in failures:
+        if is_finished(task, now_ns):
+            return ServiceState.FAILED, f"a task failed: {_get_error(task)}"
+    if pending is not None and now_ns >= pending.meta.updated_ns + NO_NODE_NS:
+        return ServiceState.FAILED, pending.status.Err
+    for task in failures:
+        earlier = task.attempt if service.job is not None else task.consecutive_early_exits
+        # A crash from before the last service became ready may have been for lack of that service.
+        if earlier + 1 >= MAX_CRASHES and task.ended_ns > revision.progress_ns:
+            return ServiceState.CRASHING, f"its tasks keep failing: {_get_error(task)}"
+    if dependencies := describe_unmet_dependencies(view, service):
+        return ServiceState.WAITING, f"waits for {dependencies}"
+    return None
+
+
+def _describe_start(service: Service, tasks: list[Task], started: int, wanted: int) -> str:
+    text = f"{started} of {wanted} tasks {'run' if service.job is None else 'have completed'}"
+    waiting = [task for task in tasks if task.status.State < TaskState.RUNNING or task.status.Err]
+    if not waiting:
+        return text
+    status = max((task.status for task in waiting), key=lambda status: bool(status.Err))
+    return f"{text}; {status.Err or f'one is {status.State.value}'}"
+
+
+def _is_update_paused(service: Service) -> bool:
+    status = service.update_status
+    return status is not None and is_updating(service) and status.State in _PAUSED_STATES
+
+
+def _has_succeeded(
+    view: View | Transaction, task: Task, revision: StackRevision, now_ns: int
+) -> bool:
+    """Return whether a task is healthy, has done its work, or had finished before the deploy."""
+    if is_finished(task, now_ns):
+        return task.status.State is TaskState.COMPLETE or task.ended_ns < revision.meta.created_ns
+    return task.job_iteration is None and is_target(task) and is_up(view.nodes.get(task.node_id))
+
+
+def _has_failed_for_good(task: Task, now_ns: int) -> bool:
+    return task.status.State is not TaskState.COMPLETE and is_finished(task, now_ns)
+
+
+def _is_current(view: View | Transaction, service: Service, task: Task) -> bool:
+    iteration = None if service.job is None else service.job.iteration
+    return task.job_iteration == iteration and not is_outdated(view, service, task)
+
+
+def _list_failures(
+    view: View | Transaction, revision: StackRevision, service: Service
+) -> list[Task]:
+    """Return the tasks that have exited during the deploy and should not have, newest first."""
+    failures = [
+        task
+        for task in view.tasks.by(service=service.id)
+        if task.status.State in _EXITED_STATES
+        and task.ended_ns >= revision.meta.created_ns
+        and not (task.status.State is TaskState.COMPLETE and is_finished(task, task.ended_ns))
+        and not died_with_node(task)
+    ]
+    return sorted(failures, key=lambda task: -task.ended_ns)
+
+
+def _find_unplaced(view: View | Transaction, service: Service, tasks: list[Task]) -> Task | None:
+    """Return a task without a node, unless a stopping task may be about to make room for it."""
+    pending = [t for t in tasks if t.status.State is TaskState.PENDING and t.status.Err]
+    if not pending or _has_stopping_tasks(view, service):
+        return None
+    return min(pending, key=lambda task: task.meta.updated_ns)
+
+
+def _has_stopping_tasks(view: View | Transaction, service: Service) -> bool:
+    return any(
+        (service.is_removed or task.desired_state > TaskState.COMPLETE)
+        and TaskState.PENDING < task.status.State <= TaskState.RUNNING
+        and is_up(view.nodes.get(task.node_id))
+        for task in view.tasks.by(service=service.id)
+    )
+
+
+def _iter_stopping_services(
+    view: View | Transaction, revision: StackRevision
+) -> Iterator[ServiceProgress]:
+    """Yield the services that a rollback has removed, and whose tasks still run."""
+    for service in filter(None, map(view.services.get, revision.created_ids)):
+        if _has_stopping_tasks(view, service):
+            yield ServiceProgress(service.id, service.spec.Name, ServiceState.STOPPING)
+
+
+def _describe_errors(failures: list[Task]) -> tuple[str, ...]:
+    """Return one line for each distinct error."""
+    by_error = {_get_error(task): task for task in reversed(failures)}
+    lines = [sanitize_line(f"{task.name}: {error}") for error, task in by_error.items()]
+    return tuple(lines[-_MAX_ERRORS:])
+
+
+def _get_error(task: Task) -> str:
+    if task.status.State is TaskState.COMPLETE:
+        return "the container exited with 0"
+    return task.status.Err or task.status.Message or task.status.State.value

@@ -1,0 +1,71 @@
+"""The slots that a service should fill, and the tasks that fill them."""
+
+from __future__ import annotations
+
+from api.types.nodes import NodeAvailability
+from api.types.tasks import TaskState
+from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.dirty import is_dirty
+from manager.core.orchestrator.draft import SlotKey, get_slot_key
+from manager.core.orchestrator.global_ import meets_constraints
+from manager.core.orchestrator.replicated import get_replicas
+from manager.core.orchestrator.restart import is_finished
+from manager.core.orchestrator.view import is_up
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+
+
+def is_global(service: Service) -> bool:
+    """Return whether a service or job has one task on each node."""
+    return service.spec.Mode.Global is not None or service.spec.Mode.GlobalJob is not None
+
+
+def list_eligible_node_ids(view: View | Transaction, service: Service) -> list[str]:
+    """Return the nodes of a global service, including those that a new leader has yet to hear."""
+    return [
+        node.id
+        for node in view.nodes
+        if is_up(node)
+        and node.spec.Availability == NodeAvailability.ACTIVE
+        and meets_constraints(service, node)
+    ]
+
+
+def count_wanted_tasks(view: View | Transaction, service: Service) -> int:
+    """Return how many tasks must run, or complete, for a deploy of the service to succeed."""
+    if SCHEDULE_LABEL in service.spec.Labels and service.job is not None:
+        return 0
+    if is_global(service):
+        return len(list_eligible_node_ids(view, service))
+    job = service.spec.Mode.ReplicatedJob
+    return get_replicas(service.spec) if job is None else job.TotalCompletions or 0
+
+
+def group_slots(
+    view: View | Transaction, service: Service, now_ns: int
+) -> dict[SlotKey, list[Task]]:
+    """Return each slot's tasks that should run, or else its last task if that has finished.
+
+    Earlier runs of a job are left out, and so are the nodes that a global service cannot use.
+    """
+    node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
+    iteration = None if service.job is None else service.job.iteration
+    history: dict[SlotKey, list[Task]] = {}
+    for task in sorted(view.tasks.by(service=service.id), key=lambda task: task.meta.created_ns):
+        is_eligible = node_ids is None or task.node_id in node_ids
+        is_kept = task.desired_state < TaskState.REMOVE and task.job_iteration == iteration
+        if is_eligible and is_kept:
+            history.setdefault(get_slot_key(task), []).append(task)
+    slots = {}
+    for key, tasks in history.items():
+        runnable = [task for task in tasks if task.desired_state <= TaskState.COMPLETE]
+        if runnable or is_finished(tasks[-1], now_ns):
+            slots[key] = runnable or tasks[-1:]
+    return slots
+
+
+def is_outdated(view: View | Transaction, service: Service, task: Task) -> bool:
+    """Return whether an update will replace a task. A job's tasks are never replaced."""
+    return service.job is None and is_dirty(service, task, view.nodes.get(task.node_id))

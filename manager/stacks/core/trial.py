@@ -1,0 +1,173 @@
+"""Forecast the tasks of a deploy, by a trial of the scheduler on the state after the deploy."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from itertools import count, islice
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from api.types.nodes import NodeState
+from api.types.stacks import TaskForecast
+from api.types.tasks import TaskState, TaskStatus
+from manager.claims.core.placement import explain_pending, pin_to_claim
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.defaults import update_policy
+from manager.core.orchestrator.draft import SlotKey, slot_order
+from manager.core.orchestrator.new_task import new_task
+from manager.core.orchestrator.view import ServiceView
+from manager.core.rollout.changes import active_rollout
+from manager.core.scheduler.place import Unschedulable
+from manager.core.scheduler.scheduler import Scheduler
+from manager.core.store.tables import slot_key
+from manager.core.store.transaction import Transaction
+from manager.stacks.core.slots import (
+    count_wanted_tasks,
+    group_slots,
+    is_global,
+    is_outdated,
+    list_eligible_node_ids,
+)
+
+
+class _Turnover(Struct, frozen=True, kw_only=True):
+    """The tasks that a service needs a node for, and the tasks that it gives up.
+
+    overlap: how many of the new tasks must find a node while the old ones still run.
+    """
+
+    service: Service
+    forecast: TaskForecast
+    new: list[Task]
+    old: list[Task]
+    overlap: int
+
+
+def forecast_tasks(tx: Transaction, services: Iterable[Service]) -> dict[str, TaskForecast]:
+    """Return the forecast for each changed service, by name.
+
+    The trial is optimistic: it reports only tasks that find no node even after the tasks that they
+    replace have stopped, and the jobs have completed.
+    """
+    turnovers = [_compute_turnover(tx, service) for service in services]
+    unplaced = _run_trial(tx, turnovers) if any(t.new for t in turnovers) else {}
+    return {
+        t.service.spec.Name: replace(t.forecast, Unplaced=dict(unplaced.get(t.service.id, {})))
+        for t in turnovers
+    }
+
+
+def _compute_turnover(tx: Transaction, service: Service) -> _Turnover:
+    slots = group_slots(tx, service, tx.now_ns)
+    keys = _list_wanted_slots(tx, service, sorted(slots, key=slot_order))
+    current = {
+        key: [task for task in slots.get(key, ()) if not is_outdated(tx, service, task)]
+        for key in keys
+    }
+    unfilled = [
+        key for key in keys if not any(t.status.State > TaskState.PENDING for t in current[key])
+    ]
+    replaced = sum(key in slots and not current[key] for key in keys)
+    kept_ids = {task.id for tasks in current.values() for task in tasks}
+    if active_rollout(tx, service.id) is not None and not is_global(service):
+        overlap = len(unfilled)
+    else:
+        overlap = int(
+            replaced > 0 and update_policy(service.spec, is_rollback=False).is_start_first
+        )
+    return _Turnover(
+        service=service,
+        forecast=TaskForecast(
+            Started=sum(key not in slots for key in keys),
+            Replaced=replaced,
+            Stopped=0 if service.job is not None else len(slots.keys() - current.keys()),
+        ),
+        new=[_build_pending_task(tx, service, key) for key in unfilled],
+        old=[task for task in tx.tasks.by(service=service.id) if task.id not in kept_ids],
+        overlap=overlap,
+    )
+
+
+def _list_wanted_slots(tx: Transaction, service: Service, filled: list[SlotKey]) -> list[SlotKey]:
+    """Return the slots that have a task after the deploy; for a job, those that run at once."""
+    wanted = count_wanted_tasks(tx, service)
+    if is_global(service):
+        return [*list_eligible_node_ids(tx, service)[:wanted]]
+    if service.spec.Mode.ReplicatedJob is not None:
+        wanted = min(wanted, service.spec.Mode.ReplicatedJob.MaxConcurrent or 0)
+    taken = set(filled)
+    free = (number for number in count(1) if number not in taken)
+    return [*filled[:wanted], *islice(free, max(wanted - len(filled), 0))]
+
+
+def _build_pending_task(tx: Transaction, service: Service, key: SlotKey) -> Task:
+    task = new_task(
+        ServiceView(service=service),
+        f"{service.id}.{key}",
+        tx.now_ns,
+        desired=TaskState.RUNNING,
+        slot=key if isinstance(key, int) else 0,
+        node_id=key if isinstance(key, str) else "",
+    )
+    endpoint = replace(task.endpoint, Ports=task.endpoint.Spec.Ports)
+    return replace(task, endpoint=endpoint, status=TaskStatus(State=TaskState.PENDING))
+
+
+def _run_trial(tx: Transaction, turnovers: Sequence[_Turnover]) -> dict[str, Counter[str]]:
+    """Return the numbers of unplaced tasks, by service id and reason."""
+    trial = _Trial(tx)
+    jobs = [t for t in turnovers if t.service.job is not None]
+    services = [t for t in turnovers if t.service.job is None]
+    trial.release(task for t in turnovers if not t.overlap for task in t.old)
+    for job in jobs:
+        trial.place(job.new[:1] if not is_global(job.service) else job.new)
+        trial.release(job.new)
+    trial.place(task for t in services for task in (t.new[: t.overlap] if t.overlap else t.new))
+    overlapping = [t for t in services if t.overlap]
+    trial.release(task for t in overlapping for task in t.old)
+    trial.place(task for t in overlapping for task in t.new[t.overlap :])
+    return trial.unplaced
+
+
+class _Trial:
+    """A scheduler that knows the cluster's nodes and running tasks, and commits nothing."""
+
+    def __init__(self, tx: Transaction) -> None:
+        self.unplaced: dict[str, Counter[str]] = {}
+        self._tx = tx
+        self._scheduler = Scheduler(
+            lambda task: tx.tasks.by(slot=slot_key(task.service_id, task.slot))
+        )
+        for node in tx.nodes:
+            # After an election, all nodes are unknown until they have registered again.
+            is_unknown = node.status.State == NodeState.UNKNOWN
+            ready = replace(node.status, State=NodeState.READY)
+            self._scheduler.set_node(replace(node, status=ready) if is_unknown else node)
+        for task in tx.tasks:
+            if task.status.State > TaskState.PENDING and task.desired_state <= TaskState.COMPLETE:
+                self._scheduler.set_task(task, tx.now_ns)
+
+    def release(self, tasks: Iterable[Task]) -> None:
+        """Free the resources of tasks."""
+        for task in tasks:
+            self._scheduler.remove_task(task.id)
+
+    def place(self, tasks: Iterable[Task]) -> None:
+        """Schedule tasks, and count those that find no node."""
+        by_id = {task.id: task for task in tasks}
+        for task in by_id.values():
+            self._scheduler.set_task(pin_to_claim(self._tx, task), self._tx.now_ns)
+        reasons = {
+            decision.task_id: decision.reason
+            for decisions in self._scheduler.schedule(self._tx.now_ns)
+            for decision in decisions
+            if isinstance(decision, Unschedulable)
+        }
+        for task_id, reason in reasons.items():
+            task = by_id[task_id]
+            counts = self.unplaced.setdefault(task.service_id, Counter())
+            counts[explain_pending(self._tx, task, reason)] += 1
+            self._scheduler.remove_task(task_id)

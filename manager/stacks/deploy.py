@@ -1,0 +1,225 @@
+"""Plan a stack's deploy, start it, or start a rollback. The leader's loop does the rest."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from api.access.principal import Principal
+from api.errors import Conflict, InvalidArgument, NotFound
+from api.types.stacks import (
+    DeployState,
+    StackChange,
+    StackDeployRequest,
+    StackDeployResponse,
+    StackPlan,
+    StackRollbackRequest,
+    TaskForecast,
+)
+from api.types.tasks import TaskState
+from manager.cluster.env import ClusterEnv
+from manager.core.objects.stack import StackRevision, StackSnapshot
+from manager.core.objects.task import Task
+from manager.core.store.errors import ChangeTooLarge
+from manager.core.store.transaction import Transaction
+from manager.stacks.apply import apply_snapshot, apply_spec
+from manager.stacks.changeset import Changeset
+from manager.stacks.core.admission import check_deadline, check_stack_spec
+from manager.stacks.core.history import find_latest, find_matching, list_revisions
+from manager.stacks.core.machine import fail
+from manager.stacks.core.members import take_snapshot
+from manager.stacks.core.trial import forecast_tasks
+from manager.stacks.transitions import start_revision, store_revision
+
+_PLAN_ID_LENGTH: Final = 16
+_SUMMARY_NAMES: Final = 5
+_PAST_TENSE: Final = {"create": "created", "update": "updated", "remove": "removed"}
+
+
+class StackRefused(InvalidArgument):
+    """The stack has faults, and nothing was changed. The message has one line for each."""
+
+    def __init__(self, stack: str, faults: Sequence[str]) -> None:
+        super().__init__("\n  ".join([f"stack {stack} was not changed:", *faults]))
+
+
+class DeployInProgress(Conflict):
+    """A stack has only one deploy at a time."""
+
+    def __init__(self, revision: StackRevision) -> None:
+        stack, state = revision.stack, revision.state.replace("_", " ")
+        super().__init__(
+            f"revision {revision.number} of stack {stack} is still {state}: wait for it with "
+            f"`skep stack status --watch {stack}`, or end it with `skep stack rollback {stack}`"
+        )
+
+
+async def plan_stack(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
+    """Return the changes and faults of a deploy, and change nothing. Errors: InvalidArgument."""
+    check_stack_spec(request.Spec)
+    check_deadline(request.Deadline)
+    await env.store.update(lambda _: None)  # the state must be current
+    draft = env.store.create_draft()
+    try:
+        return await asyncio.to_thread(draft.run, lambda tx: _try_deploy(tx, request))
+    except ChangeTooLarge as error:
+        raise InvalidArgument(
+            f"stack {request.Spec.Name} is too large for one deploy ({error.message}): split it, "
+            "or make large secrets and configs external"
+        ) from error
+
+
+async def deploy_stack(
+    env: ClusterEnv, request: StackDeployRequest, principal: Principal
+) -> StackDeployResponse:
+    """Write all of a stack's changes and its new revision, or nothing.
+
+    Errors:  StackRefused, InvalidArgument, DeployInProgress; Conflict if the plan is outdated.
+    """
+    stack = request.Spec.Name
+    plan = await plan_stack(env, request)
+
+    def change(tx: Transaction) -> StackDeployResponse:
+        _check_idle(tx, stack)
+        if plan.Faults:
+            raise StackRefused(stack, plan.Faults)
+        changeset = Changeset(tx, stack, principal.author, env.rollout_monitor())
+        baseline = take_snapshot(tx, stack, uses_stable_side=True)
+        apply_spec(changeset, request)
+        plan_id = _compute_plan_id(changeset)
+        if request.PlanID not in ("", plan_id):
+            raise Conflict(
+                f"stack {stack} or its file has changed since plan {request.PlanID}: plan again"
+            )
+        response = _commit(changeset, baseline, _summarize(changeset.changes), request.Deadline)
+        return replace(response, Changes=plan.Changes) if plan_id == plan.ID else response
+
+    return await env.store.update(change)
+
+
+async def roll_back_stack(
+    env: ClusterEnv, stack: str, request: StackRollbackRequest, principal: Principal
+) -> StackDeployResponse:
+    """Deploy an earlier revision again. Without a number, undo a deploy in progress instead.
+
+    Errors:  NotFound, StackRefused, InvalidArgument, DeployInProgress.
+    """
+    check_deadline(request.Deadline)
+
+    def change(tx: Transaction) -> StackDeployResponse:
+        if not request.Revision and (number := _abort(tx, stack, principal.author)):
+            return StackDeployResponse(Revision=number, IsAborted=True)
+        _check_idle(tx, stack)
+        changeset = Changeset(tx, stack, principal.author)
+        baseline = take_snapshot(tx, stack, uses_stable_side=True)
+        target = _find_rollback_target(tx, stack, request.Revision, baseline)
+        apply_snapshot(changeset, target.snapshot)
+        summary = f"rollback to revision {target.number}"
+        return _commit(changeset, baseline, summary, request.Deadline)
+
+    return await env.store.update(change)
+
+
+def _try_deploy(tx: Transaction, request: StackDeployRequest) -> StackPlan:
+    stack = request.Spec.Name
+    changeset = Changeset(tx, stack, "")
+    baseline = take_snapshot(tx, stack, uses_stable_side=True)
+    apply_spec(changeset, request)
+    plan_id, latest = _compute_plan_id(changeset), find_latest(tx, stack)
+    if latest is not None and not latest.state.is_final:
+        changeset.warnings.append(DeployInProgress(latest).message)
+    start_revision(changeset, baseline, "", request.Deadline)  # it counts towards the size limit
+    forecasts = forecast_tasks(tx, [tx.services.require(w.id) for w in changeset.watched])
+    for name, forecast in forecasts.items():
+        for reason, count in forecast.Unplaced.items():
+            tasks = "1 task" if count == 1 else f"{count} tasks"
+            changeset.faults.append(f"service {name}: {tasks} would find no node: {reason}")
+    for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
+        live = sum(map(_is_live, tx.tasks.by(service=service.id)))
+        forecasts[service.spec.Name] = TaskForecast(Stopped=live)
+    return StackPlan(
+        Stack=stack,
+        ID=plan_id,
+        Changes=[
+            replace(change, Tasks=forecasts[change.Name]) if change.Kind == "service" else change
+            for change in changeset.changes
+        ],
+        Warnings=[*dict.fromkeys(changeset.warnings)],
+        Faults=changeset.faults,
+    )
+
+
+def _is_live(task: Task) -> bool:
+    return task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
+
+
+def _commit(
+    changeset: Changeset, baseline: StackSnapshot, summary: str, deadline_ns: int
+) -> StackDeployResponse:
+    if changeset.faults:
+        raise StackRefused(changeset.stack, changeset.faults)
+    warnings = [*dict.fromkeys(changeset.warnings)]
+    latest = find_latest(changeset.tx, changeset.stack)
+    is_current = latest is find_matching(changeset.tx, changeset.stack, baseline)
+    if latest is not None and is_current and not changeset.changes and not changeset.watched:
+        return StackDeployResponse(Revision=latest.number, IsUnchanged=True, Warnings=warnings)
+    revision = start_revision(changeset, baseline, summary, deadline_ns)
+    return StackDeployResponse(
+        Revision=revision.number, Changes=changeset.changes, Warnings=warnings
+    )
+
+
+def _check_idle(tx: Transaction, stack: str) -> None:
+    latest = find_latest(tx, stack)
+    if latest is not None and not latest.state.is_final:
+        raise DeployInProgress(latest)
+
+
+def _abort(tx: Transaction, stack: str, author: str) -> int:
+    """Roll back the deploy in progress; return its number, or 0 if there is none."""
+    latest = find_latest(tx, stack)
+    if latest is None or latest.state.is_final:
+        return 0
+    if latest.state is not DeployState.ROLLING_BACK:
+        store_revision(tx, latest, fail(latest, f"aborted by {author or 'a client'}", tx.now_ns))
+    return latest.number
+
+
+def _find_rollback_target(
+    tx: Transaction, stack: str, number: int, present: StackSnapshot
+) -> StackRevision:
+    """Return revision `number`, or else the one that the last deploy or other change replaced."""
+    revisions = list_revisions(tx, stack)
+    if not revisions:
+        raise NotFound(f"stack {stack} has no history: only `skep stack deploy` records one")
+    deployed = [revision for revision in revisions if revision.state is DeployState.DEPLOYED]
+    is_current = revisions[-1] is find_matching(tx, stack, present)
+    earlier = deployed[:-1] if is_current else deployed
+    candidates = [r for r in deployed if r.number == number] if number else earlier
+    if not candidates:
+        wanted = f"revision {number}" if number else "earlier revision"
+        raise NotFound(
+            f"stack {stack} has no {wanted} that was deployed: see `skep stack history {stack}`"
+        )
+    return candidates[-1]
+
+
+def _compute_plan_id(changeset: Changeset) -> str:
+    """Return a digest of the changes, and of the revision that they are based on."""
+    latest = find_latest(changeset.tx, changeset.stack)
+    content = msgspec.json.encode([changeset.stack, latest and latest.number, changeset.changes])
+    return hashlib.sha256(content).hexdigest()[:_PLAN_ID_LENGTH]
+
+
+def _summarize(changes: Sequence[StackChange]) -> str:
+    parts = []
+    for action, verb in _PAST_TENSE.items():
+        names = [change.Name for change in changes if change.Action == action]
+        more = f" and {len(names) - _SUMMARY_NAMES} more" if len(names) > _SUMMARY_NAMES else ""
+        parts += [f"{verb} {', '.join(names[:_SUMMARY_NAMES])}{more}"] if names else []
+    return "; ".join(parts) or "no changes"

@@ -1,0 +1,114 @@
+"""Advance the deploys of stacks, and expire the record of a first deploy that has failed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+import structlog
+
+from api.types.services import ServiceSpec
+from api.types.stacks import NAMESPACE_LABEL
+from manager.core.objects.node import Node
+from manager.core.objects.service import Service
+from manager.core.objects.stack import StackRevision
+from manager.core.objects.task import Task
+from manager.core.store.apply import StoreEvent
+from manager.core.store.query import View
+from manager.core.store.tables import NODES, SERVICES, STACK_REVISIONS, TASKS
+from manager.core.store.watch import WatchFilter
+from manager.loops.controller import run_controller
+from manager.loops.delay_queue import DelayQueue
+from manager.loops.isolation import RETRY_S, isolate
+from manager.stacks.core.history import delete_history_if_empty, find_latest
+from manager.stacks.core.machine import advance
+from manager.stacks.core.members import list_services
+from manager.stacks.core.progress import assess_deploy
+from manager.stacks.transitions import advance_deploy
+from manager.store.replicated_store import ReplicatedStore
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+EMPTY_STACK_RETENTION_NS: Final = 3600 * 10**9
+"""How long the result of a failed first deploy stays readable."""
+
+_NS_PER_S = 1e9
+
+
+class StackLoop:
+    """Drives each deploy's state machine. `now_ns` returns the wall-clock time."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:
+        self._store = store
+        self._clock = clock
+        self._now_ns = now_ns
+        self._queue = DelayQueue()
+        self._active_stacks: set[str] = set()
+
+    async def run(self) -> None:
+        """Advance deploys until cancelled."""
+        filters = (
+            WatchFilter(STACK_REVISIONS),
+            WatchFilter(SERVICES),
+            WatchFilter(TASKS),
+            WatchFilter(NODES),
+        )
+        await run_controller(self, self._store, self._clock, *filters)
+
+    def resync(self, view: View) -> None:
+        """Enqueue all stacks that have revisions."""
+        self._queue, self._active_stacks = DelayQueue(), set()
+        for revision in view.stack_revisions:
+            self._queue.add(revision.stack)
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Enqueue the deploys that a change may affect."""
+        match event.object:
+            case StackRevision(stack=stack):
+                self._queue.add(stack)
+            case Task(service_labels=labels) | Service(spec=ServiceSpec(Labels=labels)):
+                if self._active_stacks and labels.get(NAMESPACE_LABEL) in self._active_stacks:
+                    self._queue.add(labels[NAMESPACE_LABEL])
+            case Node():
+                for stack in self._active_stacks:
+                    self._queue.add(stack)
+
+    async def reconcile(self) -> float:
+        """Take the steps that are due."""
+        for stack in self._queue.pop_due(self._clock.now_s()):
+            with isolate("stack", stack, self._retry):
+                await self._reconcile_stack(stack)
+        return self._queue.delay_s(self._clock.now_s())
+
+    async def _reconcile_stack(self, stack: str) -> None:
+        view, now_ns, started_s = self._store.view(), self._now_ns(), self._clock.now_s()
+        revision = find_latest(view, stack)
+        if revision is None or revision.state.is_final:
+            self._active_stacks.discard(stack)
+            if revision is not None and not list_services(view, stack):
+                await self._expire(stack, revision.progress_ns + EMPTY_STACK_RETENTION_NS - now_ns)
+            return
+        self._active_stacks.add(stack)
+        advanced, due_ns = advance(revision, assess_deploy(view, revision, now_ns), now_ns)
+        self._queue.cool_down(stack, started_s, self._clock.now_s())
+        if due_ns:
+            self._wake_in(stack, due_ns - now_ns)
+        if advanced.state is not revision.state:
+            log.info("stack.changed", stack=stack, state=advanced.state, reason=advanced.reason)
+        if advanced is not revision:
+            await self._store.update(partial(advance_deploy, stack=stack))
+            self._queue.add(stack)
+
+    async def _expire(self, stack: str, remaining_ns: int) -> None:
+        if remaining_ns > 0:
+            self._wake_in(stack, remaining_ns)
+        else:
+            await self._store.update(partial(delete_history_if_empty, stack=stack))
+
+    def _wake_in(self, stack: str, delay_ns: int) -> None:
+        self._queue.add(stack, self._clock.now_s() + delay_ns / _NS_PER_S)
+
+    def _retry(self, stack: str) -> None:
+        self._queue.add(stack, self._clock.now_s() + RETRY_S)

@@ -1,0 +1,188 @@
+"""Write the services of a stack, through the admission of a single service's create and update."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from api.cluster_errors import ReferencesMissing
+from api.errors import Conflict
+from api.ids import new_object_id
+from api.types.services import ServiceSpec
+from api.types.stacks import FieldChange
+from api.types.tasks import Placement
+from manager.autoscale.core.count import keep_count
+from manager.cluster.services.create import add_service
+from manager.cluster.services.references import resolve_networks
+from manager.cluster.services.update import (
+    check_replacement,
+    manual_rollback_status,
+    store_update,
+    with_new_spec,
+)
+from manager.core.dependencies import Condition, meets_condition
+from manager.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
+from manager.core.objects.rollout import RolloutState
+from manager.core.objects.service import Service
+from manager.core.objects.stack import SavedService
+from manager.core.revisions import record_revision
+from manager.core.rollout.changes import active_rollout, store_rollout, supersede_rollout
+from manager.core.rollout.history import get_strategy_name
+from manager.core.service_spec import normalize_spec
+from manager.core.store.transaction import Transaction
+from manager.core.validate.services import check_service_spec
+from manager.stacks.changeset import Changeset
+from manager.stacks.core.diff import diff_specs, keep_equivalent_tasks
+from manager.stacks.core.members import with_network_names
+from manager.stacks.core.progress import has_stalled, is_updating
+
+
+def put_service(changeset: Changeset, saved: SavedService) -> None:
+    """Create or update a service; leave it alone if nothing changes.
+
+    Errors:  those of `create_service` and `update_service`.
+    """
+    tx = changeset.tx
+    service = _find_service(changeset, saved.spec.Name)
+    spec = replace(saved.spec, Labels=changeset.with_namespace(saved.spec.Labels))
+    spec = normalize_spec(with_newest_contents(tx, spec))
+    stored = [] if service is None else [*filter(None, (service.spec, service.previous_spec))]
+    changeset.warn("service", spec.Name, check_service_spec(spec, stored))
+    if feature := find_missing_feature(WriteRequest("", spec, *stored[:1]), tx.schema):
+        raise FeatureUnavailable(feature)
+    if service is None:
+        _create(changeset, SavedService(spec, saved.registry_auth))
+        return
+    spec = keep_count(service, _inherit(service.spec, resolve_networks(tx, spec)))
+    spec = keep_equivalent_tasks(service.spec, spec)
+    registry_auth = saved.registry_auth or service.registry_auth
+    fields = _diff(tx, service.spec, spec)
+    if not fields and not has_stalled(tx, service, tx.now_ns):
+        if registry_auth != service.registry_auth:
+            tx.services.update(replace(service, registry_auth=registry_auth))
+        _watch_if_updating(changeset, service)
+        return
+    updated = replace(with_new_spec(service, spec, tx.now_ns), registry_auth=registry_auth)
+    warnings = store_update(tx, service, updated, changeset.author, changeset.monitor)
+    rollout = active_rollout(tx, service.id)
+    if rollout is not None and spec.Mode.Replicated and not spec.Mode.Replicated.Replicas:
+        store_rollout(tx, replace(rollout, state=RolloutState.COMPLETED, reason="no replicas"))
+        rollout, warnings = None, []  # they are about the rollout
+    changeset.warn("service", spec.Name, warnings)
+    strategy = "" if rollout is None else get_strategy_name(rollout)
+    changeset.record("service", spec.Name, "update", fields, strategy)
+    changeset.watch(service.id)
+
+
+def restore_service(changeset: Changeset, saved: SavedService) -> None:
+    """Return a service to a saved spec by its rollback config, without a canary.
+
+    A job that has completed does not run again: repeating a migration could destroy data.
+    Errors:  those of `roll_back_service`.
+    """
+    tx = changeset.tx
+    service = _find_service(changeset, saved.spec.Name)
+    if service is None:
+        _create(changeset, saved)
+        return
+    spec = keep_count(service, resolve_networks(tx, saved.spec))
+    spec = keep_equivalent_tasks(service.spec, spec)
+    fields = _diff(tx, service.spec, spec)
+    if not fields and not has_stalled(tx, service, tx.now_ns):
+        _watch_if_updating(changeset, service)
+        return
+    check_replacement(tx, service, spec)
+    restored = replace(
+        with_new_spec(service, spec, tx.now_ns),
+        registry_auth=saved.registry_auth,
+        previous_spec=None,
+    )
+    if service.job is None:
+        restored = replace(restored, update_status=manual_rollback_status(tx.now_ns))
+    elif meets_condition(tx, service, Condition.COMPLETE):
+        restored = replace(restored, job=service.job)
+    rollout = active_rollout(tx, service.id)
+    restored = tx.services.update(restored)
+    record_revision(tx, service, restored, changeset.author)
+    if rollout is not None:
+        supersede_rollout(tx, restored, rollout)
+    changeset.record("service", spec.Name, "update", fields)
+    changeset.watch(service.id)
+
+
+def with_newest_contents(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
+    """Return a spec with the ids of the secrets and configs that have its names now.
+
+    Errors:  ReferencesMissing.
+    """
+    container = spec.TaskTemplate.ContainerSpec
+    if container is None:
+        return spec
+    secrets = {r.SecretName: tx.secrets.find(name=r.SecretName) for r in container.Secrets}
+    configs = {r.ConfigName: tx.configs.find(name=r.ConfigName) for r in container.Configs}
+    secret_ids = {name: s.id for name, s in secrets.items() if s and not s.is_internal}
+    config_ids = {name: config.id for name, config in configs.items() if config}
+    if missing := sorted(secrets.keys() - secret_ids.keys()):
+        raise ReferencesMissing("secret", missing)
+    if missing := sorted(configs.keys() - config_ids.keys()):
+        raise ReferencesMissing("config", missing)
+    container = replace(
+        container,
+        Secrets=[replace(r, SecretID=secret_ids[r.SecretName]) for r in container.Secrets],
+        Configs=[replace(r, ConfigID=config_ids[r.ConfigName]) for r in container.Configs],
+    )
+    return replace(spec, TaskTemplate=replace(spec.TaskTemplate, ContainerSpec=container))
+
+
+def _find_service(changeset: Changeset, name: str) -> Service | None:
+    service = changeset.tx.services.find(name=name)
+    if service is not None and not changeset.owns(service.spec.Labels):
+        raise Conflict("a service outside the stack has this name")
+    return service
+
+
+def _create(changeset: Changeset, saved: SavedService) -> None:
+    service_id, name = new_object_id(), saved.spec.Name
+    warnings = add_service(
+        changeset.tx, service_id, saved.spec, saved.registry_auth, changeset.author
+    )
+    changeset.warn("service", name, warnings)
+    changeset.record("service", name, "create")
+    changeset.created_ids.append(service_id)
+    changeset.watch(service_id)
+
+
+def _watch_if_updating(changeset: Changeset, service: Service) -> None:
+    if is_updating(service):
+        changeset.watch(service.id)
+
+
+def _inherit(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
+    """Keep what a stack file cannot say: the count of forced updates, and a tag's pinned digest."""
+    template = replace(new.TaskTemplate, ForceUpdate=old.TaskTemplate.ForceUpdate)
+    before, after = old.TaskTemplate.ContainerSpec, template.ContainerSpec
+    if before is not None and after is not None and before.Image.startswith(f"{after.Image}@"):
+        platforms = (old.TaskTemplate.Placement or Placement()).Platforms
+        template = replace(
+            template,
+            ContainerSpec=replace(after, Image=before.Image),
+            Placement=replace(template.Placement or Placement(), Platforms=platforms),
+        )
+    return replace(new, TaskTemplate=template)
+
+
+def _diff(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> list[FieldChange]:
+    """Return the changed fields, without ids: a new object has another one in each plan."""
+    if old == new:
+        return []
+    fields = diff_specs(with_network_names(tx, old), with_network_names(tx, new))
+    return [
+        FieldChange(field.Path.rpartition(".")[0], "(old content)", "(new content)")
+        if _is_content_id(field)
+        else field
+        for field in fields
+        if not _is_content_id(field) or (field.Old and field.New)
+    ]
+
+
+def _is_content_id(field: FieldChange) -> bool:
+    return field.Path.endswith(("].SecretID", "].ConfigID"))

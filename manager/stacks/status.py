@@ -1,0 +1,110 @@
+"""List stacks, and show a stack's progress and history."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from api.errors import NotFound
+from api.types.stacks import (
+    NAMESPACE_LABEL,
+    DeployState,
+    StackHistoryEntry,
+    StackServiceStatus,
+    StackStatus,
+)
+from manager.cluster.env import ClusterEnv
+from manager.cluster.services.render import compute_service_status
+from manager.core.objects.service import Service
+from manager.core.objects.stack import StackRevision
+from manager.core.store.query import View
+from manager.stacks.core.history import find_latest, list_revisions
+from manager.stacks.core.machine import advance
+from manager.stacks.core.members import list_services
+from manager.stacks.core.progress import ServiceProgress, assess_deploy
+from process.times import to_api_time
+
+
+class NoSuchStack(NotFound):
+    """No service and no revision belongs to a stack of this name."""
+
+    def __init__(self, stack: str) -> None:
+        super().__init__(f"stack {stack} not found")
+
+
+def list_stacks(env: ClusterEnv) -> list[StackStatus]:
+    """Return the stacks that have services, whichever command deployed them."""
+    view = env.store.view()
+    services = view.services.by(label=NAMESPACE_LABEL)
+    stacks = sorted({s.spec.Labels[NAMESPACE_LABEL] for s in services if not s.is_removed})
+    return [_describe(env, view, stack, find_latest(view, stack)) for stack in stacks]
+
+
+def inspect_stack(env: ClusterEnv, stack: str, number: int = 0) -> StackStatus:
+    """Return a stack's services, and its revision `number` or else its newest. Errors: NotFound."""
+    view = env.store.view()
+    revisions = _require_revisions(view, stack)
+    revision = next((r for r in reversed(revisions) if number in (0, r.number)), None)
+    if revision is None and number:
+        raise NotFound(f"stack {stack} has no revision {number}")
+    return _describe(env, view, stack, revision)
+
+
+def list_history(env: ClusterEnv, stack: str) -> list[StackHistoryEntry]:
+    """Return a stack's revisions, newest first. Errors: NoSuchStack."""
+    revisions = _require_revisions(env.store.view(), stack)
+    return [_to_history_entry(revision) for revision in reversed(revisions)]
+
+
+def _require_revisions(view: View, stack: str) -> list[StackRevision]:
+    revisions = list_revisions(view, stack)
+    if not revisions and not list_services(view, stack):
+        raise NoSuchStack(stack)
+    return revisions
+
+
+def _describe(
+    env: ClusterEnv, view: View, stack: str, revision: StackRevision | None
+) -> StackStatus:
+    now_ns = env.store.now_ns()
+    progress = [] if revision is None else assess_deploy(view, revision, now_ns)
+    if revision is not None and revision.state is DeployState.PAUSED:
+        # Directly after a promotion, the loop has yet to store the end of the pause.
+        advanced, _ = advance(revision, progress, now_ns)
+        if advanced.state is not DeployState.PAUSED:
+            revision = replace(revision, state=DeployState.DEPLOYING, reason="")
+    by_id = {service.id: service for service in progress}
+    services = {service.id: service for service in list_services(view, stack)}
+    services |= {service.id: service for service in filter(None, map(view.services.get, by_id))}
+    return StackStatus(
+        Name=stack,
+        Revision=None if revision is None else _to_history_entry(revision),
+        Services=[_describe_service(view, s, by_id.get(s.id)) for s in services.values()],
+    )
+
+
+def _describe_service(
+    view: View, service: Service, progress: ServiceProgress | None
+) -> StackServiceStatus:
+    counts = compute_service_status(service, view.tasks.by(service=service.id), view.nodes)
+    container = service.spec.TaskTemplate.ContainerSpec
+    return StackServiceStatus(
+        Name=service.spec.Name,
+        Image="" if container is None else container.Image,
+        RunningTasks=counts.RunningTasks,
+        DesiredTasks=counts.DesiredTasks,
+        State=None if progress is None else progress.state,
+        Message="" if progress is None else progress.message,
+    )
+
+
+def _to_history_entry(revision: StackRevision) -> StackHistoryEntry:
+    return StackHistoryEntry(
+        Number=revision.number,
+        State=revision.state,
+        Reason=revision.reason,
+        Summary=revision.summary,
+        Author=revision.author,
+        CreatedAt=to_api_time(revision.meta.created_ns),
+        EndedAt=to_api_time(revision.progress_ns) if revision.state.is_final else None,
+        Errors=revision.errors,
+    )

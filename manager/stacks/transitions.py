@@ -1,0 +1,159 @@
+"""Start a deploy's revision, and carry out the effects of each state that it enters."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from api.errors import SkepError
+from api.types.stacks import DeployState
+from manager.cluster.networks.remove import delete_network
+from manager.cluster.secret_rotation import retire_version
+from manager.cluster.secrets_and_configs import check_unused
+from manager.cluster.services.remove import delete_service
+from manager.core.content_references import secret_and_config_ids
+from manager.core.objects.config import Config
+from manager.core.objects.secret import Secret
+from manager.core.objects.stack import StackRevision, StackSnapshot
+from manager.core.store.transaction import Transaction
+from manager.gateway.core.acme_settings import check_acme_ca
+from manager.stacks.apply import apply_baseline
+from manager.stacks.changeset import Changeset
+from manager.stacks.contents import get_kind
+from manager.stacks.core.history import (
+    add_revision,
+    find_latest,
+    find_matching,
+    list_referring_revisions,
+    trim_history,
+)
+from manager.stacks.core.machine import advance, fail
+from manager.stacks.core.members import (
+    is_older_version,
+    list_contents,
+    list_services,
+    take_snapshot,
+)
+from manager.stacks.core.progress import assess_deploy
+
+_ROLLBACK_AUTHOR = "failed deploy"
+
+
+def start_revision(
+    changeset: Changeset, baseline: StackSnapshot, summary: str, deadline_ns: int
+) -> StackRevision:
+    """Store the revision for a changeset. `baseline` is the stack as it was before.
+
+    A baseline that other commands have made is recorded first, so that a rollback can return to it.
+    """
+    tx, stack = changeset.tx, changeset.stack
+    if baseline.services and changeset.changes and find_matching(tx, stack, baseline) is None:
+        taken_over = StackRevision(
+            id="",
+            stack=stack,
+            summary="changed by other commands",
+            state=DeployState.DEPLOYED,
+            snapshot=baseline,
+            progress_ns=tx.now_ns,
+        )
+        add_revision(tx, taken_over)
+    names = {watched.name for watched in changeset.watched}
+    services = {name: saved for name, saved in baseline.services.items() if name in names}
+    revision = StackRevision(
+        id="",
+        stack=stack,
+        author=changeset.author,
+        summary=summary,
+        snapshot=take_snapshot(tx, stack, without_ids=changeset.pruned_ids),
+        baseline=replace(baseline, services=services),
+        watched=changeset.watched,
+        created_ids=changeset.created_ids,
+        pruned_ids=changeset.pruned_ids,
+        progress_ns=tx.now_ns,
+        deadline_ns=deadline_ns,
+    )
+    return add_revision(tx, revision)
+
+
+def advance_deploy(tx: Transaction, stack: str) -> None:
+    """Take the next step of a stack's deploy, if one is due."""
+    revision = find_latest(tx, stack)
+    if revision is not None and not revision.state.is_final:
+        advanced, _ = advance(revision, assess_deploy(tx, revision, tx.now_ns), tx.now_ns)
+        if advanced is not revision:
+            store_revision(tx, revision, advanced)
+
+
+def store_revision(tx: Transaction, before: StackRevision, revision: StackRevision) -> None:
+    """Store a changed revision, together with the effects of its new state."""
+    if revision.state is DeployState.ROLLING_BACK and before.state is not revision.state:
+        revision = _roll_back(tx, revision)
+    if not revision.state.is_final:
+        tx.stack_revisions.update(revision)
+        return
+    # The revision goes first, since it protects the secrets that the clean-up removes.
+    tx.stack_revisions.update(_without_deploy_state(revision))
+    trim_history(tx, revision.stack)
+    if revision.state is DeployState.DEPLOYED:
+        _remove_services(tx, revision.pruned_ids)
+        _clean_up(tx, revision.stack, revision.pruned_ids)
+    elif revision.state is not DeployState.SUPERSEDED:
+        _clean_up(tx, revision.stack, revision.created_ids)
+
+
+def _roll_back(tx: Transaction, revision: StackRevision) -> StackRevision:
+    """Restore all that can be restored. New services go first, to free their ports and hosts."""
+    _remove_services(tx, revision.created_ids)
+    changeset = Changeset(tx, revision.stack, _ROLLBACK_AUTHOR)
+    apply_baseline(changeset, revision.baseline, revision.meta.created_ns)
+    revision = replace(revision, watched=changeset.watched, snapshot=StackSnapshot())
+    return fail(revision, "; ".join(changeset.faults), tx.now_ns) if changeset.faults else revision
+
+
+def _without_deploy_state(revision: StackRevision) -> StackRevision:
+    is_deployed = revision.state is DeployState.DEPLOYED
+    return replace(
+        revision,
+        snapshot=revision.snapshot if is_deployed else StackSnapshot(),
+        baseline=StackSnapshot(),
+        watched=[],
+        ready_ids=[],
+        created_ids=[],
+        pruned_ids=[],
+    )
+
+
+def _remove_services(tx: Transaction, object_ids: Collection[str]) -> None:
+    for service in filter(None, map(tx.services.get, object_ids)):
+        if not service.is_removed:
+            delete_service(tx, service)
+
+
+def _clean_up(tx: Transaction, stack: str, object_ids: Collection[str]) -> None:
+    """Remove these networks, secrets and configs, and all older versions, unless they are in use.
+
+    A removed secret that a kept revision needs becomes an older version, until that revision goes.
+    """
+    for network in filter(None, map(tx.networks.get, object_ids)):
+        with suppress(SkepError), tx.savepoint():
+            delete_network(tx, network)
+    services = list_services(tx, stack)
+    specs = [spec for s in services for spec in (s.spec, s.previous_spec) if spec is not None]
+    spared_ids = {id_ for spec in specs for id_ in secret_and_config_ids(spec.TaskTemplate)}
+    for content in list_contents(tx, stack):
+        is_obsolete = is_older_version(content) and content.id not in spared_ids
+        if content.id in object_ids or is_obsolete:
+            with suppress(SkepError), tx.savepoint():
+                _remove_content(tx, content)
+
+
+def _remove_content(tx: Transaction, content: Secret | Config) -> None:
+    kind = get_kind(content)
+    check_unused(tx, kind, content)
+    if not list_referring_revisions(tx, {content.id}):
+        tx.rows(kind.table).remove(content.id)
+    elif not is_older_version(content):
+        retire_version(tx.rows(kind.table), content)
+    check_acme_ca(tx, content.spec.Name)
