@@ -18,6 +18,7 @@ _OBJECT_FILTER_KEYS = (
     "network",
     "node",
     "service",
+    "stack",
     "secret",
     "config",
 )

@@ -19,9 +19,9 @@ from manager.core.dependencies import (
 from manager.core.objects.service import Service
 from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.replicated import get_replicas
+from manager.core.service_spec import REPLICA_LIMIT
 from manager.core.store.transaction import Transaction
 from manager.core.validate.names import quoted
-from manager.core.validate.services import REPLICA_LIMIT
 from manager.stacks.core.slots import count_wanted_tasks
 
 OBJECT_LIMIT: Final = 250

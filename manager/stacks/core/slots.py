@@ -5,6 +5,8 @@ from __future__ import annotations
 from api.types.nodes import NodeAvailability
 from api.types.tasks import TaskState
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
+from manager.core.dependencies import find_service
+from manager.core.label_values import unquote
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_dirty
@@ -15,6 +17,8 @@ from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+
+_SMOKE_LABEL = "skep.rollout.smoke"
 
 
 def is_global(service: Service) -> bool:
@@ -35,12 +39,21 @@ def list_eligible_node_ids(view: View | Transaction, service: Service) -> list[s
 
 def count_wanted_tasks(view: View | Transaction, service: Service) -> int:
     """Return how many tasks must run, or complete, for a deploy of the service to succeed."""
-    if SCHEDULE_LABEL in service.spec.Labels and service.job is not None:
+    if service.job is not None and _runs_on_demand(view, service):
         return 0
     if is_global(service):
         return len(list_eligible_node_ids(view, service))
     job = service.spec.Mode.ReplicatedJob
     return get_replicas(service.spec) if job is None else job.TotalCompletions or 0
+
+
+def _runs_on_demand(view: View | Transaction, job: Service) -> bool:
+    """Return whether a schedule, or the rollout of another service, starts a job's real runs."""
+    testers = view.services.by(label=_SMOKE_LABEL)
+    names = ((s.spec, unquote(s.spec.Labels[_SMOKE_LABEL])) for s in testers if not s.is_removed)
+    return SCHEDULE_LABEL in job.spec.Labels or any(
+        (test := find_service(view, spec, name)) and test.id == job.id for spec, name in names
+    )
 
 
 def group_slots(

@@ -1,0 +1,134 @@
+"""A stack `shop` on the simulated cluster, which runs the real loops in virtual time."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from api.access.principal import SYSTEM
+from api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
+from api.types.networks import NetworkCreateRequest
+from api.types.secrets import FileTarget, SecretReference, SecretSpec
+from api.types.services import ServiceMode, ServiceSpec
+from api.types.stacks import (
+    NAMESPACE_LABEL,
+    DeployState,
+    StackDeployRequest,
+    StackDeployResponse,
+    StackHistoryEntry,
+    StackPlan,
+    StackRollbackRequest,
+    StackSpec,
+)
+from manager.cluster.services.rollout import control_rollout
+from manager.cluster.services.update import update_service
+from manager.core.objects.service import Service
+from manager.core.rollout.machine import RolloutCommand
+from manager.stacks.deploy import deploy_stack, plan_stack, roll_back_stack
+from manager.stacks.status import inspect_stack
+from tests.stateful.cluster import Cluster
+from tests.stateful.invariants import image_of, live_tasks
+from tests.stateful.specs import with_container
+from tests.unit.manager.core.orchestrator.world import replicas, spec
+
+BROKEN = "broken"
+CANARY = {
+    "skep.rollout.strategy": "canary",
+    "skep.rollout.steps": "25:pause,100",
+    "skep.rollout.bake": "5s",
+}
+
+
+def service(
+    name: str,
+    image: str = "v1",
+    mode: ServiceMode | None = None,
+    *,
+    labels: dict[str, str] | None = None,
+    secrets: tuple[str, ...] = (),
+    networks: tuple[str, ...] = (),
+    port: PortConfig | None = None,
+    **options: Any,
+) -> ServiceSpec:
+    """Return a service as a stack file gives it: with names, and without ids."""
+    attachments = [NetworkAttachmentConfig(Target=f"shop_{network}") for network in networks]
+    references = [SecretReference(SecretName=s, File=FileTarget(Name=s)) for s in secrets]
+    return replace(
+        with_container(
+            spec(mode or replicas(2), image, Networks=attachments, **options), Secrets=references
+        ),
+        Name=f"shop_{name}",
+        Labels={NAMESPACE_LABEL: "shop", **(labels or {})},
+        EndpointSpec=EndpointSpec(Ports=[port] if port else []),
+    )
+
+
+def stack(*services: ServiceSpec, key: bytes = b"") -> StackSpec:
+    """Return the stack `shop`, with the networks of its services, and a secret if `key` is set."""
+    networks = {n.Target for service in services for n in service.TaskTemplate.Networks}
+    return StackSpec(
+        Name="shop",
+        Services=[*services],
+        Networks=[NetworkCreateRequest(Name=name) for name in sorted(networks)],
+        Secrets=[SecretSpec(Name="shop_key", Data=key)] if key else [],
+    )
+
+
+class Shop(Cluster):
+    """The cluster, with the operations on the stack. Tasks of the image BROKEN crash."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.crashing_images.add(BROKEN)
+
+    @property
+    def revision(self) -> StackHistoryEntry:
+        return inspect_stack(self.env, "shop").Revision
+
+    @property
+    def images(self) -> dict[str, list[str]]:
+        """The images of the live tasks, by the short name of their service."""
+        return {
+            s.spec.Name.removeprefix("shop_"): [image_of(t.spec) for t in live_tasks(self.view, s)]
+            for s in self.services
+        }
+
+    @property
+    def secrets(self) -> dict[bytes, bool]:
+        """The data of all secrets, and whether each is the newest version."""
+        return {secret.spec.Data: "." not in secret.spec.Name for secret in self.view.secrets}
+
+    def get(self, name: str) -> Service:
+        return self.view.services.find(name=f"shop_{name}")
+
+    def plan(self, spec: StackSpec, **options: Any) -> StackPlan:
+        return self.call(plan_stack(self.env, StackDeployRequest(Spec=spec, **options)))
+
+    def start(self, spec: StackSpec, **options: Any) -> StackDeployResponse:
+        return self.call(deploy_stack(self.env, StackDeployRequest(Spec=spec, **options), SYSTEM))
+
+    def deploy(self, spec: StackSpec, **options: Any) -> DeployState:
+        self.start(spec, **options)
+        return self.settle()
+
+    def roll_back(self, number: int = 0) -> DeployState:
+        self.call(roll_back_stack(self.env, "shop", StackRollbackRequest(Revision=number), SYSTEM))
+        return self.settle()
+
+    def settle(self) -> DeployState:
+        """Let time pass until the deploy has ended or paused."""
+        for _ in range(2000):
+            self.wait(1)
+            state = self.revision.State
+            if state.is_final or state is DeployState.PAUSED:
+                return state
+        raise AssertionError(inspect_stack(self.env, "shop"))
+
+    def control(self, name: str, command: RolloutCommand) -> None:
+        self.call(control_rollout(self.env, f"shop_{name}", command))
+
+    def update(self, name: str, spec: ServiceSpec) -> None:
+        """Update a service as `docker service update` does."""
+        stored = self.get(name)
+        self.call(update_service(self.env, stored.id, stored.meta.version_index, spec))

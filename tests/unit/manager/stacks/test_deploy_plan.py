@@ -1,0 +1,213 @@
+"""A plan shows a deploy's changes and faults; a deploy with faults changes nothing."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from api.errors import Conflict, InvalidArgument
+from api.types.cluster_networks import PortConfig
+from api.types.configs import ConfigSpec
+from api.types.objects import Driver
+from api.types.secrets import SecretSpec
+from api.types.services import UpdateConfig
+from api.types.stacks import DeployState, FieldChange, TaskForecast
+from api.types.tasks import Placement, RestartPolicy
+from manager.cluster.services.create import create_service
+from manager.stacks.deploy import DeployInProgress, StackRefused
+from tests.stateful.specs import with_container
+from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB, job, replicas
+from tests.unit.manager.stacks.harness import CANARY, Shop, service, stack
+
+HOST_PORT = PortConfig(TargetPort=80, PublishedPort=8080, PublishMode="host")
+
+
+def test_plan_of_a_new_stack_lists_its_objects_and_changes_nothing(shop: Shop) -> None:
+    version = shop.view.version
+
+    plan = shop.plan(stack(service("web", networks=("front",)), key=b"hush"))
+
+    assert [(c.Action, c.Kind, c.Name) for c in plan.Changes] == [
+        ("create", "network", "shop_front"),
+        ("create", "secret", "shop_key"),
+        ("create", "service", "shop_web"),
+    ]
+    assert plan.Changes[-1].Tasks == TaskForecast(Started=2)
+    assert shop.view.version == version
+
+
+def test_plan_shows_changed_fields_and_replaced_tasks(shop: Shop) -> None:
+    shop.deploy(stack(with_container(service("web"), Env=["A=1", "B=2"]), service("db")))
+    web = with_container(service("web", "v2", replicas(3)), Env=["B=3"])
+
+    (change,) = shop.plan(stack(web, service("db"))).Changes
+
+    assert change.Fields == [
+        FieldChange("Mode.Replicated.Replicas", "2", "3"),
+        FieldChange("TaskTemplate.ContainerSpec.Env.A", "1", None),
+        FieldChange("TaskTemplate.ContainerSpec.Env.B", "2", "3"),
+        FieldChange("TaskTemplate.ContainerSpec.Image", "v1", "v2"),
+    ]
+    assert change.Tasks == TaskForecast(Started=1, Replaced=2)
+
+
+def test_plan_ignores_defaults_forced_updates_and_a_pinned_digest(shop: Shop) -> None:
+    pinned = service("web", f"v1@sha256:{'a' * 64}", ForceUpdate=3)
+    shop.call(create_service(shop.env, pinned))
+    explicit = service("web", restart=RestartPolicy(Condition="any", Delay=5 * 10**9))
+
+    assert shop.plan(stack(explicit)).Changes == []
+
+
+def test_plan_never_shows_secret_data_and_has_a_stable_id(shop: Shop) -> None:
+    web = service("web", secrets=("shop_key",))
+    shop.deploy(stack(web, key=b"hush"))
+
+    first, second = (shop.plan(stack(web, key=b"other")) for _ in range(2))
+
+    assert first == second
+    assert [(f.Path, f.Old, f.New) for change in first.Changes for f in change.Fields] == [
+        ("Data", "(old content)", "(new content)"),
+        ("TaskTemplate.ContainerSpec.Secrets[shop_key]", "(old content)", "(new content)"),
+    ]
+
+
+def test_fault_of_a_secrets_template_does_not_quote_its_data(shop: Shop) -> None:
+    secret = SecretSpec(Name="shop_key", Data=b"{{ hush }}", Templating=Driver(Name="golang"))
+
+    plan = shop.plan(replace(stack(service("web")), Secrets=[secret]))
+
+    assert len(plan.Faults) == 1
+    assert b"hush" not in msgspec.json.encode(plan)
+
+
+@pytest.mark.parametrize(
+    ("changed", "unplaced", "reason"),
+    [
+        (service("web", Placement=Placement(Constraints=["node.id==x"])), 2, "constraints"),
+        (service("web", "v2", replicas(5), port=HOST_PORT), 2, "port"),
+        (service("web", "v2", replicas(4), Placement=Placement(MaxReplicas=1)), 1, "replicas"),
+    ],
+)
+def test_plan_gives_the_schedulers_reason_and_deploy_is_refused(
+    shop: Shop, changed: object, unplaced: int, reason: str
+) -> None:
+    shop.deploy(stack(service("web")))
+
+    ((text, count),) = shop.plan(stack(changed)).Changes[0].Tasks.Unplaced.items()
+
+    assert (count, reason in text) == (unplaced, True)
+    with pytest.raises(StackRefused, match="would find no node"):
+        shop.start(stack(changed))
+
+
+@pytest.mark.parametrize("mode", [replicas(3), GLOBAL])
+@pytest.mark.parametrize(("order", "fits"), [("stop-first", True), ("start-first", False)])
+def test_plan_frees_a_host_port_only_if_the_old_task_stops_first(
+    shop: Shop, mode: object, order: str, fits: bool
+) -> None:
+    update = UpdateConfig(Parallelism=1, Order=order)
+    shop.deploy(stack(service("web", "v1", mode, port=HOST_PORT, update=update)))
+
+    plan = shop.plan(stack(service("web", "v2", mode, port=HOST_PORT, update=update)))
+
+    assert (plan.Faults == []) is fits
+
+
+def test_plan_names_a_rollout(shop: Shop) -> None:
+    shop.deploy(stack(service("web", labels=CANARY)))
+
+    assert shop.plan(stack(service("web", "v2", labels=CANARY))).Changes[0].Strategy == "canary"
+
+
+def test_stack_whose_last_services_are_invalid_changes_nothing(shop: Shop) -> None:
+    port = PortConfig(TargetPort=80, PublishedPort=8080)
+    shop.deploy(stack(service("web"), service("agent", mode=GLOBAL)))
+    shop.wait(30)
+    version = shop.view.version
+    faulty = stack(
+        service("web", "v2", port=port, networks=("front",)),
+        service("agent", mode=GLOBAL_JOB),
+        service("twin", port=port),
+        service("api", secrets=("missing",)),
+        service("last", labels={"skep.rollout.strategi": "canary"}),
+        key=b"hush",
+    )
+
+    with pytest.raises(StackRefused) as refusal:
+        shop.start(faulty)
+
+    subjects = [line.strip().partition(":")[0] for line in refusal.value.message.splitlines()[1:]]
+    assert subjects == [f"service shop_{name}" for name in ("agent", "twin", "api", "last")]
+    assert "rpc error" not in refusal.value.message
+    assert shop.view.version == version
+
+
+@pytest.mark.parametrize(
+    ("dependency", "problem"),
+    [("nobody", "no such service"), ("idle", "no replicas"), ("idle:complete", "not a job")],
+)
+def test_dependency_that_can_never_be_met_is_a_fault(
+    shop: Shop, dependency: str, problem: str
+) -> None:
+    web = service("web", labels={"skep.depends_on": dependency})
+
+    (fault,) = shop.plan(stack(web, service("idle", mode=replicas(0)))).Faults
+
+    assert problem in fault
+
+
+def test_deploy_does_not_take_a_service_from_outside_the_stack(shop: Shop) -> None:
+    shop.call(create_service(shop.env, replace(service("web"), Labels={})))
+
+    assert shop.plan(stack(service("web"))).Faults == [
+        "service shop_web: a service outside the stack has this name"
+    ]
+
+
+def test_host_name_moves_between_services_in_one_deploy(shop: Shop) -> None:
+    route = {"skep.http.port": "80", "skep.http.host": "shop.test"}
+    shop.deploy(stack(service("new"), service("old", labels=route)))
+
+    assert shop.plan(stack(service("new", labels=route), service("old"))).Faults == []
+
+
+@pytest.mark.parametrize(
+    ("spec", "message"),
+    [
+        (stack(), "has no services"),
+        (stack(service("web"), service("WEB")), "2 services named"),
+        (replace(stack(service("web")), Name="a b"), "invalid stack name"),
+        (stack(*(service(f"s{n}", mode=job(1)) for n in range(251))), "the limit is 250"),
+        (
+            replace(
+                stack(service("web")),
+                Configs=[ConfigSpec(Name=name, Data=b"x" * 800_000) for name in "ab"],
+            ),
+            "too large for one deploy",
+        ),
+    ],
+)
+def test_stack_past_a_limit_is_refused(shop: Shop, spec: object, message: str) -> None:
+    with pytest.raises(InvalidArgument, match=message):
+        shop.start(spec)
+
+
+def test_deploy_with_a_plan_id_needs_the_same_changes(shop: Shop) -> None:
+    shop.deploy(stack(service("web")))
+    wanted = stack(service("web", "v2"))
+    outdated = shop.plan(wanted).ID
+    shop.update("web", replace(shop.get("web").spec, Mode=replicas(1)))
+
+    with pytest.raises(Conflict, match="has changed since plan"):
+        shop.start(wanted, PlanID=outdated)
+
+    assert shop.deploy(wanted, PlanID=shop.plan(wanted).ID) is DeployState.DEPLOYED
+
+
+def test_stack_has_one_deploy_at_a_time(shop: Shop) -> None:
+    shop.start(stack(service("web")))
+
+    with pytest.raises(DeployInProgress):
+        shop.start(stack(service("web", "v2")))
