@@ -63,6 +63,8 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("gateway", "", "show HTTP routes and their certificates"),
         Entry("gateway status", "client.commands.gateway:STATUS", "show routes, certificates and problems"),
 
+        Entry("port-forward", "client.commands.port_forward:PORT_FORWARD", "forward local ports to a task on any node"),
+
         Entry("doctor", "client.commands.doctor:DOCTOR", "diagnose a node"),
 
         Entry("network", "", "diagnose overlay networks"),
