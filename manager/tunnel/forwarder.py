@@ -118,7 +118,7 @@ class TunnelForwarder:
         """Open a stream to a task's node. Errors: Unavailable, Conflict."""
         node = self._get_view().nodes.get(task.node_id)
         try:
-            if node is None or node.status.State is NodeState.DOWN:
+            if node is None or node.status.State == NodeState.DOWN:
                 raise Unavailable("it is down")
             return await while_connected(request, self._tunnels.open(task.node_id, head))
         except SkepError as error:

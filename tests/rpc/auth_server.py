@@ -36,7 +36,7 @@ METHODS = {
 
 
 class _Methods(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # generic in stubs alone
-    """Serves the methods of `METHODS`, and unlisted ones, except /t/Absent."""
+    """Serves the methods of `METHODS`, and unlisted ones, except /t/Absent and tunnels."""
 
     def service(self, handler_call_details: Any) -> grpc.RpcMethodHandler[bytes, bytes] | None:
         async def get_role(_request: bytes, _context: object) -> bytes:
@@ -54,7 +54,7 @@ class _Methods(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # generic in 
                 return grpc.unary_stream_rpc_method_handler(stream_node_id)
             case "/t/Raise":
                 return grpc.unary_unary_rpc_method_handler(fail)
-            case "/t/Absent":
+            case "/t/Absent" | "/skep.v1.Tunnel/OrderDial":
                 return None
         return grpc.unary_unary_rpc_method_handler(get_role)
 

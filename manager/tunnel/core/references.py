@@ -9,10 +9,12 @@ from api.ids import EXEC_CONTAINER_DIGITS
 from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.store.query import View
+from manager.core.store.tables import slot_key
 
 # A shorter prefix would often match by chance, and hide images and services from `docker inspect`.
 MIN_PREFIX_CHARACTERS = 6
 _CACHE_SIZE = 1024
+_SLOT = re.compile(r"[0-9]{1,9}")
 _HEX = re.compile(r"[0-9a-f]{1,64}")
 
 
@@ -71,11 +73,12 @@ def _find_by_name(view: View, name: str) -> Task | None:
     service = view.services.find(name=service_name)
     if service is None:
         return None
-    tasks = [
-        task
-        for task in view.tasks.by(service=service.id)
-        if task.name.startswith(f"{service_name}.{position}.{id_prefix}")
-    ]
+    if _SLOT.fullmatch(position):
+        slot = int(position) + (service.job is not None)  # the API numbers a job's slots from 0
+        candidates = view.tasks.by(slot=slot_key(service.id, slot))
+    else:
+        candidates = view.tasks.by(service=service.id, node=position)
+    tasks = [task for task in candidates if task.id.startswith(id_prefix)]
     if id_prefix and len(tasks) > 1:
         raise AmbiguousPrefix(name)
     return min(tasks, key=_rank, default=None)

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import os
 import pty
+import re
 import select
 import signal
 import socket
+import struct
 import subprocess
+import sys
 import termios
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import IO, Any
 
@@ -18,19 +21,25 @@ import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.lan import descendants, kill_all
 from tests.integration.cluster.services import create_service, wait_for_tasks
 from tests.integration.cluster.swarm import leader_of, wait_for_managers
 from tests.integration.node.node import TIMEOUT_SCALE, wait_until
+from tests.manual import shell
+from tests.manual.pages import example
 
 MANAGERS = 2
 HEARTBEAT = "1m"  # a restart of the worker's daemon must not move its task
 TIMEOUT_S = 60 * TIMEOUT_SCALE
-# Serves a page on the task's loopback address only, prints a line each second, and reports SIGUSR1.
+# Port 81 counts its input, and port 82 sends without end. The shell prints a line each second.
 SERVER = """
-mkdir /www; echo hello > /www/index.html; httpd -p 127.0.0.1:80 -h /www
+nc -ll -p 81 -e wc -c & nc -ll -p 82 -e cat /dev/zero &
+until [ $(netstat -ltn | grep -c ':8[12] ') = 2 ]; do usleep 10000; done
 trap 'echo signalled' USR1
-while :; do echo tick; sleep 1 & wait; done
+while :; do echo tick; sleep 1 & wait $!; done
 """
+
+Background = AbstractContextManager[subprocess.Popen[bytes]]
 
 
 @pytest.fixture(scope="module")
@@ -39,6 +48,7 @@ def task(swarm: Cluster) -> dict[str, Any]:
     on_worker = ("--constraint", "node.role==worker")
     create_service(swarm[0], "web", *on_worker, "busybox", "sh", "-c", SERVER)
     wait_for_tasks(swarm[0], "web", 1)
+    wait_until(lambda: "tick" in swarm[0].docker("logs", "web.1").stdout, "the task's servers")
     return wait_for_tasks(swarm[1], "web", 1)[0]
 
 
@@ -49,15 +59,36 @@ def follower(swarm: Cluster, task: dict[str, Any]) -> Host:
 
 
 @contextmanager
-def start_docker(host: Host, *args: str, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
-    """Run a docker command in the background, with unbuffered pipes unless `options` differ."""
+def start(*command: str, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
+    """Run a command in the background, with unbuffered pipes unless `options` differ."""
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-    command = ["docker", "-H", host.url, *args]
     with subprocess.Popen(command, bufsize=0, **{**pipes, **options}) as process:
         try:
             yield process
         finally:
             process.kill()
+
+
+def start_docker(host: Host, *args: str, **options: Any) -> Background:
+    return start("docker", "-H", host.url, *args, **options)
+
+
+def start_port_forward(host: Host, *args: str) -> Background:
+    command = (sys.executable, "-m", "client", "port-forward", "--address", "127.0.0.1")
+    return start(*command, "-H", host.url, *args)
+
+
+def read_local_ports(port_forward: subprocess.Popen[bytes], last_port: int) -> list[int]:
+    output = read_until(port_forward.stdout, b":%d\n" % last_port)
+    return [int(port) for port in re.findall(rb":(\d+) ->", output)]
+
+
+def connect(port: int) -> socket.socket:
+    return socket.create_connection(("127.0.0.1", port), TIMEOUT_S)
+
+
+def read_to_end(connection: socket.socket) -> bytes:
+    return b"".join(iter(lambda: connection.recv(1 << 20), b""))
 
 
 def read_until(file: IO[bytes] | None, text: bytes) -> bytes:
@@ -132,7 +163,7 @@ def test_exec_id_leads_to_its_node_through_any_manager(swarm: Cluster, follower:
 
 def test_logs_top_and_stats(follower: Host, task: dict[str, Any]) -> None:
     assert follower.docker("logs", task["ID"]).stdout.startswith("tick\n")
-    assert "httpd" in follower.docker("top", "web.1").stdout
+    assert "nc -ll" in follower.docker("top", "web.1").stdout
     assert int(follower.docker("stats", "--no-stream", "--format", "{{.PIDs}}", "web.1").stdout) > 1
 
 
@@ -196,10 +227,52 @@ def test_refused_upgrade_reaches_nothing_more(follower: Host, task: dict[str, An
             f"POST /containers/web.1/attach?detachKeys=bad-key HTTP/1.1\r\n{upgrade}"
             "GET /containers/json HTTP/1.1\r\nHost: x\r\n\r\n".encode()
         )
-        response = b"".join(iter(lambda: client.recv(65536), b""))
+        response = read_to_end(client)
 
     assert response.startswith(b"HTTP/1.1 400 ")
     assert response.count(b"HTTP/1.1") == 1
+
+
+def test_forwarded_connection_that_is_unread_reset_or_refused_stalls_no_other(
+    follower: Host,
+) -> None:
+    with start_port_forward(follower, "web", ":81", "0:82", ":83") as port_forward:
+        counter, endless, closed = read_local_ports(port_forward, 83)
+        with connect(endless) as unread, connect(endless) as reset, connect(closed) as refused:
+            assert unread.recv(1) == reset.recv(1) == b"\0"
+            reset.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            reset.close()
+            with pytest.raises(ConnectionResetError):
+                refused.recv(1)
+
+            with connect(counter) as connection:
+                connection.sendall(bytes(30_000_000))
+                connection.shutdown(socket.SHUT_WR)
+
+                assert read_to_end(connection) == b"30000000\n"
+        assert b"cannot connect to port 83" in read_until(port_forward.stderr, b"\n")
+    wait_until(
+        lambda: "\ncat" not in follower.docker("exec", "web.1", "ps", "-o", "args").stdout,
+        "the task's ends of the connections to close",
+    )
+
+
+def test_examples_of_the_manual(follower: Host) -> None:
+    on_worker = {
+        "--replicas 2": "--replicas 2 --constraint node.role==worker --stop-grace-period 0s"
+    }
+    shell.run(follower, example("tasks.md", "commands", on_worker))
+    with shell.start(follower, example("tasks.md", "port-forward")) as port_forward:
+        try:
+            assert port_forward.stdout is not None
+            assert port_forward.stdout.readline().startswith("Forwarding from 127.0.0.1:8080 -> ")
+            page = shell.run(follower, "busybox wget -qO- http://127.0.0.1:8080/copy.html")
+
+            follower.docker("service", "rm", "site")
+
+            assert (page, "has stopped" in shell.finish(port_forward, 1)) == ("hello\n", True)
+        finally:
+            kill_all(descendants([port_forward.pid]))
 
 
 def test_stream_outlasts_the_leader(swarm: Cluster, follower: Host) -> None:
@@ -234,10 +307,14 @@ def test_broken_streams_end_with_an_error(swarm: Cluster, follower: Host, fault:
         start_docker(follower, "logs", "-f", "web.1") as logs,
         start_docker(follower, "attach", "--no-stdin", "web.1") as attach,
         start_docker(follower, "cp", "web.1:/large", "-") as cp,
+        start_port_forward(follower, "web.1", ":82") as port_forward,
+        connect(*read_local_ports(port_forward, 82)) as forwarded,
     ):
         processes = [plain_exec, terminal_exec, logs, attach, cp]
         for process in processes:
             read_until(process.stdout, b"large" if process is cp else b"tick")
+        forwarded.recv(1)
+        processes.append(port_forward)
 
         if fault == "manager":
             follower.kill_manager()
@@ -246,6 +323,8 @@ def test_broken_streams_end_with_an_error(swarm: Cluster, follower: Host, fault:
         else:
             worker.stop()
         errors = [process.communicate(timeout=TIMEOUT_S)[1].decode() for process in processes]
+        with pytest.raises(ConnectionResetError):
+            read_to_end(forwarded)
     worker.network.heal()
     worker.revive()
 

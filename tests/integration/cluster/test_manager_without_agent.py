@@ -13,8 +13,10 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.services import load_busybox
 from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
+from tests.manual import shell
 
 _SCRIPT = Path(__file__).parents[3] / "helm" / "skep" / "files" / "join_swarm.py"
+_API = "tcp://127.0.0.1:2375"  # in the network namespace of the manager's host
 
 
 class ManagerOnHost(ManagerProcess):
@@ -46,16 +48,16 @@ def manager(hosts: tuple[Host, Host], tmp_path: Path) -> Iterator[ManagerOnHost]
     manager = ManagerOnHost(tmp_path / "m1")
     manager.host = hosts[0]
     try:
-        assert manager.start("--peer", manager.address)["ready"]
+        assert manager.start("--peer", manager.address, "--host", _API)["ready"]
         yield manager
     finally:
         manager.kill()
 
 
-def test_tasks_run_only_on_joined_nodes(
+def test_tasks_run_only_on_joined_nodes_and_are_reached_through_the_manager(
     hosts: tuple[Host, Host], manager: ManagerOnHost, tmp_path: Path
 ) -> None:
-    _, node = hosts
+    manager_host, node = hosts
     load_busybox([node])
     token = tmp_path / "worker-token"
     join_script = subprocess.Popen(
@@ -83,6 +85,11 @@ def test_tasks_run_only_on_joined_nodes(
         return [(task["NodeID"], task["Status"]["State"]) for task in manager.get("/tasks")]
 
     wait_until(lambda: states() == [(node.info()["NodeID"], "running")], 60)
+
+    name = f"web.{node.info()['NodeID']}"
+    output = shell.run(manager_host, f"echo hello | docker -H {_API} exec -i {name} cat")
+    assert output == "hello\n"
+    assert "No such container" in shell.run(manager_host, f"docker -H {_API} top web.1", 1)
 
 
 def _activate(manager: ManagerProcess) -> ManagerResponse:
