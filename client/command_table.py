@@ -90,6 +90,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("upgrade", "agent.cli.upgrade_command:COMMAND", "check whether this node is ready for an upgrade"),
     ),
     "Other": (
+        Entry("completion", "client.commands.completion:COMPLETION", "print a completion script for bash, zsh or fish"),
         Entry("dial-stdio", "client.commands.dial_stdio:DIAL_STDIO", "connect standard input and output to the daemon, for ssh"),
         Entry("version", "client.commands.version:VERSION", "show the version"),
         Entry("help", "client.help:HELP", "show the help of a command"),

@@ -55,6 +55,9 @@ if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need debootstrap has debootstrap
     need e2fsprogs has_server mkfs.ext4
     need xfsprogs has_server mkfs.xfs
+    need openssh-server has_server sshd
+    need zsh has zsh
+    need fish has fish
 fi
 [ ${#missing[@]} -eq 0 ] && exit 0
 
@@ -77,6 +80,10 @@ if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
     if [ -z "$had_haproxy" ] && [[ " ${missing[*]} " = *" haproxy "* ]]; then
         systemctl disable -q haproxy.service 2>/dev/null || true
         systemctl stop haproxy.service 2>/dev/null || true
+    fi
+    # Tests start their own sshd on loopback; the machine must not get an open port.
+    if [[ " ${missing[*]} " = *" openssh-server "* ]]; then
+        systemctl disable -q ssh.service ssh.socket 2>/dev/null || true
     fi
     exit 0
 fi

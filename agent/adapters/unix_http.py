@@ -1,4 +1,4 @@
-"""Blocking HTTP client with which CLI commands call a daemon's or manager's unix socket."""
+"""Blocking HTTP client for a local socket, with streamed request bodies, as migrations need."""
 
 from __future__ import annotations
 
@@ -10,17 +10,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from types import MappingProxyType
 
-from api.errors import SkepError, Unavailable
+from api.errors import Unavailable
+from client.connection.api_client import check_status
 
 _TIMEOUT_S = 60.0
-
-
-class ErrorResponse(SkepError):
-    """The server responded with an error; the message comes from the server."""
-
-    def __init__(self, message: str, http_status: int) -> None:
-        super().__init__(message)
-        self.http_status = http_status
 
 
 @contextmanager
@@ -46,20 +39,10 @@ def send_request(
             response = connection.getresponse()
         except OSError as error:
             raise Unavailable(f"cannot reach {path}: {error.strerror or error}") from error
-        if response.status >= 400:
-            raise ErrorResponse(
-                _parse_error_message(response.read(), response.status), response.status
-            )
+        check_status(response)
         yield response
     finally:
         connection.close()
-
-
-def _parse_error_message(content: bytes, status: int) -> str:
-    try:
-        return str(json.loads(content)["message"])
-    except (ValueError, KeyError, TypeError):
-        return f"status {status}"
 
 
 class _UnixConnection(http.client.HTTPConnection):

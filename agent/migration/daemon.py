@@ -12,9 +12,10 @@ from types import MappingProxyType
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from agent.adapters.unix_http import ErrorResponse, send_request
+from agent.adapters.unix_http import send_request
 from agent.core.migration.inventory import Inventory, get_userns_mapping
 from api.errors import SkepError, Unavailable
+from client.connection.api_client import ErrorResponse
 
 _TIMEOUT_S = 600.0
 _CHUNK_BYTES = 1 << 20

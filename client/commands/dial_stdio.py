@@ -19,7 +19,6 @@ _CHUNK_BYTES = 256 * 1024
 
 def _relay(args: argparse.Namespace) -> int:
     with closing(DaemonStream(resolve_endpoint(args))) as stream:
-        stream.set_timeout(None)
         threading.Thread(target=_send_input, args=(stream,), daemon=True).start()
         while data := stream.recv(_CHUNK_BYTES):
             sys.stdout.buffer.write(data)

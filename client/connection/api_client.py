@@ -87,7 +87,7 @@ class ApiClient:
         stream, response = self._send(method, path, options)
         is_reusable = False
         try:
-            _check_status(response)
+            check_status(response)
             yield response
             is_reusable = response.isclosed() and not response.will_close
         except ErrorResponse:
@@ -121,7 +121,7 @@ class ApiClient:
         options["headers"] = {**upgrade, **options.get("headers", {})}
         stream, response = self._send(method, path, options, is_upgrade=True)
         with closing(stream):
-            _check_status(response)
+            check_status(response)
             if response.status != 101:
                 raise SkepError(
                     f"{self.endpoint} did not upgrade the connection (status {response.status}): "
@@ -143,14 +143,15 @@ class ApiClient:
     ) -> tuple[DaemonStream, HTTPResponse]:
         """Send a request, and read the head of its response."""
         request = _encode_request(self.endpoint, method, path, options)
+        timeout_s = options.get("timeout_s", _default_timeout_s.get())
         stream = None if is_upgrade else self._swap_idle(None)
         while True:
             is_reused, relay = stream is not None, self._ssh_relay
-            stream = stream or DaemonStream(self.endpoint, relay)
+            stream = stream or DaemonStream(self.endpoint, relay, timeout_s)
             if is_upgrade:
                 stream.read_ahead_bytes = 1
             try:
-                stream.set_timeout(options.get("timeout_s", _default_timeout_s.get()))
+                stream.set_timeout(timeout_s)
                 return stream, self._exchange(stream, method, request)
             except BaseException as error:
                 stream.close()
@@ -264,7 +265,8 @@ def _encode_query(query: Mapping[str, object]) -> str:
     return urlencode(parameters, doseq=True, errors="replace")
 
 
-def _check_status(response: HTTPResponse) -> None:
+def check_status(response: HTTPResponse) -> None:
+    """Raise an ErrorResponse for a status of 400 or higher."""
     if response.status < 400:
         return
     try:

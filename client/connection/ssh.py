@@ -11,7 +11,7 @@ import threading
 from contextlib import suppress
 
 from api.errors import Unauthenticated, Unsupported
-from client.connection.transport import CONNECT_TIMEOUT_S, RelayNotFound
+from client.connection.transport import RelayNotFound
 from client.core.endpoint import Endpoint
 
 _CHUNK_BYTES = 256 * 1024
@@ -125,6 +125,6 @@ def build_ssh_command(endpoint: Endpoint, relay: str) -> list[str]:
         "ssh",
         *(("-l", endpoint.user) if endpoint.user else ()),
         *(("-p", str(endpoint.port)) if endpoint.port else ()),
-        *("-o", f"ConnectTimeout={CONNECT_TIMEOUT_S}", "-o", "ServerAliveInterval=15", "-T"),
+        *("-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=15", "-T"),
         *("--", endpoint.host, shlex.join([relay, *socket_flags, *words])),
     ]

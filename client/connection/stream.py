@@ -11,6 +11,8 @@ from api.errors import Forbidden, Unavailable
 from client.connection.transport import SocketTransport, Transport
 from client.core.endpoint import DEFAULT_SOCKET, Endpoint
 
+_CONNECT_TIMEOUT_S = 30.0
+
 
 class DaemonStream:
     """Bytes to and from a daemon. One thread may read while another writes.
@@ -18,13 +20,17 @@ class DaemonStream:
     Errors:  Unavailable if the connection fails; another SkepError if a retry cannot help.
     """
 
-    def __init__(self, endpoint: Endpoint, ssh_relay: str = "docker") -> None:
+    def __init__(
+        self, endpoint: Endpoint, ssh_relay: str = "docker", timeout_s: float | None = None
+    ) -> None:
         self._endpoint = endpoint
         self._has_received = False
         self.read_ahead_bytes = 64 * 1024
         """The buffer size of later responses; with 1, reading a head consumes nothing after it."""
         with self._translate_errors():
-            self._transport = _open_transport(endpoint, ssh_relay)
+            connect_timeout_s = min(timeout_s or _CONNECT_TIMEOUT_S, _CONNECT_TIMEOUT_S)
+            self._transport = _open_transport(endpoint, ssh_relay, connect_timeout_s)
+        self.set_timeout(timeout_s)
 
     def set_timeout(self, timeout_s: float | None) -> None:
         """Limit the time that each later call may block."""
@@ -84,7 +90,7 @@ class _RawReader(io.RawIOBase):
         return len(data)
 
 
-def _open_transport(endpoint: Endpoint, ssh_relay: str) -> Transport:
+def _open_transport(endpoint: Endpoint, ssh_relay: str, timeout_s: float) -> Transport:
     if endpoint.scheme == "ssh":
         from client.connection.ssh import SshTransport  # noqa: PLC0415 - slow to import
 
@@ -92,5 +98,5 @@ def _open_transport(endpoint: Endpoint, ssh_relay: str) -> Transport:
     if endpoint.tls is not None:
         from client.connection.tls import TlsTransport  # noqa: PLC0415 - rarely needed
 
-        return TlsTransport(endpoint, endpoint.tls)
-    return SocketTransport(endpoint)
+        return TlsTransport(endpoint, endpoint.tls, timeout_s)
+    return SocketTransport(endpoint, timeout_s)

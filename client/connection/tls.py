@@ -21,11 +21,11 @@ _CHUNK_BYTES = 256 * 1024
 class TlsTransport:
     """TLS on a TCP socket."""
 
-    def __init__(self, endpoint: Endpoint, files: TlsFiles) -> None:
+    def __init__(self, endpoint: Endpoint, files: TlsFiles, timeout_s: float) -> None:
         self._endpoint = endpoint
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         context = _load_context(files)
-        self._socket = SocketTransport(endpoint)
+        self._socket = SocketTransport(endpoint, timeout_s)
         self._plaintext = bytearray()
         self._is_at_end = False
         self._lock = threading.Lock()

@@ -9,8 +9,6 @@ from typing import Protocol
 from api.errors import Unsupported
 from client.core.endpoint import Endpoint
 
-CONNECT_TIMEOUT_S = 30
-
 
 class RelayNotFound(Unsupported):
     """The node lacks the program that relays an ssh connection. Nothing reached the daemon."""
@@ -41,10 +39,9 @@ class Transport(Protocol):
 class SocketTransport:
     """A unix or TCP socket."""
 
-    def __init__(self, endpoint: Endpoint) -> None:
-        self._socket = (
-            _connect_unix(endpoint.path) if endpoint.scheme == "unix" else _connect_tcp(endpoint)
-        )
+    def __init__(self, endpoint: Endpoint, timeout_s: float) -> None:
+        connect = _connect_unix if endpoint.scheme == "unix" else _connect_tcp
+        self._socket = connect(endpoint, timeout_s)
 
     def set_timeout(self, timeout_s: float | None) -> None:
         """See Transport."""
@@ -69,24 +66,24 @@ class SocketTransport:
         self._socket.close()
 
 
-def _connect_unix(path: str) -> socket.socket:
+def _connect_unix(endpoint: Endpoint, timeout_s: float) -> socket.socket:
     if not hasattr(socket, "AF_UNIX"):
         raise Unsupported(
             "this system has no unix sockets: name a node with -H ssh://USER@HOST, or a context"
         )
     sock = socket.socket(socket.AF_UNIX)
     try:
-        sock.settimeout(CONNECT_TIMEOUT_S)
-        sock.connect(path)
+        sock.settimeout(timeout_s)
+        sock.connect(endpoint.path)
     except OSError:
         sock.close()
         raise
     return sock
 
 
-def _connect_tcp(endpoint: Endpoint) -> socket.socket:
+def _connect_tcp(endpoint: Endpoint, timeout_s: float) -> socket.socket:
     try:
-        sock = socket.create_connection((endpoint.host, endpoint.port), CONNECT_TIMEOUT_S)
+        sock = socket.create_connection((endpoint.host, endpoint.port), timeout_s)
     except UnicodeError as error:
         raise OSError("invalid host name") from error
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -80,6 +80,11 @@ SCRIPT
     ln -s ../lib/skep/bin/skep "$root/usr/bin/skep"
 }
 
+add_completion() { # the shell, and the script's place below /usr/share
+    mkdir -p "$(dirname "$root/usr/share/$2")"
+    .venv/bin/skep completion "$1" >"$root/usr/share/$2"
+}
+
 add_files() {
     local doc=$root/usr/share/doc/skep
     mkdir -p "$root/lib/systemd/system"
@@ -92,8 +97,9 @@ add_files() {
     install -D -m 644 packaging/skep.1 "$root/usr/share/man/man1/skep.1"
     gzip -9n "$root/usr/share/man/man1/skep.1"
     gzip -9nc CHANGELOG.md >"$doc/changelog.gz"
-    mkdir -p "$root/usr/share/bash-completion/completions"
-    .venv/bin/skep completion bash >"$root/usr/share/bash-completion/completions/skep"
+    add_completion bash bash-completion/completions/skep
+    add_completion zsh zsh/vendor-completions/_skep
+    add_completion fish fish/vendor_completions.d/skep.fish
 }
 
 write_control() {
