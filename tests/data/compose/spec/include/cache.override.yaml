@@ -1,0 +1,3 @@
+services:
+  cache:
+    user: cache

@@ -1,0 +1,4 @@
+services:
+  cache:
+    image: cache:${VERSION}
+    volumes: ["./conf:/conf"]

@@ -1,0 +1,1 @@
+"""Compare the reader of compose files with the real `docker stack deploy` and `docker compose`."""

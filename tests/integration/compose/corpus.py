@@ -1,0 +1,49 @@
+"""The compose files of `tests/data/compose`, and the shell in which they are read."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+_DIRECTORY = Path(__file__).parents[2] / "data/compose"
+
+# Folders with files for `docker stack deploy`, which are merged in the order of their names.
+STACK_CASES = sorted((_DIRECTORY / "stack").iterdir())
+# Folders with a project for `docker compose`.
+SPEC_CASES = sorted((_DIRECTORY / "spec").iterdir())
+
+SHELL = {
+    "HOME": "/home/user",
+    "TAG": "1.2",
+    "EMPTY": "",
+    "COUNT": "3",
+    "YES": "Yes",
+    "FROM_SHELL": "from the shell",
+}
+
+needs_docker = pytest.mark.skipif(shutil.which("docker") is None, reason="needs docker")
+
+
+def list_files(case: Path) -> list[str]:
+    """Return the files of a stack case."""
+    return [str(path) for path in sorted(case.rglob("*.yml"), key=lambda path: path.name)]
+
+
+def run_docker(socket: Path, config: Path, *args: str, cwd: Path | None = None) -> str:
+    """Run the docker command with only the variables of SHELL, and return its output."""
+    own = {"PATH": os.environ["PATH"], "DOCKER_HOST": f"unix://{socket}", "DOCKER_CONFIG": config}
+    result = subprocess.run(
+        ["docker", *args], env=SHELL | own, cwd=cwd, capture_output=True, text=True, check=False
+    )
+    assert result.returncode == 0, result.stderr
+    return result.stdout
+
+
+def deploy_with_docker(socket: Path, files: list[str], name: str) -> None:
+    """Run `docker stack deploy`, without asking a registry."""
+    flags = [f"--compose-file={file}" for file in files]
+    run_docker(socket, socket.parent, "stack", "deploy", "--resolve-image=never", *flags, name)
