@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -106,10 +107,9 @@ class Project:
         key = (path, id(scope.variables))
         if key not in self._extended_files:
             scope = Scope(Path(path).parent, scope.variables)
-            merged = Section(referrer)
-            for document in self._read(path, scope, referrer):
-                merged = merge_as_compose(merged, document)
+            documents = self._read(path, scope, referrer)
             self._report.check()
+            merged = functools.reduce(merge_as_compose, documents, Section(referrer))
             self._extended_files[key] = scope, merged
         return self._extended_files[key]
 

@@ -49,7 +49,7 @@ def convert_container(
         StopGracePeriod=service.get("stop_grace_period"),
         Healthcheck=_convert_healthcheck(service.get("healthcheck"), report),
         Hosts=service.get("extra_hosts", []),
-        DNSConfig=None if dns == DNSConfig() else dns,
+        DNSConfig=dns if service.keys() & {"dns", "dns_search", "dns_opt"} else None,
         Secrets=[
             SecretReference(File=file, SecretName=name)
             for name, file in _convert_references(service, "secrets", namespace)

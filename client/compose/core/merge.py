@@ -76,11 +76,9 @@ def _merge_docker_service(base: Section, override: Section) -> Section:
             items = {item[field]: item for item in merged[key]}
             merged[key] = [items[identity] for identity in sorted(items)]
     for name, new in override.get("networks", {}).items():
-        if new and (old := base.get("networks", {}).get(name)):
+        if old := base.get("networks", {}).get(name):
             attachment = merged["networks"][name] = old.copy()
-            attachment.put("aliases", new.get("aliases", []), new.location)
-        else:
-            merged["networks"][name] = new
+            attachment["aliases"] = (new or old).get("aliases", [])  # null changes nothing
     if "logging" in base and "logging" in override:
         if _changes_driver(base["logging"], override["logging"]):
             merged["logging"] = override["logging"]
@@ -96,7 +94,7 @@ def _merge_docker_sections(base: Section, override: Section) -> Section:
         old, value = base.get(key), new
         if key == "environment" and old:
             value = merge_as_compose(old, new)
-            value.update({name: old[name] for name in new if new[name] == "" and old.get(name)})
+            value.update({name: old[name] for name in new if not new[name] and old.get(name)})
         elif isinstance(old, Dictionary):
             value = merge_as_compose(old, new)
         elif isinstance(old, Section):
@@ -120,9 +118,9 @@ def _warn_of_differences(by_docker: Section, by_compose: Section, report: Report
             elif key == "ports" and isinstance(actual, list):
                 text = "the merge of the files keeps one entry for each published port"
             else:
-                text = "the merge of the files does not apply this value as written"
+                text = "this value is lost in the merge of the files"
             report.warn_of_dialect(by_compose.locate(key), text)
 
 
 def _ignoring_order(value: Any) -> Any:
-    return set(map(repr, value)) if isinstance(value, list) else value
+    return set(map(repr, value)) or None if isinstance(value, list) else value

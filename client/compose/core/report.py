@@ -38,7 +38,8 @@ class Location(NamedTuple):
     def describe(self, text: str) -> str:
         """Return a message about this place."""
         place = f"{self.file}:{self.line}" if self.line else self.file
-        return ": ".join(filter(None, (place, self.key[:_MAX_KEY_LENGTH], text)))
+        key = self.key.partition("=")[0]  # `NAME=value`, written as a key by mistake
+        return ": ".join(filter(None, (place, key[:_MAX_KEY_LENGTH], text)))
 
 
 class InvalidValue(Exception):
@@ -50,9 +51,8 @@ class Report:
 
     def __init__(self, dialect: Dialect) -> None:
         self.is_compose = dialect is Dialect.COMPOSE
-        # Keyed by file, line and text, so that an anchor with many aliases is reported once.
-        self._warnings: dict[tuple[str, int, str], str] = {}
-        self._errors: dict[tuple[str, int, str], str] = {}
+        self._warnings: dict[tuple[str, int, str, str], str] = {}
+        self._errors: dict[tuple[str, int, str, str], str] = {}
         self._remaining_values = MAX_VALUES
 
     @property
@@ -68,7 +68,7 @@ class Report:
     def warn(self, location: Location, text: str) -> None:
         """Add a warning."""
         self.spend(location, _VALUES_PER_WARNING)
-        self._warnings.setdefault((location.file, location.line, text), location.describe(text))
+        self._warnings.setdefault(_identify(location, text), location.describe(text))
 
     def warn_of_dialect(self, location: Location, text: str) -> None:
         """Warn that Docker's rule applies here, and that Compose has another."""
@@ -76,7 +76,7 @@ class Report:
 
     def reject(self, location: Location, text: str) -> None:
         """Add an error; the reading continues, to find more. Errors: ComposeError for too many."""
-        self._errors.setdefault((location.file, location.line, text), location.describe(text))
+        self._errors.setdefault(_identify(location, text), location.describe(text))
         if len(self._errors) == _MAX_ERRORS:
             self.check()
 
@@ -92,6 +92,11 @@ class Report:
         self._remaining_values -= values
         if self._remaining_values < 0:
             raise too_many_values(location)
+
+
+def _identify(location: Location, text: str) -> tuple[str, int, str, str]:
+    """Identify a message, so that an anchor with many aliases is reported once."""
+    return location.file, location.line, location.key.rpartition(".")[2], text
 
 
 def with_dialect_hint(text: str) -> str:

@@ -74,6 +74,13 @@ def _read_network_mode(value: Value) -> Any:
             return refused(_OWN_NAMESPACES)(value)
 
 
+def _read_attachment(value: Value) -> Any:
+    attachment = _ATTACHMENT(value)
+    if value.is_mapping:  # in Docker's merge, even an empty mapping replaces the aliases
+        attachment.setdefault("aliases", [])
+    return attachment
+
+
 def _read_links(value: Value) -> Any:
     if any(":" in link for link in TEXTS(value)):
         return refused("give the other service an alias under its networks")(value)
@@ -203,8 +210,7 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "isolation": r.read_text,
     "labels": LABELS,
     "logging": r.section_of({"driver": r.read_text, "options": LABELS}),
-    "networks": r.short_or_long(r.names_with(), r.dictionary_of(_ATTACHMENT)),
-    "oom_score_adj": r.read_int,
+    "networks": r.short_or_long(r.names_with(), r.dictionary_of(_read_attachment)),
     "ports": read_ports,
     "read_only": r.read_bool,
     "restart": _read_restart,
@@ -220,6 +226,7 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "working_dir": r.read_text,
     # docker stack deploy accepts and ignores the following keys.
     "network_mode": _read_network_mode,
+    "oom_score_adj": ignored_by_docker(r.read_int),
     "security_opt": ignored_by_docker(r.list_of(read_security_option)),
     "shm_size": ignored_by_docker(r.read_size),
     "tmpfs": ignored_by_docker(r.one_or_list_of(read_tmpfs)),

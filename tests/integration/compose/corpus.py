@@ -25,7 +25,15 @@ SHELL = {
     "FROM_SHELL": "from the shell",
 }
 
-needs_docker = pytest.mark.skipif(shutil.which("docker") is None, reason="needs docker")
+
+def _has_docker_28() -> bool:
+    if shutil.which("docker") is None:
+        return False
+    return subprocess.check_output(["docker", "--version"]).startswith(b"Docker version 28.")
+
+
+# Other releases know other keys, and order ports differently.
+needs_docker = pytest.mark.skipif(not _has_docker_28(), reason="needs docker 28")
 
 
 def list_files(case: Path) -> list[str]:

@@ -66,6 +66,8 @@ def test_project_equals_its_output_of_docker_compose_config(
     resolved = yaml.safe_load(run_docker(tmp_path / "none", config, "compose", "config", cwd=case))
     for service in resolved["services"].values():
         service.pop("profiles", None)
+        for secret in service.get("secrets", ()):
+            secret["target"] = secret["target"].removeprefix("/run/secrets/")
         for mount in service.get("volumes", ()):
             for options in ("bind", "volume"):  # Compose adds them to every short form
                 if mount.get(options) in ({}, {"create_host_path": True}):

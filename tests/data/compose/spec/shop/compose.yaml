@@ -15,7 +15,7 @@ services:
       FROM_DOTENV:
       VERSION: 1.10
       FROM_SHELL: ""
-    ports: ["127.0.0.1:8080:80", {name: admin, target: 81, published: "8081", host_ip: "::1"}, "9000-9001:90-91/udp"]
+    ports: ["127.0.0.1:8080:80", {name: admin, target: 81, published: "8081", host_ip: "::1", protocol: tcp, mode: host}, "9000-9001:90-91/udp"]
     configs: [{source: settings, target: /etc/shop.conf, mode: 0440}]
     secrets: [password]
     scale: 2

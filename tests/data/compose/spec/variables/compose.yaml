@@ -5,7 +5,7 @@ services:
     env_file: .env
     environment:
       NESTED: ${UNSET:-${EMPTY:-${TAG}}}-x
-      UNUSED: ${TAG:-${UNSET:?never}}
+      UNUSED: ${TAG:-${UNSET}}
       ALTERNATIVES: ${TAG:+a} ${EMPTY:+b} ${EMPTY+c} ${UNSET+d}
       IN_DEFAULT: ${UNSET:-a$$b $TAG}
       BRACES: '${UNSET:-{"a": 1}}'

@@ -15,13 +15,14 @@ services:
       b: {aliases: [one]}
       c: {aliases: [one]}
       d:
+      e: {aliases: [one]}
     ports: ["53:53/tcp", "53:53/udp", "80:80", "1000", "1001"]
     configs: [{source: a, target: /one}, {source: a, target: /two}]
     volumes: ["data:/data"]
     deploy:
       update_config: {delay: 5s}
       placement: {max_replicas_per_node: 1}
-networks: {a: {internal: true}, b: , c: , d: }
+networks: {a: {internal: true}, b: , c: , d: , e: }
 volumes:
   data: {driver: local, labels: {a: b}}
 configs:

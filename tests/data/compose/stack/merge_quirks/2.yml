@@ -13,7 +13,8 @@ services:
     networks:
       a: {aliases: [two], driver_opts: {y: "2"}}
       b:
-      c: {}
+      c: {aliases: []}
+      e: {}
       d: {aliases: [two]}
     ports: ["80:8080"]
     deploy:
