@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-_DIRECTORY = Path(__file__).parents[2] / "data/compose"
+DIRECTORY = Path(__file__).parents[2] / "data/compose"
 
 # Folders with files for `docker stack deploy`, which are merged in the order of their names.
-STACK_CASES = sorted((_DIRECTORY / "stack").iterdir())
+STACK_CASES = sorted((DIRECTORY / "stack").iterdir())
 # Folders with a project for `docker compose`.
-SPEC_CASES = sorted((_DIRECTORY / "spec").iterdir())
+SPEC_CASES = sorted((DIRECTORY / "spec").iterdir())
 
 SHELL = {
     "HOME": "/home/user",

@@ -46,9 +46,11 @@ def test_specs_equal_the_requests_of_docker_stack_deploy(case: Path, tmp_path: P
     with record(tmp_path / "s") as recorder:
         deploy_with_docker(tmp_path / "s", list_files(case), "shop")
     requests = {kind: recorder.created[kind.lower()] for kind in _KINDS}
-    for service in requests["Services"]:  # the command adds the tag `latest` as it sends the spec
+    for service in requests["Services"]:
         container = service["TaskTemplate"]["ContainerSpec"]
+        # The command adds the tag as it sends a spec, and orders the mounts of one config randomly.
         container["Image"] = container["Image"].removesuffix(":latest")
+        container.get("Configs", []).sort(key=lambda c: (c["ConfigName"], c["File"]["Name"]))
     expected = _list_fields(msgspec.convert({"Name": "shop", **requests}, StackSpec))
 
     actual = _list_fields(load_stack(list_files(case), "shop", SHELL).spec)

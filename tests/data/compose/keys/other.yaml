@@ -1,0 +1,3 @@
+services:
+  included: {image: "app:${A}", volumes: ["./a:/a"]}
+  base: {image: base, user: base}
