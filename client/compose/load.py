@@ -15,7 +15,6 @@ from typing import BinaryIO, Final
 
 from api.types.stacks import StackSpec
 from client.compose.core.namespace import Namespace
-from client.compose.core.readers import suggest
 from client.compose.core.report import ComposeRequired, Dialect, InvalidValue, Location, Report
 from client.compose.core.stack_spec import convert_stack, iterate_file_users, select_profiles
 from client.compose.core.support import report_unsupported
@@ -174,5 +173,5 @@ def _warn_of_unknown_profiles(model: Section, profiles: Sequence[str], report: R
     known = {profile for service in services for profile in service.get("profiles", ())}
     for profile in set(profiles) - known - {"*"}:
         report.warn(
-            model.location, f"no service has the profile {profile}{suggest(profile, known)}"
+            model.location, f"no service has the profile {profile}{report.suggest(profile, known)}"
         )

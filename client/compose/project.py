@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from client.compose.core.merge import merge_as_compose, merge_as_docker
-from client.compose.core.readers import suggest
 from client.compose.core.report import CHARACTERS_PER_VALUE, InvalidValue, Location, Report
 from client.compose.core.schema import OBJECT_KINDS, read_document
 from client.compose.core.values import Dictionary, Scope, Section, Value
@@ -96,7 +95,9 @@ class Project:
         base_name, candidates = extends["service"], document.get("services", {})
         if base_name not in candidates:
             text = f"{self._files.describe(path)} has no service {base_name}"
-            raise ComposeError(extends.location.describe(text + suggest(base_name, candidates)))
+            raise ComposeError(
+                extends.location.describe(text + self._report.suggest(base_name, candidates))
+            )
         base = self._extend(base_name, document, path, scope, (*chain, link))
         self._report.spend(extends.location, _count_values(base))
         extended = merge_as_compose(base, service)

@@ -11,8 +11,8 @@ from client.compose.core.values import Value
 
 # Unlike in a shell, a backslash escapes any character, also within double quotes.
 _PIECE: Final = re.compile(
-    r"""(?P<space>[ \t\r\n]+)|'(?P<single>[^']*)'|"(?P<double>(?:[^"\\]|\\.)*)"|\\(?P<escaped>.)"""
-    r"""|(?P<bare>[^ \t\r\n'"\\]+)""",
+    r"""(?P<space>[ \t\r\n]+)|'(?P<single>[^']*)'|"(?P<double>(?:[^"\\]|\\.|(?!))*+)"|"""
+    r"""\\(?P<escaped>.)|(?P<bare>[^ \t\r\n'"\\]+)""",
     re.DOTALL,
 )
 _ESCAPE: Final = re.compile(r"\\(.)", re.DOTALL)

@@ -7,7 +7,6 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from client.compose.core.readers import suggest
 from client.compose.core.report import Location, Report
 from client.compose.core.values import Section
 
@@ -40,7 +39,9 @@ def resolve_dependencies(
                 report.reject(location, f"no profile of {target} is active: add one with --profile")
             else:
                 _report(
-                    location, f"there is no service {target}{suggest(target, services)}", report
+                    location,
+                    f"there is no service {target}{report.suggest(target, services)}",
+                    report,
                 )
     if cycle := _find_cycle(graph):
         text = f"these services depend on one another: {' -> '.join(cycle)}"

@@ -15,7 +15,7 @@ _BLANK: Final = re.compile(r"\s*(?:#[^\n]*)?")
 _ASSIGNMENT: Final = re.compile(
     r"(?:export[^\S\n]+)?(?P<name>[\w.\[\]-]+)[^\S\n]*(?:(?P<separator>[=:])[^\S\n]*|(?=\n|\Z))"
 )
-_QUOTED: Final = re.compile(r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*\"""", re.DOTALL)
+_QUOTED: Final = re.compile(r"""'(?:[^'\\]|\\.|(?!))*+'|"(?:[^"\\]|\\.|(?!))*+\"""", re.DOTALL)
 _REST_OF_LINE: Final = re.compile(r"[^\n]*")
 _ESCAPE: Final = re.compile(r"\\.", re.DOTALL)
 _ESCAPES: Final = {

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from api.types.stacks import NAMESPACE_LABEL
-from client.compose.core.readers import suggest
 from client.compose.core.report import Location, Report
 from client.compose.core.values import Section
 
@@ -40,7 +39,7 @@ class Namespace:
         if key not in definitions:
             if (kind, key) != ("networks", DEFAULT_NETWORK):
                 message = f"{key} is not defined under the top-level key {kind}"
-                self.report.reject(location, message + suggest(key, definitions))
+                self.report.reject(location, message + self.report.suggest(key, definitions))
             return self.qualify(key), Section(location)
         definition = definitions[key]
         external = definition.get("external")

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import difflib
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from fractions import Fraction
 from typing import Any, Final
 
@@ -25,7 +24,6 @@ _INTEGER: Final = re.compile(r"[-+]?[0-9]{1,19}")
 _DECIMAL: Final = re.compile(r"(?:[0-9]{1,9}(?:\.[0-9]{0,20})?|\.[0-9]{1,20})(?:[eE][-+]?[0-9])?")
 _OCTAL: Final = re.compile(r"(?:0o)?[0-7]{1,5}")
 _MAX_INT64: Final = 2**63 - 1
-_MAX_COMPARED_LENGTH: Final = 50
 
 read_text: Final[Reader] = Value.as_text
 
@@ -210,20 +208,14 @@ def _read_entry(section: Section, key: str, entry: Value, read: Reader) -> None:
         entry.report.reject(entry.location, str(error))
 
 
-def _report_unknown_key(key: str, entry: Value, keys: Iterable[str], docker_allows: bool) -> None:
+def _report_unknown_key(key: str, entry: Value, keys: Collection[str], docker_allows: bool) -> None:
     if key.startswith("x-"):
         return
-    message = "unknown key" + suggest(key, keys)
+    message = "unknown key" + entry.report.suggest(key, keys)
     if docker_allows and not entry.report.is_compose:
         entry.report.warn(entry.location, message)
     else:
         entry.report.reject(entry.location, message)
-
-
-def suggest(word: str, known: Iterable[str]) -> str:
-    """Return the end of a message that names the nearest known word; "" if none is near."""
-    nearest = difflib.get_close_matches(word[:_MAX_COMPARED_LENGTH].lower(), known, n=1)
-    return f"; did you mean {nearest[0]}?" if nearest else ""
 
 
 def assignments(default: str | None) -> Reader:

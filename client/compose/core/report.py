@@ -5,6 +5,8 @@ Any value may be a secret, so messages name files, keys and objects, and never q
 
 from __future__ import annotations
 
+import difflib
+from collections.abc import Collection
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
@@ -15,6 +17,8 @@ CHARACTERS_PER_VALUE: Final = 100  # a long text counts as several values
 _VALUES_PER_WARNING: Final = 20
 _MAX_ERRORS: Final = 20
 _MAX_KEY_LENGTH: Final = 200
+_MAX_COMPARED_LENGTH: Final = 50
+_MAX_COMPARISONS: Final = 20_000
 
 
 class Dialect(Enum):
@@ -54,6 +58,7 @@ class Report:
         self._warnings: dict[tuple[str, int, str, str], str] = {}
         self._errors: dict[tuple[str, int, str, str], str] = {}
         self._remaining_values = MAX_VALUES
+        self._remaining_comparisons = _MAX_COMPARISONS
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -79,6 +84,14 @@ class Report:
         self._errors.setdefault(_identify(location, text), location.describe(text))
         if len(self._errors) == _MAX_ERRORS:
             self.check()
+
+    def suggest(self, word: str, known: Collection[str]) -> str:
+        """Return the end of a message that names the nearest known word; "" if none is near."""
+        self._remaining_comparisons -= len(known)
+        if self._remaining_comparisons < 0:
+            return ""
+        nearest = difflib.get_close_matches(word[:_MAX_COMPARED_LENGTH].lower(), known, n=1)
+        return f"; did you mean {nearest[0]}?" if nearest else ""
 
     def check(self) -> None:
         """Raise the errors so far, if any. Errors: ComposeError."""
