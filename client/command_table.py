@@ -37,6 +37,7 @@ class Entry(Struct, frozen=True):
 SECTIONS: Mapping[str, Sequence[Entry]] = {
     "Deploy": (
         Entry("stack", "", "plan, deploy and roll back whole stacks"),
+        Entry("stack config", "client.commands.stack_files:CONFIG", "check compose files, and print their specs"),
 
         Entry("rollout", "", "control canaries and blue-green rollouts"),
         Entry("rollout ls", "client.commands.rollout:LS", "list the rollouts in progress"),

@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Final
 
+import msgspec
+
 from api.types.stacks import StackSpec
 from client.compose.core.namespace import Namespace
 from client.compose.core.report import ComposeRequired, Dialect, InvalidValue, Location, Report
@@ -104,6 +106,10 @@ def _load(request: _Request, report: Report) -> LoadedStack:
     }
     spec = convert_stack(Namespace(name, model, report), inactive, contents)
     report.check()
+    try:
+        msgspec.json.encode(spec)
+    except UnicodeEncodeError:
+        raise ComposeError("a variable or a path that the files use is not valid UTF-8") from None
     return LoadedStack(spec, report.warnings)
 
 

@@ -67,7 +67,7 @@ class Project:
 
     def _read(self, path: str, scope: Scope, referrer: Location) -> list[Section]:
         location = Location(self._files.describe(path))
-        documents = []
+        documents: list[Section] = []
         for node in self._files.read_yaml(path, referrer):
             self._report.spend(location, node.size + _VALUES_PER_FILE)
             value = Value(node, location, scope, self._report)

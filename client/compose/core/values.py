@@ -32,8 +32,9 @@ class Scope:
         # A bind mount names a path on a node, whose system may differ from the client's.
         if path.startswith("/") or PureWindowsPath(path).is_absolute():
             return path
-        is_windows = isinstance(self.directory, PureWindowsPath)
-        return (ntpath if is_windows else posixpath).normpath(str(self.directory / path))
+        if isinstance(self.directory, PureWindowsPath):
+            return ntpath.normpath(self.directory / path)
+        return posixpath.normpath(self.directory / path)
 
 
 @dataclass(slots=True)

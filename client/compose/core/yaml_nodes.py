@@ -86,7 +86,7 @@ class _Composer:
     def _compose(self, event: Any, depth: int) -> Node:
         line = event.start_mark.line + 1
         if isinstance(event, yaml.AliasEvent):
-            return self._resolve_alias(event.anchor, line)
+            return self._resolve_alias(str(event.anchor), line)
         if event.tag not in _TAGS:
             raise self._error(line, "unknown tag: put a value that starts with ! in quotes")
         size_before = self._size

@@ -1,0 +1,47 @@
+"""`skep stack config`, on the examples of docs/compose-files.md."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+import yaml
+
+from client.main import main
+from tests.manual.pages import example, read_blocks
+
+
+@pytest.fixture(autouse=True)
+def _project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "compose.yaml").write_text(example("compose-files.md", "compose.yaml"))
+    (tmp_path / ".env").write_text("DB_PASSWORD=hunter2\n")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("TAG", raising=False)
+
+
+def test_example_prints_the_warning_of_the_manual(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(shlex.split(example("compose-files.md", "check"))[1:]) == 0
+
+    output = capsys.readouterr()
+    assert output.out == ""
+    assert output.err in [block.text for block in read_blocks("compose-files.md")]
+
+
+def test_yaml_and_json_have_the_same_specs_and_no_secret_data(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    main(["stack", "config", "staging"])
+    from_yaml = yaml.safe_load(capsys.readouterr().out)
+    main(["stack", "config", "--format", "json", "staging"])
+
+    assert from_yaml == json.loads(capsys.readouterr().out)
+    assert from_yaml["Secrets"] == [
+        {"Name": "staging_db_password", "Labels": {"com.docker.stack.namespace": "staging"}}
+    ]
+
+
+def test_invalid_file_ends_with_1(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["stack", "config", "-c", "compose.yaml,prod.yaml"]) == 1
+    assert "cannot read prod.yaml" in capsys.readouterr().err
