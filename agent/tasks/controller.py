@@ -156,7 +156,7 @@ class TaskController:
     async def _wait_for_ports(self, container_id: str) -> None:
         """Wait until the container listens on its ports, so that it gets no traffic too early.
 
-        This applies to tasks with an HTTP port, and to the new tasks of a rollout.
+        This applies to tasks with an HTTP port, and to the new tasks of a rollout or a drain.
         """
         labels = self._task.ServiceLabels
         ports = {port} if (port := get_http_port(self._task)) else set()

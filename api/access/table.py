@@ -44,6 +44,8 @@ SKEP_OPERATIONS: Final = (
     Operation("TraefikProvider", "GET /traefik", "list", "service", METRICS_PORT),
     Operation("NetworkDifferences", "GET /skep/networks/differences", "inspect", "network", DAEMON),
 
+    Operation("NodeDrain", "POST /nodes/{id}/drain", "update", "node", LEADER),
+    Operation("NodeDrainInspect", "GET /nodes/{id}/drain", "inspect", "node", MANAGER),
     Operation("ContainerPortForward", "POST /containers/{id:path}/port-forward", "exec", "container", ANY_NODE, HIJACK),
 
     Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER),

@@ -123,6 +123,52 @@ class ManagerStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Addr: str = ""
 
 
+class DrainState(StrEnum):
+    """The progress of a node's drain. `forced` means that the deadline stopped tasks."""
+
+    MOVING = "moving"
+    STOPPING = "stopping"
+    COMPLETE = "complete"
+    FORCED = "forced"
+    CANCELLED = "cancelled"
+
+    @property
+    def is_active(self) -> bool:
+        """Whether the drain has not ended yet."""
+        return self in (DrainState.MOVING, DrainState.STOPPING)
+
+
+class DrainRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A request to drain a node. Deadline is in nanoseconds from now; by default five minutes."""
+
+    Deadline: int | None = None
+
+
+class DrainTask(Struct, frozen=True, kw_only=True):
+    """A task in a drain, and the reason why it waits."""
+
+    ID: str
+    Name: str
+    Reason: str
+
+
+class DrainStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A node's last drain. State is a DrainState, or "" if the node is not drained.
+
+    Tasks are still on the node. PendingTasks replace stopped tasks, but find no node. ForcedTasks
+    are the names of up to 100 tasks that the deadline stopped.
+    """
+
+    State: str = ""
+    Message: str = ""
+    StartedAt: str = ""
+    Deadline: str = ""
+    EndedAt: str = ""
+    Tasks: list[DrainTask] = field(default_factory=list)
+    PendingTasks: list[DrainTask] = field(default_factory=list)
+    ForcedTasks: list[str] = field(default_factory=list)
+
+
 class Node(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
     """A swarm node: its spec, its agent's description, and its status."""
 
@@ -130,3 +176,4 @@ class Node(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
     Description: NodeDescription = field(default_factory=NodeDescription)
     Status: NodeStatus = field(default_factory=NodeStatus)
     ManagerStatus: ManagerStatus | None = None
+    Drain: DrainStatus | None = None

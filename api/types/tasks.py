@@ -168,7 +168,7 @@ UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 
 PORT_TIMEOUT_LABEL = "internal.skep.port-timeout"
-"""A label of canary tasks: how long the node waits at startup for the task's ports to open."""
+"""A label of canaries and moved tasks: how long the node waits for the task's ports to open."""
 
 READY_PORT_LABEL = "internal.skep.ready-port"
 """A label with the port to which a proxy sends requests as soon as the task is running."""

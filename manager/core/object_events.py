@@ -78,6 +78,7 @@ def _diff_attributes(new: Mapping[str, str], old: Mapping[str, str]) -> dict[str
 def _get_node_attributes(node: Node) -> dict[str, str]:
     return {
         "availability": node.spec.Availability or "active",
+        "drain": "" if node.drain is None else node.drain.state,
         "role": node.role,
         "state": node.status.State,
     }

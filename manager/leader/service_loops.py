@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from manager.drain.loop import DrainLoop
 from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.record_results import RolloutResultLoop
@@ -44,6 +45,7 @@ def create_service_loops(
         "schedule": ScheduleLoop(store, clock, now_ns).run,
         "reap": ReapLoop(store, clock).run,
         "enforce": ConstraintEnforcerLoop(store, clock).run,
+        "drains": DrainLoop(store, clock, now_ns).run,
         "orphans": OrphanLoop(store, clock, now_ns).run,
         "timetables": CronJobLoop(store, clock, now_ns).run,
         "rollouts": RolloutLoop(store, clock, now_ns, reports).run,

@@ -30,6 +30,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, NODES, SERVICES, TASKS, slot_key
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
+from manager.drain.core.lifecycle import is_moving_tasks
 from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
@@ -67,6 +68,7 @@ class OrchestrateLoop:
         self._new_id = new_id
         self._queue = DelayQueue()
         self._nodes: dict[str, Node] = {}
+        self._draining_node_ids: set[str] = set()
         self._have_nodes_changed = False
         self._updating_cache_version = -1
         self._updating_cache: dict[str, bool] = {}
@@ -87,6 +89,7 @@ class OrchestrateLoop:
         """Reload the nodes; enqueue all services, including deleted services with tasks."""
         self._queue = DelayQueue()
         self._nodes = {node.id: node for node in view.nodes}
+        self._draining_node_ids = {node.id for node in view.nodes if is_moving_tasks(node)}
         self._dependents = set()
         for service in view.services:
             self._on_service_event(service)
@@ -177,10 +180,17 @@ class OrchestrateLoop:
         """
         if action is StoreAction.REMOVE:
             return self._is_service_removed(task)
-        old_state = old.status.State if old is not None else TaskState.NEW
         state = task.status.State
-        if state is old_state:
-            return False
+        has_new_state = state is not (TaskState.NEW if old is None else old.status.State)
+        has_new_error = old is not None and task.status.Err != old.status.Err
+        if (has_new_error or has_new_state) and self._is_being_drained(task.service_id):
+            return True
+        if has_new_error and state <= TaskState.ASSIGNED and self._is_updating(task.service_id):
+            return True  # the update may have become blocked, or unblocked
+        return has_new_state and self._is_new_state_relevant(task)
+
+    def _is_new_state_relevant(self, task: Task) -> bool:
+        state = task.status.State
         if state > TaskState.RUNNING:
             return task.desired_state <= TaskState.COMPLETE or self._has_waiting_successor(task)
         if state is TaskState.ASSIGNED and task.desired_state is TaskState.READY:
@@ -188,6 +198,13 @@ class OrchestrateLoop:
         if state is not TaskState.RUNNING:
             return False
         return self._is_updating(task.service_id) or self._has_running_predecessor(task)
+
+    def _is_being_drained(self, service_id: str) -> bool:
+        """Return whether a service may have tasks that wait for their turn to leave a node."""
+        return any(
+            self._store.view().tasks.count(service=service_id, node=node_id)
+            for node_id in self._draining_node_ids
+        )
 
     def _has_running_predecessor(self, task: Task) -> bool:
         """Return whether an older task in the slot is kept running until this task is up.
@@ -251,6 +268,9 @@ class OrchestrateLoop:
             self._nodes.pop(node.id, None)
         else:
             self._nodes[node.id] = node
+        self._draining_node_ids.discard(node.id)
+        if is_moving_tasks(self._nodes.get(node.id)):
+            self._draining_node_ids.add(node.id)
         if (
             action is StoreAction.UPDATE
             and old is not None
@@ -284,6 +304,7 @@ def is_equivalent_for_placement(old: Node, new: Node) -> bool:
     return (
         old.status.State == new.status.State
         and old.spec == new.spec
+        and is_moving_tasks(old) is is_moving_tasks(new)
         and old.role is new.role
         and old.description == new.description
     )

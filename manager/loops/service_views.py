@@ -10,8 +10,9 @@ from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import RolloutState
 from manager.core.objects.service import Service
+from manager.core.orchestrator.blocked_update import explain_blocked_update
 from manager.core.orchestrator.rebalance import AUTO, LABEL
-from manager.core.orchestrator.view import ServiceView
+from manager.core.orchestrator.view import ServiceView, is_refused_by_scheduler
 from manager.core.rollout.changes import active_rollout, is_latest_update, stable_service
 from manager.core.store.query import View
 
@@ -28,9 +29,11 @@ def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -
     limit = None if cluster is None else cluster.spec.Orchestration.TaskHistoryRetentionLimit
     service = view.services.get(service_id) or Service(id=service_id, is_removed=True)
     rollout = None if service.is_removed else active_rollout(view, service_id)
+    tasks = view.tasks.by(service=service_id)
+    may_be_blocked = service.update_status is not None and any(map(is_refused_by_scheduler, tasks))
     return ServiceView(
         service=service,
-        tasks=view.tasks.by(service=service_id),
+        tasks=tasks,
         nodes=nodes,
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
         history_limit=DEFAULT_HISTORY_LIMIT if limit is None else limit,
@@ -39,6 +42,7 @@ def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -
         rollout=rollout,
         stable=None if rollout is None else stable_service(view, service, rollout),
         aborted_ns=get_abort_time_ns(view, service),
+        blocked_update=explain_blocked_update(view, service) if may_be_blocked else "",
     )
 
 

@@ -7,12 +7,14 @@ from typing import Annotated
 from fastapi import APIRouter
 
 from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.openapi import describe
 from api.http.query import Query
-from api.types.nodes import NodeSpec
+from api.types.nodes import DrainRequest, DrainStatus, NodeSpec
 from manager.cluster.nodes.inspect import inspect_node
 from manager.cluster.nodes.list import list_nodes
 from manager.cluster.nodes.remove import remove_node
 from manager.cluster.nodes.update import update_node
+from manager.drain.operations import drain_node, inspect_drain
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
 
@@ -45,3 +47,17 @@ async def post_node(
     """Replace a node's spec: role, availability, labels."""
     await update_node(env, ref, parse_object_version("node", query), spec)
     return EmptyResponse(200)
+
+
+@router.post("/nodes/{ref}/drain", openapi_extra=describe(DrainStatus))
+async def post_drain(
+    ref: str, env: Cluster, request: Annotated[DrainRequest, body(DrainRequest, optional=True)]
+) -> JsonResponse:
+    """Start a node's drain, or change the deadline of its running drain."""
+    return JsonResponse(await drain_node(env, ref, request))
+
+
+@router.get("/nodes/{ref}/drain", openapi_extra=describe(DrainStatus))
+async def get_drain(ref: str, env: Cluster) -> JsonResponse:
+    """Show a node's last drain, and the tasks that it waits for."""
+    return JsonResponse(inspect_drain(env, ref))

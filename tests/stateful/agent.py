@@ -67,10 +67,10 @@ class Agent:
             self._session.cancel()
         self._session, self.overlays = None, NodeView()
 
-    def kill_all(self) -> None:
-        """Let the running containers fail."""
+    def kill_all(self, state: TaskState = S.RUNNING) -> None:
+        """Let the containers in a state fail."""
         for task_id, container in self.containers.items():
-            if container.state is S.RUNNING:
+            if container.state is state:
                 self._enter(task_id, S.FAILED)
 
     def check(self) -> None:

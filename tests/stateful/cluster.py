@@ -17,6 +17,7 @@ from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.core.store.tables import TABLES
 from tests.stateful.agent import Agent
+from tests.stateful.disruptions import Disruptions
 from tests.stateful.leader import Leader
 from tests.stateful.virtual_time import VirtualLoop
 
@@ -36,6 +37,7 @@ class Cluster:
         self._ids.start()
         self.clock = VirtualLoop()
         self.leader = Leader(self.clock)
+        self.disruptions = Disruptions(self.view)
         self.crashing_images: set[str] = set()
         self.agents = {name: Agent(name, self.crashing_images.__contains__) for name in NODES}
         self.call(self._bootstrap())
@@ -118,6 +120,7 @@ class Cluster:
         await self._lead()
 
     async def _lead(self) -> None:
+        self.leader.log.on_commit = lambda: self.disruptions.record(self.view)
         self.leader.lead()
         for agent in self.agents.values():
             agent.connect(self.leader)

@@ -63,6 +63,22 @@ def check_references_exist(cluster: Cluster) -> None:
         assert not agent.errors, agent.errors
 
 
+def check_drains(cluster: Cluster) -> None:
+    """Check that budgets were kept, and that no task outlasts its node's deadline or drain."""
+    assert cluster.disruptions.violations == []
+    for node in cluster.view.nodes:
+        if node.drain is None or node.spec.Availability != "drain":
+            continue
+        due_ns = node.drain.ended_ns or node.drain.deadline_ns
+        if cluster.leader.store.now_ns() > due_ns + 10**9:
+            staying = [
+                task.name
+                for task in cluster.view.tasks.by(node=node.id)
+                if task.desired_state <= S.COMPLETE and task.status.State <= S.RUNNING
+            ]
+            assert staying == [], f"{node.id} keeps tasks after its drain"
+
+
 def check_traffic(cluster: Cluster) -> None:
     """Check that no node sends traffic to a side with share 0, or to a task that should stop."""
     view = cluster.view

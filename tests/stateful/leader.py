@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any
 
@@ -27,9 +27,13 @@ _COMMIT_S = 0.002
 class SlowLog(FakeProposer):
     """Commits after a delay, so that loops, agents and clients act on outdated views."""
 
+    on_commit: Callable[[], None] = staticmethod(lambda: None)
+
     async def propose(self, data: bytes) -> int:
         await asyncio.sleep(_COMMIT_S)
-        return await super().propose(data)
+        index = await super().propose(data)
+        self.on_commit()
+        return index
 
 
 class Leader(SmallCluster):

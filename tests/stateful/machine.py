@@ -27,6 +27,7 @@ from api.cluster_errors import (
 )
 from api.errors import Conflict, NotFound, SkepError
 from api.types.networks import NetworkCreateRequest
+from api.types.nodes import DrainRequest
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
 from manager.claims.operations import ClaimInUse, release_claim
@@ -43,6 +44,7 @@ from manager.cluster.services.update import roll_back_service, update_service
 from manager.core.objects.service import Service
 from manager.core.revisions import revisions_of
 from manager.core.rollout.machine import RolloutCommand
+from manager.drain.operations import drain_node
 from manager.gateway.core.admission import HostTaken
 from tests.stateful import claims, gateway, invariants
 from tests.stateful.cluster import NODES, Cluster
@@ -326,6 +328,17 @@ class ClusterMachine(RuleBasedStateMachine):
         self.cluster.call(update_node(self.cluster.env, node_id, node.meta.version_index, spec))
         self.cluster.wait(pause_s)
 
+    @rule(
+        node_ids=st.lists(nodes, min_size=1, max_size=2),
+        deadline_s=st.sampled_from([60, 1]),
+        pause_s=pauses,
+    )
+    def drain(self, node_ids: list[str], deadline_s: int, pause_s: float) -> None:
+        for node_id in node_ids:
+            request = DrainRequest(Deadline=deadline_s * 10**9)
+            self.cluster.call(drain_node(self.cluster.env, node_id, request))
+        self.cluster.wait(pause_s)
+
     @rule(node_id=nodes, loses_power=st.booleans(), pause_s=st.sampled_from([25, 1]))
     def lose_or_regain_node(self, node_id: str, loses_power: bool, pause_s: float) -> None:
         if self.cluster.agents[node_id].is_cut_off:
@@ -394,6 +407,7 @@ class ClusterMachine(RuleBasedStateMachine):
         gateway.check_routes(self.cluster)
         gateway.check_addresses(self.cluster)
         claims.check_slots_stay_with_their_data(self.cluster, self.data_nodes)
+        invariants.check_drains(self.cluster)
         self._check_rotations_last()
         self._check_jobs_stay_completed()
 

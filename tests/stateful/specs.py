@@ -20,6 +20,7 @@ from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB, job, 
 CONTENTS = {"password": SECRET, "token": SECRET, "settings": CONFIG}
 NETWORKS = ("front", "back")
 REFERENCES = (*CONTENTS, *NETWORKS)
+BUDGET = "skep.max-unavailable"
 PORT, HOST = "skep.http.port", "skep.http.host"
 
 
@@ -48,6 +49,7 @@ KINDS = {
         replace(spec(replicas(2)), Labels={"skep.stateful": "true"}),
         Mounts=[Mount(Type="volume", Source="data-{{.Task.Slot}}", Target="/data")],
     ),
+    "budget": replace(spec(replicas(3), update=UpdateConfig(Parallelism=2)), Labels={BUDGET: "1"}),
     "job": spec(job(1, 2)),
     "global": spec(GLOBAL),
     "global-canary": replace(_rollout(strategy="canary", steps="25:pause,50:5s,100"), Mode=GLOBAL),

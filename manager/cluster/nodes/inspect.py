@@ -2,14 +2,24 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from api.types.nodes import Node
 from manager.cluster.env import ClusterEnv
 from manager.cluster.nodes.render import members_by_node_id, to_api
 from manager.cluster.refs import resolve
 from manager.core.store.tables import NODES
+from manager.drain.core.status import describe_drain
 
 
 async def inspect_node(env: ClusterEnv, ref: str) -> Node:
     """Return the node with this id, host name or id prefix. Errors: NoSuchNode, AmbiguousRef."""
-    node = resolve(NODES, env.store.view().nodes, ref)
-    return to_api(node, members_by_node_id(await env.members.list_from_leader()))
+    view = env.store.view()
+    node = resolve(NODES, view.nodes, ref)
+    rendered = to_api(node, members_by_node_id(await env.members.list_from_leader()))
+    if node.drain is None:
+        return rendered
+    drain, status = describe_drain(view, node), node.status
+    if drain.Tasks and not status.Message:  # `docker node inspect --pretty` shows only this field
+        status = replace(status, Message=drain.Message)
+    return replace(rendered, Status=status, Drain=drain)

@@ -11,6 +11,7 @@ from api.types.objects import ObjectVersion
 from api.wire_version import VERSION, supported_version
 from manager.core.member import RaftMember
 from manager.core.objects.node import Node as StoredNode
+from manager.drain.core.status import to_drain_status
 from process.times import to_api_time
 
 
@@ -31,6 +32,7 @@ def to_api(node: StoredNode, members: Mapping[str, RaftMember]) -> Node:
         Description=_with_version_hint(node.description),
         Status=node.status,
         ManagerStatus=None if member is None else _to_manager_status(member),
+        Drain=None if node.drain is None else to_drain_status(node.drain),
     )
 
 

@@ -17,13 +17,17 @@ from manager.cluster.refs import resolve
 from manager.cluster.versions import effective_version
 from manager.core.member import RaftMember, can_remove_member
 from manager.core.objects.node import Node
+from manager.core.store.additions import FIELDS
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.validate.nodes import check_node_spec
+from manager.drain.core.lifecycle import follow_availability
 
 
 async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -> None:
     """Replace a node's spec. A role change is then carried out by loops/roles.py.
+
+    A change of availability starts or cancels a drain.
 
     Errors:  InvalidArgument, NoSuchNode, AmbiguousRef, StaleVersion; LastManager and QuorumLoss for
              a manager that cannot be demoted; NodeWithoutEngine for a node that must stay drained.
@@ -41,8 +45,10 @@ async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -
         current_version = node.meta.version_index
         allow_stale_version = 0 < version < current_version and _changes_only_role(node.spec, spec)
         base_version = effective_version(env.store, NODES, node, version, attrgetter("spec"))
+        can_store_drain = tx.schema >= FIELDS[Node]["drain"]
+        drain = follow_availability(node, spec.Availability, tx.now_ns) if can_store_drain else None
         updated = tx.nodes.update(
-            replace(node, spec=spec),
+            replace(node, spec=spec, drain=drain),
             version=current_version if allow_stale_version else base_version,
         )
         if _is_demotion(node, updated):

@@ -30,6 +30,7 @@ from manager.core.content_references import describe_older_versions, without_ver
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
+from manager.core.orchestrator.blocked_update import explain_blocked_update
 from manager.core.revisions import record_revision
 from manager.core.rollout.admission import admit_rollout
 from manager.core.rollout.changes import abort, active_rollout, record_service_change
@@ -106,6 +107,7 @@ def store_update(
         *certificate_warnings,
         *admit_route_change(tx, service.spec, stored),
         *admit_rollout(tx, stored, previous_rollout),
+        *_warn_if_blocked(tx, stored),
         *iter_outage_warnings(service.spec, stored.spec),
         *iter_gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
     ]
@@ -117,6 +119,11 @@ def check_replacement(tx: Transaction, service: Service, spec: ServiceSpec) -> l
     check_references(tx, spec)
     check_ports(tx, spec, service.id)
     return check_certificate(tx, spec, service)
+
+
+def _warn_if_blocked(tx: Transaction, service: Service) -> list[str]:
+    reason = explain_blocked_update(tx, service)
+    return [f"the update is blocked: {reason}"] if reason else []
 
 
 def _list_stored_specs(env: ClusterEnv, ref: str) -> list[ServiceSpec]:
@@ -161,8 +168,10 @@ async def roll_back_service(
 
 
 def build_rollback_response(tx: Transaction, service_id: str) -> ServiceUpdateResponse:
-    """Return the response to a rollback, with a warning for each secret rotation it undid."""
-    warnings = describe_older_versions(tx, tx.services.require(service_id).spec.TaskTemplate)
+    """Return the response to a rollback, with warnings, such as for each rotation it undid."""
+    service = tx.services.require(service_id)
+    warnings = describe_older_versions(tx, service.spec.TaskTemplate)
+    warnings += _warn_if_blocked(tx, service)
     return ServiceUpdateResponse(Warnings=warnings) if warnings else ServiceUpdateResponse()
 
 

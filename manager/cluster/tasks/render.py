@@ -9,9 +9,9 @@ from api.types.objects import ObjectVersion
 from api.types.tasks import Task, TaskState, TaskStatus
 from manager.core.allocator.networks import is_address_visible
 from manager.core.cluster_network import find_network, network_to_api
-from manager.core.objects.node import Node
 from manager.core.objects.task import Task as StoredTask
-from manager.core.orchestrator.view import is_temporarily_down
+from manager.core.orchestrator.updater import get_blocked_reason
+from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
 from manager.core.store.query import View
 from process.times import to_api_time
 
@@ -27,7 +27,7 @@ def to_api(task: StoredTask, view: View) -> Task:
         ServiceID=task.service_id,
         Slot=task.api_slot,
         NodeID=task.node_id,
-        Status=_get_displayed_status(task, view.nodes.get(task.node_id)),
+        Status=_get_displayed_status(task, view),
         DesiredState=task.desired_state,
         NetworksAttachments=[
             NetworkAttachment(
@@ -49,11 +49,17 @@ def to_api(task: StoredTask, view: View) -> Task:
     )
 
 
-def _get_displayed_status(task: StoredTask, node: Node | None) -> TaskStatus:
+def _get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
     """Return the last reported status, but PENDING for a task that is stuck on a down node.
 
-    The task may still be running there, but clients would wrongly count it as available.
+    The task may still be running there, but clients would wrongly count it as available. A task
+    that finds no node also names the reason why its update is blocked.
     """
+    if is_refused_by_scheduler(task) and task.desired_state is TaskState.RUNNING:
+        service = view.services.get(task.service_id)
+        if service is not None and (reason := get_blocked_reason(service.update_status)):
+            return replace(task.status, Err=f"{task.status.Err}; the update is blocked: {reason}")
+    node = view.nodes.get(task.node_id)
     should_run = task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
     if node is None or not should_run or not is_temporarily_down(node):
         return task.status

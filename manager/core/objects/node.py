@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
-from api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeStatus
+from api.types.nodes import DrainState, NodeDescription, NodeRole, NodeSpec, NodeStatus
 from manager.core.objects.meta import StoredObject
 from manager.core.objects.task import TaskNetwork
 
@@ -41,6 +41,21 @@ class ManagerMember(Struct, frozen=True, gc=False, kw_only=True):
     address: str
 
 
+class NodeDrain(Struct, frozen=True, kw_only=True):
+    """A node's last drain.
+
+    waits_for_jobs:  running tasks of jobs may finish until the deadline.
+    forced:          the names of tasks that the deadline stopped.
+    """
+
+    state: DrainState = DrainState.MOVING
+    started_ns: int = 0
+    deadline_ns: int = 0
+    ended_ns: int = 0
+    waits_for_jobs: bool = False
+    forced: list[str] = field(default_factory=list)
+
+
 class Node(StoredObject, frozen=True, kw_only=True):
     """A node. `spec.Role` is the desired role; `role` is the observed role.
 
@@ -58,3 +73,4 @@ class Node(StoredObject, frozen=True, kw_only=True):
     data_path_address: str = ""
     networks: list[TaskNetwork] = field(default_factory=list)
     gateway_networks: list[TaskNetwork] = field(default_factory=list)
+    drain: NodeDrain | None = None

@@ -49,6 +49,8 @@ class Task(StoredObject, frozen=True, kw_only=True):
 
     `running_ns` and `ended_ns` are the times when the managers learned that the task was running
     and had ended, 0 until then. Updates use these times, since the agents' clocks may be skewed.
+
+    `drained_node_id` is set if the task replaces a task on that node because of its drain.
     """
 
     spec: TaskSpec = field(default_factory=TaskSpec)
@@ -72,6 +74,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
     consecutive_early_exits: int = field(default=0, name="quick_ends")
     running_ns: int = 0
     ended_ns: int = 0
+    drained_node_id: str = ""
 
     @property
     def name(self) -> str:

@@ -7,11 +7,12 @@ Invariants:
 - Reconciling again at the same time, after a plan is applied, gives an empty plan, except after a
   rollback, which changes the spec.
 - A slot has one runnable task. An old task and its successor overlap only when an update
-  starts the new one first, or when a task moves to balance the load (rebalance.py, move.py).
+  starts the new one first, or when a task moves to balance the load (rebalance.py, move.py) or to
+  leave a drained node (manager/drain).
 - A replacement is scheduled and pulls its image, then waits in READY until the restart delay has
   elapsed and the old task has stopped.
-- A displaced task (node down, drained or gone) is replaced immediately whatever its restart policy,
-  and this does not count as a restart attempt.
+- A displaced task (node down, gone, or drained past its deadline) is replaced immediately whatever
+  its restart policy, and this does not count as a restart attempt.
 - The last task of a slot is never deleted: it shows that the slot was filled.
 
 To add a service mode: write its module beside replicated.py, call it from reconcile.py, add its

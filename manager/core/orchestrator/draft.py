@@ -122,6 +122,12 @@ class ServiceDraft:
         canaries = self.canary_tasks(tasks)
         return [[task for task in tasks if task not in canaries], canaries]
 
+    def sides(self) -> list[tuple[list[Task], ...]]:
+        """Return the slots of each side, in order. Outside of a rollout, there is one side."""
+        slots = self.slots()
+        sides_by_slot = [self.split_by_side(slots[key]) for key in sorted(slots, key=slot_order)]
+        return list(zip(*sides_by_slot, strict=True))
+
     def canary_tasks(self, tasks: list[Task]) -> list[Task]:
         """Return the canary tasks among `tasks`; [] outside of a rollout."""
         if self.view.stable is None:
@@ -143,6 +149,7 @@ class ServiceDraft:
         attempt: int = 0,
         restart_times_ns: Iterable[int] = (),
         consecutive_early_exits: int = 0,
+        drained_node_id: str = "",
     ) -> None:
         """Plan a new task in a slot or on a node, from the given `version` of the service.
 
@@ -162,6 +169,8 @@ class ServiceDraft:
         )
         if self.view.rollout is not None and version is self.service:
             task = _with_port_timeout(task, self.view.rollout)
+        elif drained_node_id and desired is TaskState.RUNNING:
+            task = _with_port_timeout(task, None)
         self._slots = None
         self._tasks[task.id] = replace(
             task,
@@ -169,6 +178,7 @@ class ServiceDraft:
             attempt=attempt,
             restart_times_ns=list(restart_times_ns),
             consecutive_early_exits=consecutive_early_exits,
+            drained_node_id=drained_node_id,
         )
 
     def set_desired_state(self, task: Task, state: TaskState) -> None:
@@ -199,9 +209,10 @@ class ServiceDraft:
         )
 
 
-def _with_port_timeout(task: Task, rollout: Rollout) -> Task:
-    """Label a canary task so that its agent reports RUNNING only once its ports are open."""
-    timeout_ns = DEFAULT_INTERVAL_NS if rollout.analysis is None else rollout.analysis.interval_ns
+def _with_port_timeout(task: Task, rollout: Rollout | None) -> Task:
+    """Label a task so that its agent reports RUNNING only once its ports are open."""
+    analysis = None if rollout is None else rollout.analysis
+    timeout_ns = DEFAULT_INTERVAL_NS if analysis is None else analysis.interval_ns
     labels = {**task.service_labels, PORT_TIMEOUT_LABEL: f"{timeout_ns // 1_000_000}ms"}
     return replace(task, service_labels=labels)
 

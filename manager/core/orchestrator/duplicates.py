@@ -7,20 +7,25 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_dirty
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.move import is_move_in_progress
+from manager.drain.core.lifecycle import is_drain_replacement
 
 
 def stop_duplicates(draft: ServiceDraft) -> None:
     """Stop all but one of a slot's running tasks.
 
     An old task and its replacement are not duplicates. They overlap during a start-first update,
-    and while a task is being rebalanced to another node.
+    and while a task moves to another node for a drain or to balance the load.
     """
     for tasks in draft.slots().values():
         runnable = [task for task in tasks if draft.is_runnable(task)]
         if len(runnable) < 2:
             continue
         dirty = [task for task in runnable if _is_dirty(draft, task)]
-        clean = [task for task in runnable if task not in dirty]
+        clean = [
+            task
+            for task in runnable
+            if task not in dirty and not is_drain_replacement(task, runnable, draft.nodes)
+        ]
         # An update cancels a move: the task will be replaced anyway.
         if is_move_in_progress(draft, runnable) and (clean or draft.view.stable is not None):
             continue

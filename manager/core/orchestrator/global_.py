@@ -10,6 +10,7 @@ from manager.core.orchestrator.replicated import remove_slot
 from manager.core.orchestrator.restart import is_finished, may_stay_on_down_node
 from manager.core.orchestrator.view import is_schedulable, is_temporarily_down, may_keep_tasks
 from manager.core.scheduler.constraint import is_met, parse_constraints
+from manager.drain.core.lifecycle import may_stay_during_drain
 
 
 def stop_ineligible_tasks(draft: ServiceDraft) -> None:
@@ -24,8 +25,10 @@ def stop_ineligible_tasks(draft: ServiceDraft) -> None:
             remove_slot(draft, tasks)
             continue
         for task in filter(draft.is_runnable, tasks):
-            may_stay = may_keep_tasks(node) or (
-                is_temporarily_down(node) and may_stay_on_down_node(task, draft.now_ns)
+            may_stay = (
+                may_keep_tasks(node)
+                or may_stay_during_drain(task, node)
+                or (is_temporarily_down(node) and may_stay_on_down_node(task, draft.now_ns))
             )
             if not may_stay or not meets_constraints(draft.service_for(task), node):
                 draft.set_desired_state(task, TaskState.SHUTDOWN)

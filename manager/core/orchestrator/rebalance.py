@@ -19,6 +19,7 @@ from manager.core.orchestrator.move import MOVE_TIMEOUT_NS, creation_order, is_m
 from manager.core.orchestrator.view import is_schedulable
 from manager.core.scheduler.constraint import get_node_label
 from manager.core.scheduler.requirements import list_spread_labels
+from manager.drain.core.lifecycle import is_moving_tasks
 
 LABEL = "skep.rebalance"
 AUTO = "auto"
@@ -35,7 +36,7 @@ _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED, TaskState.ORPHANED)
 def rebalance(draft: ServiceDraft) -> None:
     """Finish a move in progress, or start one if all tasks are stable and the load is uneven.
 
-    Updates and rollbacks take precedence: they replace tasks anyway.
+    Updates, rollbacks and drains take precedence: they replace tasks anyway.
     """
     if not draft.view.should_rebalance:
         return
@@ -71,6 +72,8 @@ def _is_stable(draft: ServiceDraft, tasks: list[Task]) -> bool:
         return False
     nodes = draft.nodes
     if any(task.status.State is not TaskState.RUNNING for task in tasks):
+        return False
+    if any(is_moving_tasks(nodes.get(task.node_id)) for task in tasks):
         return False
     if any(is_dirty(draft.service, task, nodes.get(task.node_id)) for task in tasks):
         return False

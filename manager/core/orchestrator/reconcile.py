@@ -19,6 +19,7 @@ from manager.core.orchestrator.roll_out_global import restore_global, roll_out_g
 from manager.core.orchestrator.secret_rotation import rotate_rollout_tasks, rotate_waiting_tasks
 from manager.core.orchestrator.updater import update
 from manager.core.orchestrator.view import NewId, ServiceView
+from manager.drain.core.moves import move_drained_tasks
 
 
 def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
@@ -46,6 +47,8 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     else:
         _create_missing_tasks(draft)
         _replace_outdated_tasks(draft)
+    if not is_global and view.service.job is None:
+        move_drained_tasks(draft)
     start_waiting_tasks(draft)
     return draft.plan()
 

@@ -20,6 +20,7 @@ from manager.core.orchestrator.dirty import is_dirty
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.new_task import NO_ENDPOINT
 from manager.core.orchestrator.restart import is_finished
+from manager.core.orchestrator.view import is_refused_by_scheduler
 
 _PLACEMENT_POLL_NS: Final = SECOND_NS
 
@@ -136,22 +137,18 @@ def _has_run_less_than(draft: ServiceDraft, task: Task, age_ns: int) -> bool:
     return True
 
 
-def _is_refused_by_scheduler(task: Task) -> bool:
-    return task.status.State is TaskState.PENDING and bool(task.status.Err)
-
-
 def _is_unschedulable(draft: ServiceDraft, node: _NodeTasks, task: Task) -> bool:
     """Return whether the scheduler refuses a task although no other task blocks it."""
     is_only_task = not node.outdated and not any(
         map(draft.may_still_be_running, draft.slots()[node.node_id])
     )
-    return is_only_task and _is_refused_by_scheduler(task)
+    return is_only_task and is_refused_by_scheduler(task)
 
 
 def _stop_replaced_tasks(draft: ServiceDraft, node: _NodeTasks) -> None:
     """Stop the outdated tasks once the new task runs, or cannot be scheduled next to them."""
     if any(
-        task.status.State is TaskState.RUNNING or _is_refused_by_scheduler(task)
+        task.status.State is TaskState.RUNNING or is_refused_by_scheduler(task)
         for task in node.current
     ):
         for task in node.outdated:

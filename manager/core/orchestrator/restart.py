@@ -2,7 +2,8 @@
 
 An ended task is replaced according to its restart policy. A task is *displaced* when its node is
 down, drained or removed, and is then replaced regardless of its policy. If no other node is
-eligible, it stays assigned to the down node, where its container may still be running.
+eligible, it stays assigned to the down node, where its container may still be running. Healthy
+tasks leave a drained node in their turn (drain/core/moves.py), and are displaced at its deadline.
 
 A replacement is created immediately in the same slot (replica), so that it is scheduled and pulls
 its image. It then waits in READY until `--restart-delay` has elapsed and the old task has stopped.
@@ -26,6 +27,8 @@ from manager.core.orchestrator.view import (
     may_keep_tasks,
 )
 from manager.core.service_spec import stop_grace_ns
+from manager.drain.core.lifecycle import is_drain_replacement, may_stay_during_drain
+from manager.gateway.core.drain import get_max_drain_ns
 from process.backoff import Backoff
 from process.times import from_api_time
 
@@ -72,8 +75,10 @@ def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
 
 
 def _is_moving(draft: ServiceDraft, tasks: list[Task]) -> bool:
-    """Return whether a slot's task is being rebalanced, and runs until it is replaced."""
+    """Return whether a slot's task is moving to another node, and runs until it is replaced."""
     runnable = [task for task in tasks if draft.is_runnable(task)]
+    if any(is_drain_replacement(task, runnable, draft.nodes) for task in runnable):
+        return True
     return is_move_in_progress(draft, runnable) and not any(
         _needs_replacement(draft, task) for task in runnable[:1]
     )
@@ -112,7 +117,7 @@ def _is_delayed(draft: ServiceDraft, task: Task) -> bool:
 def _replace(draft: ServiceDraft, task: Task) -> bool:
     """Create a replacement if the restart policy allows it; return whether one was created."""
     if task.status.State <= TaskState.RUNNING:
-        _reschedule(draft, task)
+        reschedule(draft, task, TaskState.READY)
         return True
     if not may_restart(task, draft.now_ns) or not _has_node_for_replacement(draft, task):
         return False
@@ -172,9 +177,9 @@ def _is_displaced(draft: ServiceDraft, task: Task) -> bool:
     if not task.slot or not task.node_id:
         return False
     node = draft.nodes.get(task.node_id)
-    return not may_keep_tasks(node) and not (
-        is_temporarily_down(node) and _stays_on_down_node(draft, task)
-    )
+    if may_keep_tasks(node) or may_stay_during_drain(task, node):
+        return False
+    return not (is_temporarily_down(node) and _stays_on_down_node(draft, task))
 
 
 def _stays_on_down_node(draft: ServiceDraft, task: Task) -> bool:
@@ -236,14 +241,17 @@ def _exited_early(task: Task) -> bool:
     return not task.running_ns or task.ended_ns - task.running_ns < EARLY_EXIT_NS
 
 
-def _reschedule(draft: ServiceDraft, task: Task) -> None:
+def reschedule(draft: ServiceDraft, task: Task, desired: TaskState) -> None:
     """Replace a task on another node immediately; this does not count as an attempt."""
     version = draft.service_for(task)
     has_same_spec = task.spec_version == version.spec_version
+    node = draft.nodes.get(task.node_id)
+    is_drained = node is not None and node.drain is not None and node.drain.state.is_active
     draft.create(
-        TaskState.READY,
+        desired,
         slot=task.slot,
         version=version,
+        drained_node_id=task.node_id if is_drained else "",
         attempt=task.attempt if has_same_spec else 0,
         restart_times_ns=task.restart_times_ns if has_same_spec else [],
         consecutive_early_exits=task.consecutive_early_exits if has_same_spec else 0,
@@ -258,14 +266,14 @@ def _must_wait(draft: ServiceDraft, task: Task, slot: list[Task]) -> bool:
         return False
     if not task.node_id or not all(is_up(draft.nodes.get(other.node_id)) for other in blockers):
         return True  # no timeout until the task is assigned and the old task's node is up
-    deadline_ns = max(_stop_deadline_ns(other, task) for other in blockers)
+    deadline_ns = max(_stop_deadline_ns(draft, other, task) for other in blockers)
     if draft.now_ns < deadline_ns:
         draft.wake_at(deadline_ns)
         return True
     return False
 
 
-def _stop_deadline_ns(old: Task, new: Task) -> int:
+def _stop_deadline_ns(draft: ServiceDraft, old: Task, new: Task) -> int:
     """Return the time until which a new task waits for an old one to stop.
 
     If both are on one node, the wait starts when the new task reaches the node.
@@ -273,4 +281,5 @@ def _stop_deadline_ns(old: Task, new: Task) -> int:
     since_ns = new.meta.created_ns
     if new.node_id == old.node_id:
         since_ns = max(since_ns, from_api_time(new.status.Timestamp))
-    return since_ns + max(STOP_TIMEOUT_NS, stop_grace_ns(old.spec) + _STOP_MARGIN_NS)
+    stop_ns = get_max_drain_ns(draft.service.spec) + stop_grace_ns(old.spec)
+    return since_ns + max(STOP_TIMEOUT_NS, stop_ns + _STOP_MARGIN_NS)

@@ -10,7 +10,7 @@ from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
 from manager.core.orchestrator.dirty import has_older_versions, is_dirty
-from manager.core.orchestrator.draft import ServiceDraft, slot_order
+from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.restart import is_finished
 
 
@@ -20,9 +20,7 @@ def rotate_rollout_tasks(draft: ServiceDraft) -> None:
     The replacement starts first, so that even an invalid secret interrupts no traffic. The canary
     and the stable tasks are each replaced in batches of `--update-parallelism`.
     """
-    slots = draft.slots()
-    sides_by_slot = [draft.split_by_side(slots[key]) for key in sorted(slots, key=slot_order)]
-    for side in zip(*sides_by_slot, strict=True):
+    for side in draft.sides():
         _rotate_side(draft, side)
 
 

@@ -24,18 +24,23 @@ from manager.core.orchestrator.defaults import UpdateSettings, update_policy
 from manager.core.orchestrator.dirty import is_dirty
 from manager.core.orchestrator.draft import ServiceDraft, SlotKey, slot_order
 from manager.core.orchestrator.restart import is_finished
-from manager.core.orchestrator.view import is_temporarily_down
+from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
+from manager.drain.core import budget
+from manager.drain.core.lifecycle import is_healthy, is_moving_tasks
 from process.times import from_api_time, to_api_time
 
 _PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 _UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 _ROLLED_BACK_MESSAGE = "update rolled back"
+_BLOCKED_SEPARATOR = "; blocked: "
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
 def update(draft: ServiceDraft) -> None:
     """Start, advance or end a service's update."""
     status = draft.service.update_status
+    if status is None and any(map(is_refused_by_scheduler, draft.tasks)):
+        _cancel_refused_replacements(draft)
     slots = _classify_slots(draft)
     _stop_replaced_tasks(draft, slots)
     dirty_keys = [key for key, slot in slots.items() if slot.needs_replacement]
@@ -55,10 +60,36 @@ def update(draft: ServiceDraft) -> None:
     progress = _measure_progress(draft, slots, policy, from_api_time(status.StartedAt or ""))
     if _handle_failures(draft, progress, len(dirty_keys), policy, status):
         return
-    if dirty_keys:
-        _replace_batch(draft, slots, dirty_keys, progress, policy)
-    elif not progress.busy:
+    reason = draft.view.blocked_update
+    if dirty_keys and not _replace_batch(draft, slots, dirty_keys, progress, policy):
+        reason = f"{budget.LABEL} allows no more unavailable tasks"
+    status = _report_blocked(draft, status, reason)
+    if not dirty_keys and not progress.busy:
         _complete_update(draft, progress, status)
+
+
+def get_blocked_reason(status: UpdateStatus | None) -> str:
+    """Return why an update cannot proceed, according to its status; "" if it can."""
+    return "" if status is None else status.Message.partition(_BLOCKED_SEPARATOR)[2]
+
+
+def _report_blocked(draft: ServiceDraft, status: UpdateStatus, reason: str) -> UpdateStatus:
+    """Append the reason to the update's message, or remove an earlier one; return the status."""
+    if reason != get_blocked_reason(status):
+        message = status.Message.partition(_BLOCKED_SEPARATOR)[0]
+        status = replace(status, Message=message + (reason and _BLOCKED_SEPARATOR + reason))
+        draft.add_action(SetUpdateStatus(draft.service.id, status))
+    return status
+
+
+def _cancel_refused_replacements(draft: ServiceDraft) -> None:
+    """Cancel the replacements of a blocked start-first update, once the order is stop-first."""
+    if update_policy(draft.service.spec, is_rollback=False).is_start_first:
+        return
+    for slot in _classify_slots(draft).values():
+        for task in slot.clean if slot.dirty else ():
+            if is_refused_by_scheduler(task) and not task.drained_node_id:
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
 
 
 class _Slot(Struct, frozen=True):
@@ -108,10 +139,12 @@ def _classify_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
 
 
 def _is_node_unavailable(draft: ServiceDraft, key: SlotKey) -> bool:
-    """Return whether a global service's node is paused or down; the update skips it."""
+    """Return whether a global service's node is paused, down or draining; the update skips it."""
     node = draft.nodes.get(key) if isinstance(key, str) else None
-    return is_temporarily_down(node) or (
-        node is not None and node.spec.Availability == NodeAvailability.PAUSE
+    return (
+        is_temporarily_down(node)
+        or is_moving_tasks(node)
+        or (node is not None and node.spec.Availability == NodeAvailability.PAUSE)
     )
 
 
@@ -238,12 +271,22 @@ def _replace_batch(
     dirty_keys: list[SlotKey],
     progress: _Progress,
     policy: UpdateSettings,
-) -> None:
-    """Update as many slots as the policy allows, starting with slots that have no running task."""
+) -> bool:
+    """Update as many slots as the policy allows, starting with slots that have no running task.
+
+    Returns False if only the service's budget keeps the update from proceeding.
+    """
+    stop_count = None if policy.is_start_first else budget.count_update_stops(draft)
+    busy_count = progress.busy
     capacity = policy.parallelism - progress.busy - progress.delayed
     ordered = sorted(dirty_keys, key=lambda key: (_has_running_task(slots[key]), slot_order(key)))
     for key in ordered if not policy.parallelism else ordered[: max(capacity, 0)]:
         slot = slots[key]
+        if stop_count is not None and any(budget.is_available(draft, task) for task in slot.dirty):
+            if stop_count <= 0:
+                return busy_count > 0
+            stop_count -= 1
+        busy_count += 1
         is_empty = not slot.dirty
         if policy.is_start_first and not is_empty:
             state = draft.target_state
@@ -256,10 +299,11 @@ def _replace_batch(
         draft.create(
             state, slot=slot.last.slot, node_id="" if slot.last.slot else slot.last.node_id
         )
+    return True
 
 
 def _has_running_task(slot: _Slot) -> bool:
-    return any(task.status.State is TaskState.RUNNING for task in slot.dirty)
+    return any(map(is_healthy, slot.dirty))
 
 
 def _complete_update(draft: ServiceDraft, progress: _Progress, status: UpdateStatus) -> None:

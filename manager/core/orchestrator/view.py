@@ -8,6 +8,7 @@ from msgspec import Struct, field
 
 from api.types.nodes import NodeAvailability, NodeState
 from api.types.objects import Driver
+from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
@@ -26,6 +27,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     unmet_dependencies:  describes the dependencies that block all task starts; "" if none.
     rollout, stable:     during a rollout, its state and the service with its stable spec.
     aborted_ns:          when a global service's rollout was aborted, if that was its last update.
+    blocked_update:      why a start-first update cannot proceed; "" if it can.
     """
 
     service: Service
@@ -38,6 +40,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     rollout: Rollout | None = None
     stable: Service | None = None
     aborted_ns: int = 0
+    blocked_update: str = ""
 
 
 def is_up(node: Node | None) -> bool:
@@ -61,6 +64,11 @@ def may_keep_tasks(node: Node | None) -> bool:
         and node.status.State != NodeState.DOWN
         and node.spec.Availability != NodeAvailability.DRAIN
     )
+
+
+def is_refused_by_scheduler(task: Task) -> bool:
+    """Return whether the scheduler has found no node for a task."""
+    return task.status.State is TaskState.PENDING and bool(task.status.Err)
 
 
 def is_schedulable(node: Node) -> bool:

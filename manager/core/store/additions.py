@@ -15,6 +15,7 @@ from api.additions import Additions, compute_min_version
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Analysis, Rollout
 from manager.core.objects.service import JobRun, Service
+from manager.core.objects.task import Task
 from manager.core.store.tables import Table
 
 FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
@@ -29,7 +30,8 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     },
     JobRun: {"is_waiting": 2, "considered_ns": 2},
     Service: {"scaling_decisions": 3},
-    Node: {"gateway_networks": 3},
+    Node: {"gateway_networks": 3, "drain": 3},
+    Task: {"drained_node_id": 3},
 }
 """The added fields and their schemas, by Struct (stored objects and Structs inside them)."""
 

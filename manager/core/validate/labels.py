@@ -12,6 +12,8 @@ from manager.claims.core.admission import check_stateful_service
 from manager.core import cron_schedule, dependencies
 from manager.core.ingress_labels import check_ingress_labels
 from manager.core.rollout.policy import parse_rollout_policy, validate_labels
+from manager.drain.core import budget
+from manager.drain.core.order import check_order_label
 from manager.gateway.core import stop_delay
 from manager.gateway.core.admission import check_http_labels, check_split_labels
 from manager.gateway.core.criteria import check_criteria_labels
@@ -29,6 +31,7 @@ _VALIDATORS: Mapping[str, Callable[[ServiceSpec], object]] = {
     dependencies.LABEL: dependencies.check_dependencies,
     cron_schedule.LABEL: cron_schedule.parse_schedule,
     stop_delay.LABEL: stop_delay.parse_stop_delay,
+    budget.LABEL: budget.parse_budget,
     notify_labels.ADDRESS: lambda spec: notify_labels.check_notify_labels(spec.Labels),
     "skep.http.": check_http_labels,
     "skep.rollout.": _check_rollout_http_labels,
@@ -47,6 +50,7 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
     exempt = [spec.Labels, *map(_container_labels, stored)]
     warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, exempt)
     check_ingress_labels(spec)
+    check_order_label(spec)
     validate_labels(spec.Labels, *(old.Labels for old in stored))
     parse_rollout_policy(spec)
     check_stateful_service(spec)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
 from manager.core.objects.service import Service
 from manager.core.store.query import View
@@ -44,6 +45,12 @@ def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
         delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / _NS_PER_S,
         timeout_s=0 if settings is None else settings.drain_ns / _NS_PER_S,
     )
+
+
+def get_max_drain_ns(spec: ServiceSpec) -> int:
+    """Return the longest time for which a service's task keeps running after it is told to stop."""
+    settings = http_settings(spec.Labels)
+    return max(get_stop_delay_ns(spec), 0 if settings is None else settings.drain_ns)
 
 
 def _is_outage(view: View, service: Service) -> bool:

@@ -1,0 +1,93 @@
+"""Detect a start-first update that cannot proceed, because the old tasks occupy all nodes."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from api.types.services import UpdateState
+from api.types.tasks import TaskState
+from manager.core.objects.node import Node
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.defaults import update_policy
+from manager.core.orchestrator.dirty import is_dirty
+from manager.core.orchestrator.draft import get_slot_key
+from manager.core.rollout.changes import active_rollout
+from manager.core.rollout.nodes import build_sample_task, list_rollout_nodes
+from manager.core.scheduler.node_info import NodeInfo
+from manager.core.scheduler.pipeline import FilterPipeline
+from manager.core.scheduler.requirements import Requirements, build_requirements, host_ports
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+
+
+def explain_blocked_update(view: View | Transaction, service: Service) -> str:
+    """Return why a service's update or rollback can never proceed; "" if it can.
+
+    `service` has the new spec and spec version, and need not be stored yet. A replicated service
+    needs one node with room for a new task. A global service needs room on each of its nodes.
+    """
+    status = service.update_status
+    is_rollback = status is not None and status.State == UpdateState.ROLLBACK_STARTED
+    is_start_first = update_policy(service.spec, is_rollback=is_rollback).is_start_first
+    if not is_start_first or service.job is not None or active_rollout(view, service.id):
+        return ""
+    sample = build_sample_task(service)
+    ports = host_ports(sample.endpoint.Spec.Ports)
+    requirements = replace(build_requirements(sample), ports=ports)
+    pipeline = FilterPipeline(requirements)
+    outdated = _find_outdated_tasks(view, service) if pipeline.has_dynamic_filters else {}
+    is_global = service.spec.Mode.Global is not None
+    cause = ""
+    for node in list_rollout_nodes(service, view.nodes) if outdated else ():
+        info = _build_node_info(view, node)
+        if pipeline.has_capacity(info):
+            if not is_global:
+                return ""
+        elif not cause and node.id in outdated:
+            conflict = _describe_conflict(requirements, info)
+            info.remove(outdated[node.id].id)
+            cause = conflict if pipeline.has_capacity(info) else ""
+    if not cause:
+        return ""
+    flag = "--rollback-order" if is_rollback else "--update-order"
+    remedy = f"use {flag} stop-first" + ("" if is_global else ", or add a node")
+    return f"start-first cannot start a new task while the old task {cause}: {remedy}"
+
+
+def _find_outdated_tasks(view: View | Transaction, service: Service) -> dict[str, Task]:
+    """Return an outdated task of each node; {} while any replacement is making progress."""
+    outdated: list[Task] = []
+    updated_slots = set()
+    for task in filter(_is_placed, view.tasks.by(service=service.id)):
+        if is_dirty(service, task, view.nodes.get(task.node_id)):
+            outdated.append(task)
+        else:
+            updated_slots.add(get_slot_key(task))
+    if any(get_slot_key(task) in updated_slots for task in outdated):
+        return {}
+    return {task.node_id: task for task in outdated}
+
+
+def _is_placed(task: Task) -> bool:
+    """Return whether a task occupies its node, and is not about to stop."""
+    return (
+        task.desired_state <= TaskState.COMPLETE
+        and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
+    )
+
+
+def _build_node_info(view: View | Transaction, node: Node) -> NodeInfo:
+    info = NodeInfo(node, 0)
+    for task in filter(_is_placed, view.tasks.by(node=node.id)):
+        info.add(task, build_requirements(task))
+    return info
+
+
+def _describe_conflict(requirements: Requirements, info: NodeInfo) -> str:
+    if ports := requirements.ports & info.ports.keys():
+        protocol, number = min(ports)
+        return f"has the host port {number}/{protocol}"
+    if 0 < requirements.max_replicas <= info.by_service.get(requirements.service_id, 0):
+        return f"counts towards --replicas-max-per-node {requirements.max_replicas}"
+    return "holds its reserved resources"

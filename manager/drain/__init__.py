@@ -1,0 +1,12 @@
+"""Node drains: move a node's tasks away without interrupting their services.
+
+`operations.py` starts a drain, and `loop.py` advances it through the states of `core/lifecycle.py`.
+The orchestrator moves the tasks (`core/moves.py`), in the order that `core/order.py` chooses, and
+within each service's budget (`core/budget.py`).
+
+Invariants:
+- A drain is stored in its node and each move in its tasks, so a new leader continues both.
+- A task that writes to a volume stops before its replacement starts.
+- Every drain ends: at the deadline, all remaining tasks are stopped.
+- A drained node without a stored drain is emptied at once, as older managers expect.
+"""

@@ -1,0 +1,1 @@
+"""The decisions of a drain, without I/O."""

@@ -1,0 +1,94 @@
+"""Choose whether a drain starts a task's replacement first, or stops the task first."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from api.cluster_errors import InvalidSpec
+from api.types.containers import Mount
+from api.types.gateway import PORT_LABEL
+from api.types.services import ServiceSpec, UpdateOrder
+from api.types.tasks import TaskSpec
+from manager.claims.core.labels import is_stateful
+from manager.core.allocator.vips import get_network_attachments
+from manager.core.label_values import unquote
+from manager.core.validate.names import quoted
+
+LABEL: Final = "skep.drain.order"
+
+
+def explain_stop_first(spec: ServiceSpec, old: TaskSpec) -> str:
+    """Return why a task must stop before a task of `spec` replaces it; "" if they may overlap."""
+    if is_stateful(spec):
+        return "its slot is bound to a volume of this node"
+    if volume := _find_written_source("volume", spec.TaskTemplate, old):
+        return f"it writes to the volume {volume}"
+    if (order := _get_order(spec)) is not None:
+        return "" if order is UpdateOrder.START_FIRST else f"its label {LABEL} is {order}"
+    if path := _find_written_source("bind", spec.TaskTemplate, old):
+        return f"it writes to {path}"
+    if spec.UpdateConfig is not None:
+        is_start_first = spec.UpdateConfig.Order == UpdateOrder.START_FIRST
+        return "" if is_start_first else "its update order is stop-first"
+    return "" if _may_have_clients(spec) else "it has no port and no network"
+
+
+def check_order_label(spec: ServiceSpec) -> None:
+    """Reject an order that is invalid, or that a drain could not follow. Errors: InvalidSpec."""
+    order = _parse_order(spec)
+    if order is not None and spec.Mode.Replicated is None:
+        raise InvalidSpec(f"label {LABEL}: a drain moves only the tasks of replicated services")
+    volume = _find_written_source("volume", spec.TaskTemplate)
+    if order is UpdateOrder.START_FIRST and volume:
+        raise InvalidSpec(
+            f"label {LABEL}: with start-first, two tasks could write to the volume {volume}: "
+            "mount it read-only, or remove the label"
+        )
+
+
+def _get_order(spec: ServiceSpec) -> UpdateOrder | None:
+    with suppress(InvalidSpec):  # older releases did not validate the label
+        return _parse_order(spec)
+    return None
+
+
+def _parse_order(spec: ServiceSpec) -> UpdateOrder | None:
+    text = spec.Labels.get(LABEL)
+    try:
+        return None if text is None else UpdateOrder(unquote(text).lower())
+    except ValueError as error:
+        raise InvalidSpec(
+            f"label {LABEL}: expected start-first or stop-first, not {quoted(text or '')}"
+        ) from error
+
+
+def _find_written_source(mount_type: str, *templates: TaskSpec) -> str:
+    """Return the source of a writable mount of this type; "" if there is none.
+
+    Any volume or directory may be shared between nodes, which the managers cannot see.
+    """
+    containers = filter(None, (template.ContainerSpec for template in templates))
+    mounts = (mount for container in containers for mount in container.Mounts)
+    return next(
+        (
+            mount.Source or f"at {mount.Target}"
+            for mount in mounts
+            if (mount.Type.lower() or "bind") == mount_type and _may_share_data(mount)
+        ),
+        "",
+    )
+
+
+def _may_share_data(mount: Mount) -> bool:
+    """Return whether a mount is writable, and neither a socket nor a plain anonymous volume."""
+    if mount.ReadOnly is True:
+        return False
+    if mount.Source:
+        return not (mount.Source.startswith("/") and mount.Source.endswith(".sock"))
+    return bool(mount.VolumeOptions and mount.VolumeOptions.DriverConfig)
+
+
+def _may_have_clients(spec: ServiceSpec) -> bool:
+    has_ports = spec.EndpointSpec is not None and bool(spec.EndpointSpec.Ports)
+    return has_ports or PORT_LABEL in spec.Labels or bool(get_network_attachments(spec))

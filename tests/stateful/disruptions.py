@@ -1,0 +1,64 @@
+"""Record, at every commit, the slots whose running task the manager has stopped by choice."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from api.types.tasks import TaskState
+from manager.core.objects.task import Task
+from manager.core.store.query import View
+from tests.stateful.specs import BUDGET
+
+Slot = tuple[str, int]
+
+
+class Disruptions:
+    """peaks: by service name, the most slots that were stopped by choice at one time.
+
+    A stop is forced, and does not count, if the task's node is down or its drain is past moving.
+    """
+
+    def __init__(self, view: View) -> None:
+        self.peaks: Counter[str] = Counter()
+        self.violations: list[str] = []
+        self._view = view
+        self._stopped: set[Slot] = set()
+
+    def record(self, view: View) -> None:
+        before, self._view = self._view, view
+        wanted = [task for task in view.tasks if task.desired_state <= TaskState.RUNNING]
+        empty = {*map(_slot, wanted)} - {_slot(task) for task in wanted if _is_serving(task)}
+        stopped = {
+            _slot(task)
+            for task in view.tasks
+            if task.slot
+            and task.desired_state is TaskState.SHUTDOWN
+            and task.status.State is TaskState.RUNNING
+            and _is_serving(before.tasks.get(task.id))
+            and _may_stay(before, task)
+            and _may_stay(view, task)
+        }
+        self._stopped = (self._stopped | stopped) & empty
+        for service_id in {service_id for service_id, _ in stopped & empty}:
+            spec = view.services.require(service_id).spec
+            count = sum(slot[0] == service_id for slot in self._stopped)
+            self.peaks[spec.Name] = max(self.peaks[spec.Name], count)
+            has_budget = BUDGET in spec.Labels and service_id not in view.rollouts
+            if has_budget and count > max(int(spec.Labels[BUDGET]), 1):
+                self.violations.append(f"{count} slots of {spec.Name} were stopped together")
+
+
+def _slot(task: Task) -> Slot:
+    return task.service_id, task.slot
+
+
+def _is_serving(task: Task | None) -> bool:
+    return task is not None and task.desired_state is task.status.State is TaskState.RUNNING
+
+
+def _may_stay(view: View, task: Task) -> bool:
+    node = view.nodes.require(task.node_id)
+    is_emptied = node.spec.Availability == "drain" and (
+        node.drain is None or node.drain.state != "moving"
+    )
+    return node.status.State != "down" and not is_emptied

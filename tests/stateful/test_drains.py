@@ -1,0 +1,358 @@
+"""Drains and blocked updates, on the manager's real loops in virtual time."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from api.errors import InvalidArgument
+from api.types.cluster_networks import EndpointSpec, PortConfig
+from api.types.containers import Mount
+from api.types.nodes import DrainRequest, DrainStatus
+from api.types.services import ServiceSpec, UpdateConfig
+from api.types.tasks import UNHEALTHY, Placement, TaskState
+from manager.cluster.nodes.inspect import inspect_node
+from manager.cluster.nodes.update import update_node
+from manager.cluster.services.create import create_service
+from manager.cluster.services.update import update_service
+from manager.cluster.tasks.render import to_api
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.drain.operations import drain_node, inspect_drain
+from tests.stateful.cluster import NODES, Cluster
+from tests.stateful.specs import BUDGET, with_container
+from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas, spec
+
+S = TaskState
+PORT = EndpointSpec(Ports=[PortConfig(TargetPort=80)])
+HOST_PORT = EndpointSpec(Ports=[PortConfig(TargetPort=80, PublishedPort=80, PublishMode="host")])
+START_FIRST = UpdateConfig(Parallelism=1, Order="start-first")
+VOLUME = [Mount(Type="volume", Source="data", Target="/data")]
+
+
+class Operator(Cluster):
+    """A cluster with shortcuts for the operations of these tests."""
+
+    def create(self, service_spec: ServiceSpec, **changes: Any) -> None:
+        self.call(create_service(self.env, replace(service_spec, **changes)))
+        self.wait(1)
+
+    def update(self, service_spec: ServiceSpec) -> list[str] | None:
+        version = self.service().meta.version_index
+        return self.call(update_service(self.env, "web", version, service_spec)).Warnings
+
+    def service(self, name: str = "web") -> Service:
+        return self.view.services.find(name=name)
+
+    def running(self, name: str = "web") -> list[Task]:
+        tasks = self.view.tasks.by(service=self.service(name).id)
+        return [task for task in tasks if task.status.State is S.RUNNING]
+
+    def drain(self, *node_ids: str, deadline_s: int | None = None) -> None:
+        request = DrainRequest(Deadline=None if deadline_s is None else deadline_s * 10**9)
+        for node_id in node_ids:
+            self.call(drain_node(self.env, node_id, request))
+
+    def set_availability(self, node_id: str, availability: str) -> None:
+        node = self.view.nodes.require(node_id)
+        node_spec = replace(node.spec, Availability=availability)
+        self.call(update_node(self.env, node_id, node.meta.version_index, node_spec))
+
+    def fail_starting_tasks(self) -> None:
+        async def fail() -> None:
+            for agent in self.agents.values():
+                agent.kill_all(S.STARTING)
+
+        self.call(fail())
+
+    def status(self, node_id: str) -> DrainStatus:
+        return inspect_drain(self.env, node_id)
+
+    def reasons(self, node_id: str) -> list[str]:
+        return [task.Reason for task in self.status(node_id).Tasks]
+
+
+@pytest.fixture
+def cluster() -> Iterator[Operator]:
+    cluster = Operator()
+    yield cluster
+    cluster.close()
+
+
+def create_single(cluster: Operator, **changes: Any) -> Task:
+    cluster.create(spec(replicas(1)), **{"EndpointSpec": PORT, **changes})
+    return cluster.running()[0]
+
+
+def test_plain_drain_moves_a_single_replica_without_a_gap(cluster: Operator) -> None:
+    old = create_single(cluster)
+
+    cluster.set_availability(old.node_id, "drain")
+    cluster.wait(0.2)
+    node = cluster.call(inspect_node(cluster.env, old.node_id))
+    cluster.wait(2)
+
+    assert node.Status.Message == f"the drain waits for {old.name}"
+    (new,) = cluster.running()
+    assert (
+        node.Drain.Tasks[0].Reason == f"waits for its replacement on host-{new.node_id}: starting"
+    )
+    assert (new.slot, cluster.status(old.node_id).State) == (1, "complete")
+    assert cluster.disruptions.peaks == {}
+
+
+def test_writer_of_a_volume_ends_before_its_replacement_starts(cluster: Operator) -> None:
+    writer = with_container(spec(replicas(1), update=START_FIRST), Mounts=VOLUME)
+    cluster.create(writer, EndpointSpec=PORT)
+    (old,) = cluster.running()
+
+    cluster.drain(old.node_id)
+    cluster.wait(0.1)
+    reasons = cluster.reasons(old.node_id)
+    states = {task.status.State for task in cluster.view.tasks if task.id != old.id}
+    cluster.wait(2)
+
+    assert reasons == ["stopping first, because it writes to the volume data"]
+    assert states == {S.READY}
+    assert [task.node_id != old.node_id for task in cluster.running()] == [True]
+
+
+@pytest.mark.parametrize(("labels", "peak"), [({BUDGET: "1"}, 1), ({BUDGET: "3"}, 3), ({}, 2)])
+def test_two_drains_share_the_budget(cluster: Operator, labels: dict[str, str], peak: int) -> None:
+    cluster.create(spec(replicas(6)), Labels=labels)
+
+    cluster.drain("w1", "w2")
+    cluster.wait(10)
+
+    assert cluster.disruptions.peaks == {"web": peak}
+    assert [task.node_id for task in cluster.running()] == ["w3"] * 6
+
+
+def test_drain_and_update_share_the_budget(cluster: Operator) -> None:
+    cluster.create(spec(replicas(6), update=UpdateConfig(Parallelism=0)), Labels={BUDGET: "2"})
+
+    cluster.drain("w1")
+    cluster.update(with_container(cluster.service().spec, Image="b"))
+    cluster.wait(15)
+
+    assert cluster.disruptions.peaks == {"web": 2}
+    assert cluster.service().update_status.State == "completed"
+    assert cluster.status("w1").State == "complete"
+
+
+def test_unhealthy_task_leaves_although_the_budget_is_used_up(cluster: Operator) -> None:
+    old = create_single(cluster, EndpointSpec=None, Labels={BUDGET: "0"})
+    cluster.drain(old.node_id)
+    cluster.wait(5)
+    assert cluster.reasons(old.node_id)[0].startswith(f"waits for the budget ({BUDGET}=0)")
+
+    unhealthy = replace(old, status=replace(old.status, Err=UNHEALTHY))
+    cluster.call(cluster.leader.store.update(lambda tx: tx.tasks.update(unhealthy)))
+    cluster.wait(2)
+
+    assert cluster.status(old.node_id).State == "complete"
+
+
+@pytest.mark.parametrize("endpoint", [PORT, None])
+def test_drain_completes_when_no_node_can_take_the_tasks(
+    cluster: Operator, endpoint: EndpointSpec | None
+) -> None:
+    pinned = spec(replicas(3), Placement=Placement(Constraints=["node.id==w1"]))
+    cluster.create(pinned, EndpointSpec=endpoint)
+
+    cluster.set_availability("w1", "drain")
+    cluster.wait(4)
+    status = cluster.status("w1")
+    cluster.set_availability("w1", "active")
+    cluster.wait(2)
+
+    assert status.State == "complete"
+    assert [task.Name for task in status.PendingTasks] == ["web.1", "web.2", "web.3"]
+    assert len(cluster.running()) == 3
+
+
+def test_budget_holds_a_task_until_the_deadline_across_a_leader_change(cluster: Operator) -> None:
+    cluster.create(spec(replicas(3)), EndpointSpec=HOST_PORT, Labels={BUDGET: "0"})
+    (old,) = (task for task in cluster.running() if task.node_id == "w1")
+
+    cluster.drain("w1", deadline_s=60)
+    cluster.wait(20)
+    cluster.replace_leader(5, from_snapshot=True)
+    cluster.wait(30)
+    reasons = cluster.reasons("w1")
+    cluster.wait(6)
+
+    assert "or for a node: no suitable node (host-mode port already in use" in reasons[0]
+    assert (cluster.status("w1").State, cluster.status("w1").ForcedTasks) == ("forced", [old.name])
+
+
+def test_drain_waits_for_nodes_that_reconnect_after_a_leader_change(cluster: Operator) -> None:
+    old = create_single(cluster)
+    others = [node_id for node_id in NODES if node_id != old.node_id]
+    for node_id in others:
+        cluster.cut_off(node_id, loses_power=False)
+    cluster.replace_leader(1, from_snapshot=False)
+    cluster.wait(0.1)
+
+    cluster.drain(old.node_id)
+    cluster.wait(6)
+    cluster.reconnect(others[0])
+    cluster.wait(2)
+
+    assert [task.node_id for task in cluster.running()] == others[:1]
+    assert cluster.disruptions.peaks == {}
+
+
+def test_failed_replacement_is_retried_while_the_old_task_serves(cluster: Operator) -> None:
+    old = create_single(cluster)
+    cluster.drain(old.node_id)
+    cluster.wait(0.2)
+    cluster.fail_starting_tasks()
+
+    cluster.wait(3)
+    reasons, task_count = cluster.reasons(old.node_id), len(cluster.view.tasks)
+    cluster.wait(4)
+
+    assert ("failed, and is tried again" in reasons[0], task_count) == (True, 2)
+    assert (cluster.status(old.node_id).State, cluster.disruptions.peaks) == ("complete", {})
+
+
+def test_activation_cancels_the_drain_and_its_replacement(cluster: Operator) -> None:
+    old = create_single(cluster)
+    cluster.drain(old.node_id)
+    cluster.wait(0.2)
+
+    cluster.set_availability(old.node_id, "active")
+    cluster.wait(2)
+
+    assert [task.id for task in cluster.running()] == [old.id]
+    assert cluster.status(old.node_id).State == "cancelled"
+
+
+def test_drain_ends_when_its_node_is_down(cluster: Operator) -> None:
+    old = create_single(cluster, EndpointSpec=None, Labels={BUDGET: "0"})
+    cluster.drain(old.node_id)
+
+    cluster.cut_off(old.node_id, loses_power=True)
+    cluster.wait(25)
+
+    status = cluster.status(old.node_id)
+    assert (status.State, status.Message[:16]) == ("complete", "the node is down")
+    assert any(task.node_id != old.node_id for task in cluster.running())
+
+
+def test_global_task_stops_last(cluster: Operator) -> None:
+    cluster.create(spec(GLOBAL), Name="logs")
+    old = create_single(cluster)
+    (collector,) = (task for task in cluster.running("logs") if task.node_id == old.node_id)
+
+    cluster.drain(old.node_id)
+    cluster.wait(0.2)
+    reasons = cluster.reasons(old.node_id)
+    cluster.wait(2)
+
+    assert reasons[0] == "stops last, because its service is global"
+    tasks = cluster.view.tasks
+    assert tasks.require(collector.id).ended_ns > tasks.require(old.id).ended_ns > 0
+
+
+@pytest.mark.parametrize(("is_plain", "state"), [(True, S.SHUTDOWN), (False, S.COMPLETE)])
+def test_job_may_finish_except_in_a_plain_drain(
+    cluster: Operator, is_plain: bool, state: TaskState
+) -> None:
+    cluster.create(spec(job(1)))
+    (old,) = cluster.running()
+
+    if is_plain:
+        cluster.set_availability(old.node_id, "drain")
+    else:
+        cluster.drain(old.node_id)
+    cluster.wait(5)
+
+    assert cluster.view.tasks.require(old.id).status.State is state
+    assert cluster.status(old.node_id).State == "complete"
+
+
+def test_canary_and_stable_tasks_move_on_their_sides(cluster: Operator) -> None:
+    labels = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "25:pause,100"}
+    create_single(cluster, Labels=labels)
+    cluster.update(with_container(cluster.service().spec, Image="b"))
+    cluster.wait(2)
+    used = {task.node_id for task in cluster.running()}
+
+    cluster.drain(*used)
+    cluster.wait(4)
+
+    assert sorted(task.spec.ContainerSpec.Image for task in cluster.running()) == ["a", "b"]
+    assert used.isdisjoint(task.node_id for task in cluster.running())
+    assert [(rollout.state, rollout.share) for rollout in cluster.view.rollouts] == [("paused", 25)]
+    assert cluster.disruptions.peaks == {}
+
+
+def test_second_request_changes_only_the_deadline(cluster: Operator) -> None:
+    old = create_single(cluster, EndpointSpec=None, Labels={BUDGET: "0"})
+    cluster.drain(old.node_id)
+    first = cluster.status(old.node_id)
+
+    cluster.drain(old.node_id)
+    assert cluster.status(old.node_id).Deadline == first.Deadline
+    with pytest.raises(InvalidArgument):
+        cluster.drain(old.node_id, deadline_s=-1)
+    cluster.drain(old.node_id, deadline_s=0)
+    cluster.wait(1)
+
+    status = cluster.status(old.node_id)
+    assert (status.State, status.StartedAt) == ("forced", first.StartedAt)
+
+
+@pytest.mark.parametrize(
+    ("service_spec", "cause"),
+    [
+        (replace(spec(replicas(3)), EndpointSpec=HOST_PORT), "has the host port 80/tcp"),
+        (replace(spec(GLOBAL), EndpointSpec=HOST_PORT), "has the host port 80/tcp"),
+        (spec(replicas(3), Placement=Placement(MaxReplicas=1)), "--replicas-max-per-node 1"),
+    ],
+)
+def test_blocked_update_says_so_until_it_stops_first(
+    cluster: Operator, service_spec: ServiceSpec, cause: str
+) -> None:
+    cluster.create(service_spec, UpdateConfig=START_FIRST)
+
+    (warning,) = cluster.update(with_container(cluster.service().spec, Image="b"))
+    cluster.wait(0.1)
+    message = cluster.service().update_status.Message
+    (error,) = filter(None, (to_api(task, cluster.view).Status.Err for task in cluster.view.tasks))
+    cluster.update(replace(cluster.service().spec, UpdateConfig=UpdateConfig(Parallelism=1)))
+    cluster.wait(15)
+
+    assert cause in warning
+    assert message == f"update in progress; {warning.removeprefix('the update is ')}"
+    assert error.endswith(warning)
+    assert cluster.service().update_status.Message == "update completed"
+    assert [task.spec.ContainerSpec.Image for task in cluster.running()] == ["b"] * 3
+
+
+def test_one_free_node_suffices_for_a_start_first_update(cluster: Operator) -> None:
+    config = replace(START_FIRST, Parallelism=2)
+    cluster.create(spec(replicas(2), update=config), EndpointSpec=HOST_PORT)
+
+    warnings = cluster.update(with_container(cluster.service().spec, Image="b"))
+    cluster.wait(0.2)
+
+    assert (warnings, cluster.service().update_status.Message) == (None, "update in progress")
+
+
+def test_update_names_the_budget_that_holds_it(cluster: Operator) -> None:
+    config = UpdateConfig(Parallelism=1, FailureAction="continue")
+    cluster.create(spec(replicas(2), update=config), Labels={BUDGET: "1"})
+
+    cluster.update(with_container(cluster.service().spec, Image="b"))
+    cluster.wait(0.3)
+    cluster.fail_starting_tasks()
+    cluster.wait(2)
+
+    assert [task.spec.ContainerSpec.Image for task in cluster.running()] == ["a"]
+    assert f"blocked: {BUDGET} allows no more" in cluster.service().update_status.Message
