@@ -73,6 +73,8 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
     ),
     "Maintain the swarm": (
         Entry("node", "", "take nodes out of service"),
+        Entry("node drain", "client.commands.node:DRAIN", "move the tasks of nodes away, and wait"),
+        Entry("node activate", "client.commands.node:ACTIVATE", "let nodes get tasks again"),
 
         Entry("cluster", "", "show the managers, and back up their state"),
         Entry("cluster status", "client.commands.cluster:STATUS", "show the managers' Raft roles and replication progress"),

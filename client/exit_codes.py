@@ -6,7 +6,7 @@ from enum import IntEnum
 
 
 class ExitCode(IntEnum):
-    """The result of a command. Only commands that wait use HALTED, TIMED_OUT and UNKNOWN."""
+    """The result of a command. Only commands that wait use the codes from 3 to 6."""
 
     OK = 0
     FAILED = 1
@@ -17,5 +17,7 @@ class ExitCode(IntEnum):
     """--timeout has passed; the operation continues."""
     UNKNOWN = 5
     """The wait cannot learn the result: the object is gone, or the daemon does not respond."""
+    FORCED = 6
+    """A drain has ended, but only because its deadline stopped tasks."""
     INTERRUPTED = 130
     BROKEN_PIPE = 141

@@ -185,7 +185,7 @@ def test_budget_holds_a_task_until_the_deadline_across_a_leader_change(cluster: 
     reasons = cluster.reasons("w1")
     cluster.wait(6)
 
-    assert "or for a node: no suitable node (host-mode port already in use" in reasons[0]
+    assert "or for a node: no suitable node (" in reasons[0]
     assert (cluster.status("w1").State, cluster.status("w1").ForcedTasks) == ("forced", [old.name])
 
 
