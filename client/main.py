@@ -26,7 +26,7 @@ _PROGRAM_REQUESTS = {
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a command line, and return its exit code."""
-    if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
+    if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
     try:
         exit_code = _run(sys.argv[1:] if arguments is None else arguments)

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import json
+import re
+import sys
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 
@@ -75,6 +78,8 @@ def format_items(output_format: str, items: Sequence[object]) -> Iterable[str]:
 
 def _encode_json(item: object) -> str:
     text = msgspec.json.encode(item).decode()
+    if not text.isascii() and "utf" not in (sys.stdout.encoding or "utf-8").lower():
+        text = re.sub(r"[^\0-\x7f]+", lambda match: json.dumps(match[0])[1:-1], text)
     return UNSAFE_CHARACTERS.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 

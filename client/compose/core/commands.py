@@ -32,6 +32,8 @@ def read_health_test(value: Value) -> list[str]:
 
 def _split_command(value: Value) -> list[str]:
     text, report = value.as_text(), value.report
+    if "\N{NO-BREAK SPACE}" in text:
+        report.warn(value.location, "a no-break space (U+00A0) does not separate arguments")
     words: list[list[str]] = []
     position, is_in_word = 0, False
     while position < len(text):

@@ -22,6 +22,7 @@ _STANDARD_TAG_PREFIX: Final = "tag:yaml.org,2002:"
 _STANDARD_TAGS: Final = ("str", "int", "float", "bool", "null", "timestamp", "map", "seq", "merge")
 _TAGS: Final = {None, RESET, OVERRIDE, *(_STANDARD_TAG_PREFIX + name for name in _STANDARD_TAGS)}
 _TAB_INDENTATION: Final = re.compile(r"[ -]*\t")
+_NO_BREAK_SPACE: Final = re.compile(r"(?:^[ -]*|:)\xa0")
 _Parser: Final = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
 
 
@@ -62,9 +63,18 @@ def _describe_syntax_error(error: yaml.MarkedYAMLError, text: str, file: str) ->
     message = f"invalid YAML: {error.problem}"
     if _TAB_INDENTATION.match(lines[index]):
         message = "YAML does not allow tabs for indentation: use spaces"
+    elif lines[index].startswith("```"):
+        message = "this is the fence of a Markdown block: remove it"
+    elif number := _find_no_break_space(lines[: index + 1]):
+        message += f"; line {number} has a no-break space (U+00A0) in place of a space"
     elif error.context_mark and error.context_mark.line != index:
         message += f", {error.context} that starts in line {error.context_mark.line + 1}"
     return Location(file, index + 1).describe(message)
+
+
+def _find_no_break_space(lines: list[str]) -> int:
+    """Return the number of the first line with a no-break space in its syntax; 0 if none has."""
+    return next((number for number, line in enumerate(lines, 1) if _NO_BREAK_SPACE.search(line)), 0)
 
 
 class _Composer:
@@ -127,6 +137,8 @@ class _Composer:
             if not isinstance(key.content, str):
                 message = "a key must be text: put a value that starts with { or [ in quotes"
                 raise self._error(key.line, message)
+            if key.content.startswith("\N{NO-BREAK SPACE}"):
+                raise self._error(key.line, "the indentation has a no-break space (U+00A0)")
             if key.content in entries:
                 message = f"duplicate key: it is also in line {entries[key.content][0]}"
                 raise self._error(key.line, message, key.content)

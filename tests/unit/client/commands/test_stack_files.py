@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 import shlex
 from pathlib import Path
@@ -45,3 +46,14 @@ def test_yaml_and_json_have_the_same_specs_and_no_secret_data(
 def test_invalid_file_ends_with_1(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["stack", "config", "-c", "compose.yaml,prod.yaml"]) == 1
     assert "cannot read prod.yaml" in capsys.readouterr().err
+
+
+def test_json_stays_valid_in_an_ascii_locale(monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("compose.yaml").write_text("services: {a: {image: a, user: ë😀}}", encoding="utf-8")
+    output = io.BytesIO()
+    monkeypatch.setattr("sys.stdout", io.TextIOWrapper(output, "ascii", "surrogateescape"))
+
+    main(["stack", "config", "--format", "json", "shop"])
+
+    (service,) = json.loads(output.getvalue())["Services"]
+    assert service["TaskTemplate"]["ContainerSpec"]["User"] == "ë😀"

@@ -68,6 +68,8 @@ def test_invalid_key_is_named_with_its_file_and_line(
         ("", "compose.yaml: there are no services to deploy"),
         ("- a", "compose.yaml: is not a compose file"),
         ("services:\n\tweb: {}", "compose.yaml:2: YAML does not allow tabs for indentation"),
+        ("```yaml", "compose.yaml:1: this is the fence of a Markdown block"),
+        (stack_file("\xa0user: a"), "compose.yaml:4: the indentation has a no-break space"),
         (stack_file("image: b"), "compose.yaml:4: image: duplicate key: it is also in line 3"),
         (stack_file("user: 'a"), "compose.yaml:5: invalid YAML: found unexpected end of stream"),
         (stack_file("user: \x1b"), "compose.yaml:4: YAML does not allow the character U+001B"),
@@ -120,6 +122,15 @@ def test_unsupported_key_that_a_later_file_turns_off_is_not_reported(folder: Fol
     folder.write("compose.override.yaml", stack_file("privileged: false\n    build: !reset"))
 
     assert folder.load(compose_file("privileged: true\n    build: .")).warnings == ()
+
+
+def test_no_break_space_is_named(folder: Folder) -> None:
+    assert "line 1 has a no-break space" in folder.load_error("name:\xa0shop\nservices: {}")
+    assert "no-break space" in folder.load(stack_file("command: a\xa0b")).warnings[0]
+
+
+def test_variable_that_is_not_utf_8_is_refused(folder: Folder) -> None:
+    assert "not valid UTF-8" in folder.load_error(stack_file("user: $A"), {"A": "\udcff"})
 
 
 def test_anchor_with_many_aliases_is_reported_once(folder: Folder) -> None:
