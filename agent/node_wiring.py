@@ -29,6 +29,8 @@ from agent.overlay.sync import OverlaySync
 from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerLauncher
 from agent.ports.node_file import NodeFile
+from agent.stats.kernel_counters import KernelCounters, list_task_processes
+from agent.stats.sampler import UsageSampler
 from agent.swarm.certificates import NodeCertificates
 from agent.swarm.events import follow_events
 from agent.swarm.node import NodeEnv, SwarmNode
@@ -90,6 +92,7 @@ def new_node(
             networks=overlays,
         )
     )
+    counters = KernelCounters(lambda: list_task_processes(engine.containers.store.all()), clock)
     node = SwarmNode(
         NodeEnv(
             file=file,
@@ -105,6 +108,7 @@ def new_node(
             ),
             serve_tunnel=partial(serve_tunnel, TunnelServer(app)),
             overlays=overlays,
+            usage=UsageSampler(counters.read, clock),
         ),
         state,
     )

@@ -61,6 +61,8 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("config rotate", "client.commands.rotate:CONFIG", "create a new version, and update the services that use it"),
     ),
     "Observe and debug": (
+        Entry("top", "client.commands.top:TOP", "show the CPU, memory and network usage of nodes, services and tasks"),
+
         Entry("gateway", "", "show HTTP routes and their certificates"),
         Entry("gateway status", "client.commands.gateway:STATUS", "show routes, certificates and problems"),
 

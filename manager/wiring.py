@@ -49,6 +49,7 @@ from manager.routes import (
     secrets_and_configs,
     services,
     stacks,
+    stats,
     swarm,
     tasks,
     traefik,
@@ -93,6 +94,7 @@ ROUTES = (
     rollouts,
     services,
     stacks,
+    stats,
     swarm,
     tasks,
 )
@@ -181,6 +183,7 @@ def _wire(
         ),
         on_unlock_key_shown=autolock.on_key_shown,
         rollout_monitor=leader.create_getter(lambda term: term.monitor),
+        stats=leader.create_getter(lambda term: term.stats),
     )
     manager_env = ManagerEnv(
         leadership=consensus,

@@ -38,6 +38,7 @@ from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
+from api.types.usage import UsageReport
 from pki.channels import Credentials, open_channel
 from pki.handshake_errors import diagnose_handshake
 from protos.connections import to_wire as connections_to_wire
@@ -51,6 +52,7 @@ from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
 from protos.skep.v1.logs_pb2 import LogsListenRequest, LogsOrder, LogsPosition, LogsPublishRequest
 from protos.skep.v1.logs_pb2_grpc import LogsStub
 from protos.skep.v1.overlay_pb2_grpc import OverlayStub
+from protos.usage import to_wire as usage_to_wire
 
 _UPDATE_TIMEOUT_S = 10.0
 _ATTACH_TIMEOUT_S = 15.0
@@ -110,11 +112,17 @@ class _GrpcDispatcher:
             call.cancel()
 
     async def heartbeat(
-        self, session_id: str, timeout_s: float, connections: ConnectionCounts | None = None
+        self,
+        session_id: str,
+        timeout_s: float,
+        connections: ConnectionCounts | None = None,
+        usage: UsageReport | None = None,
     ) -> HeartbeatReply:
-        """Send a heartbeat that carries the node's connection counts."""
+        """Send a heartbeat that carries the node's connection counts and resource usage."""
         request = wire.HeartbeatRequest(
-            session_id=session_id, connections=connections_to_wire(connections)
+            session_id=session_id,
+            connections=connections_to_wire(connections),
+            usage=usage_to_wire(usage),
         )
         with _translate_unary_errors():
             response = await self._stub.Heartbeat(request, timeout=timeout_s)

@@ -7,6 +7,7 @@ import asyncio
 from agent.ports.dispatcher import DispatcherClient
 from agent.ports.overlay import OverlayDataPlane
 from api.types.connections import ConnectionCounts
+from api.types.usage import UsageReport
 from process.clock import Clock
 
 _POLL_S = 2.0
@@ -23,10 +24,14 @@ class ConnectionCounter:
         self._counts: ConnectionCounts | None = None
 
     async def send_heartbeat(
-        self, dispatcher: DispatcherClient, session_id: str, timeout_s: float
+        self,
+        dispatcher: DispatcherClient,
+        session_id: str,
+        timeout_s: float,
+        usage: UsageReport | None = None,
     ) -> float:
-        """Send a heartbeat with the counts; return the seconds until the next one."""
-        reply = await dispatcher.heartbeat(session_id, timeout_s, self._counts)
+        """Send a heartbeat with the counts and `usage`; return the seconds until the next one."""
+        reply = await dispatcher.heartbeat(session_id, timeout_s, self._counts, usage)
         if reply.counted_services != self._services:
             self._services = reply.counted_services
             self._services_changed.set()

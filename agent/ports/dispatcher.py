@@ -14,6 +14,7 @@ from api.types.logs import LogOptions, LogPosition
 from api.types.nodes import NodeAvailability, NodeDescription, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
+from api.types.usage import UsageReport
 
 if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
     from pki.channels import Credentials
@@ -115,9 +116,13 @@ class DispatcherClient(Protocol):
         ...
 
     async def heartbeat(
-        self, session_id: str, timeout_s: float, connections: ConnectionCounts | None = None
+        self,
+        session_id: str,
+        timeout_s: float,
+        connections: ConnectionCounts | None = None,
+        usage: UsageReport | None = None,
     ) -> HeartbeatReply:
-        """Send a heartbeat with the node's connection counts; None if it collects no counts."""
+        """Send a heartbeat with the node's connection counts and usage, where it collects them."""
         ...
 
     async def pause(self, session_id: str, timeout_s: float) -> None:

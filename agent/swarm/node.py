@@ -30,6 +30,7 @@ from agent.ports.dispatcher import (
 from agent.ports.manager_process import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.ports.random_source import RandomSource
+from agent.stats.sampler import UsageSampler
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
 from agent.swarm.role import RoleReconciler, StartupFuture
 from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
@@ -74,6 +75,7 @@ class NodeEnv:
     follow_events: Callable[[], Awaitable[None]]
     serve_tunnel: Callable[[str, Credentials], Awaitable[None]]
     overlays: OverlaySync
+    usage: UsageSampler
 
 
 class SwarmNode:
@@ -303,7 +305,8 @@ class SwarmNode:
                 on_message=self._on_session_message,
                 on_session_lost=self._on_session_lost,
                 session_loops=self._session_loops,
-                send_heartbeat=self._env.overlays.connections.send_heartbeat,
+                send_heartbeat=self._send_heartbeat,
+                before_heartbeat=self._env.usage.schedule,
                 dial_address=self._resolve_dial_address,
             ),
             peers,
@@ -318,7 +321,14 @@ class SwarmNode:
             *self._env.worker.session_loops(dispatcher, session_id),
             self._env.worker.log_publisher.run(dispatcher, session_id, subscriptions),
             *self._env.overlays.session_loops(dispatcher, session_id),
+            self._env.usage.run(),
         ]
+
+    async def _send_heartbeat(
+        self, dispatcher: DispatcherClient, session_id: str, timeout_s: float
+    ) -> float:
+        connections, usage = self._env.overlays.connections, self._env.usage.take_report()
+        return await connections.send_heartbeat(dispatcher, session_id, timeout_s, usage)
 
     async def _serve_tunnel(self, address: str) -> None:
         await self._env.serve_tunnel(self._resolve_dial_address(address), self._get_credentials())

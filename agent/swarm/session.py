@@ -65,6 +65,7 @@ class SessionEnv:
     on_session_lost:      receives the reason why a session was lost.
     session_loops:        returns the coroutines that run for as long as the session.
     send_heartbeat:       sends a heartbeat, with a timeout; returns the seconds until the next.
+    before_heartbeat:     receives the seconds until a heartbeat is sent.
     dial_address:         returns the address to dial for a manager's advertised address.
     """
 
@@ -82,6 +83,7 @@ class SessionEnv:
     send_heartbeat: Callable[[DispatcherClient, str, float], Awaitable[float]] = (
         _send_plain_heartbeat
     )
+    before_heartbeat: Callable[[float], None] = lambda _delay_s: None
     dial_address: Callable[[str], str] = str  # by default, the address is unchanged
 
 
@@ -202,7 +204,9 @@ class ManagerSession:
     async def _heartbeat_loop(self, dispatcher: DispatcherClient, message: SessionMessage) -> None:
         period_s = message.heartbeat_s
         while True:
-            await self._env.clock.sleep(period_s * (1 - _JITTER * self._env.random()))
+            delay_s = period_s * (1 - _JITTER * self._env.random())
+            self._env.before_heartbeat(delay_s)
+            await self._env.clock.sleep(delay_s)
             # A connected manager may be slow to answer under load.
             timeout_s = period_s * _HEARTBEAT_TIMEOUT_PERIODS
             period_s = await self._env.send_heartbeat(dispatcher, message.session_id, timeout_s)

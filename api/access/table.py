@@ -39,6 +39,11 @@ SKEP_OPERATIONS: Final = (
     Operation("ClusterBackup", "GET /cluster/backup", "reveal", "cluster", MANAGER_LOCAL, STREAM),
     Operation("ClusterRestore", "POST /cluster/restore", "create", "cluster", DAEMON),
 
+    Operation("NodeStatsList", "GET /cluster/stats/nodes", "list", "node", LEADER),
+    Operation("ServiceStatsList", "GET /cluster/stats/services", "list", "service", LEADER),
+    Operation("TaskStatsList", "GET /cluster/stats/tasks", "list", "task", LEADER),
+    Operation("UsageMetrics", "GET /cluster/stats/metrics", "inspect", "cluster", LEADER),
+
     Operation("GatewayStatus", "GET /cluster/gateway", "inspect", "cluster", LEADER_IF_REACHABLE),
     Operation("TraefikConfiguration", "GET /cluster/traefik", "list", "service", MANAGER),
     Operation("TraefikProvider", "GET /traefik", "list", "service", METRICS_PORT),

@@ -17,8 +17,6 @@ from prometheus_client.registry import Collector
 
 from manager.ports.metrics import Gauge
 
-MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
-
 _BUCKETS_S = (
     0.0005,
     0.001,

@@ -9,6 +9,7 @@ from manager.gateway.core.monitor import RolloutMonitor
 from manager.ports.issuer import ExternalIssuer, Issuer
 from manager.ports.logs import ClusterLogs
 from manager.ports.members import RaftMembers
+from manager.stats.core.store import StatsStore
 from manager.store.replicated_store import ReplicatedStore
 
 
@@ -17,7 +18,7 @@ class ClusterEnv:
     """The replicated store, Raft members, CAs and logs. `node_id` is this manager's own node.
 
     `on_unlock_key_shown` is called before a client is shown the unlock key.
-    `rollout_monitor` returns None unless this manager is the leader.
+    `rollout_monitor` and `stats` return None unless this manager is the leader.
     """
 
     node_id: str
@@ -28,3 +29,4 @@ class ClusterEnv:
     logs: ClusterLogs
     on_unlock_key_shown: Callable[[], None]
     rollout_monitor: Callable[[], RolloutMonitor | None] = lambda: None
+    stats: Callable[[], StatsStore | None] = lambda: None

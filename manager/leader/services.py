@@ -29,6 +29,7 @@ from manager.ports.manager_status import StatusSource
 from manager.ports.members import RaftMembers
 from manager.ports.metrics_provider import MetricsProvider
 from manager.stats.core.store import StatsStore
+from manager.stats.loop import StatsLoop
 from manager.store.replicated_store import ReplicatedStore
 from manager.tunnel.broker import NodeBroker
 from process.clock import Clock
@@ -121,6 +122,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "rotation": RootRotationLoop(store, env.issuer).run,
             "schema": SchemaLoop(store, env.members, env.statuses, clock).run,
             "dispatch": dispatch.run,
+            "stats": StatsLoop(store, clock, sessions.stats).run,
             "logs": log_broker.run,
             "overlays": overlays.run,
             "network keys": network_keys.run,

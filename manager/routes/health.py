@@ -9,7 +9,10 @@ from api.http.bodies import JsonResponse
 from api.http.openapi import describe
 from manager.cluster.metrics import render_metrics
 from manager.cluster.readiness import check_ready
+from manager.ports.metrics import MEDIA_TYPE
 from manager.routes.envs import Cluster, Manager
+from manager.routes.stats import find_stats
+from manager.stats.metrics import render_usage_metrics
 
 router = APIRouter()
 
@@ -29,8 +32,8 @@ async def ready(env: Manager) -> JsonResponse:
 
 @router.get("/metrics", openapi_extra=describe(str, media_type="text/plain"))
 async def metrics(env: Manager, cluster: Cluster) -> Response:
-    """Return the metrics in Prometheus' format."""
-    return Response(
-        await render_metrics(env, cluster.rollout_monitor()),
-        media_type="text/plain; version=0.0.4; charset=utf-8",
-    )
+    """Return the metrics in Prometheus' format. The leader adds the cluster's resource usage."""
+    body = await render_metrics(env, cluster.rollout_monitor())
+    if (stats := await find_stats(cluster, env)) is not None:
+        body += await render_usage_metrics(stats)
+    return Response(body, media_type=MEDIA_TYPE)

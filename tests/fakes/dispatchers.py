@@ -22,6 +22,7 @@ from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
+from api.types.usage import UsageReport
 from pki.channels import Credentials
 
 
@@ -60,6 +61,7 @@ class FakeManager:
     registrations: list[SessionRequest] = field(default_factory=list)
     heartbeats: list[str] = field(default_factory=list)
     counts: list[ConnectionCounts | None] = field(default_factory=list)
+    usage: list[UsageReport | None] = field(default_factory=list)
     counted_services: tuple[str, ...] = ()
     pauses: list[str] = field(default_factory=list)
     heartbeat_error: SkepError | None = None
@@ -92,7 +94,11 @@ class FakeManager:
             yield message
 
     async def heartbeat(
-        self, session_id: str, timeout_s: float, connections: ConnectionCounts | None = None
+        self,
+        session_id: str,
+        timeout_s: float,
+        connections: ConnectionCounts | None = None,
+        usage: UsageReport | None = None,
     ) -> HeartbeatReply:
         """Record the heartbeat."""
         del timeout_s
@@ -100,6 +106,7 @@ class FakeManager:
             raise self.heartbeat_error
         self.heartbeats.append(session_id)
         self.counts.append(connections)
+        self.usage.append(usage)
         return HeartbeatReply(5.0, self.counted_services)
 
     async def pause(self, session_id: str, timeout_s: float) -> None:

@@ -15,6 +15,7 @@ from api.types.nodes import NodeDescription, NodeRole
 from api.types.swarm import SwarmJoinRequest
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.clock import FakeClock
+from tests.fakes.counters import idle_sampler
 from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
 from tests.fakes.manager_api import FakeManagerClient
 from tests.fakes.manager_process import FakeLauncher
@@ -87,6 +88,7 @@ class SwarmHarness:
                 follow_events=follow_no_events,
                 worker=idle_worker(FakeClock()),
                 overlays=idle_overlays(FakeClock()),
+                usage=idle_sampler(FakeClock()),
             ),
             state,
         )

@@ -19,6 +19,7 @@ from api.swarm_errors import InvalidJoinToken
 from api.types.nodes import NodeDescription, NodeRole
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.clock import FakeClock
+from tests.fakes.counters import idle_sampler
 from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
 from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
@@ -61,6 +62,7 @@ class NodeHarness:
                 follow_events=follow_no_events,
                 worker=idle_worker(self.clock),
                 overlays=idle_overlays(self.clock),
+                usage=idle_sampler(self.clock),
             ),
             state,
         )

@@ -1,0 +1,1 @@
+"""Parsing of kernel counters and computation of rates, without I/O."""

@@ -1,0 +1,121 @@
+"""Read the counters of the node and of its tasks' containers from procfs and cgroups."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from agent.core.task_to_container import LABEL_PREFIX
+from agent.stats.core import parse
+from agent.stats.core.rates import Counters, Reading, TaskCounters
+from engine.adapters.runtime.stats_files import parse_counter_paths
+from engine.containers.record import ContainerRecord
+from process.clock import Clock
+
+_TASK_ID_LABEL = f"{LABEL_PREFIX}task.id"
+_READ_BYTES = 1 << 16
+
+
+@dataclass(frozen=True, slots=True)
+class TaskProcess:
+    """The init process of a task's container. `started_ns` is since the epoch."""
+
+    task_id: str
+    container_id: str
+    pid: int
+    started_ns: int
+    has_own_network: bool
+
+
+def list_task_processes(containers: Iterable[ContainerRecord]) -> list[TaskProcess]:
+    """Return the processes of the running containers that belong to tasks."""
+    return [
+        TaskProcess(
+            task_id,
+            record.id,
+            record.state.pid,
+            record.state.started_ns,
+            has_own_network=record.host_config.NetworkMode != "host",
+        )
+        for record in containers
+        if record.state.has_process
+        and (task_id := (record.config.Labels or {}).get(_TASK_ID_LABEL))
+    ]
+
+
+class KernelCounters:
+    """Reads four files for each task, all in one thread call."""
+
+    def __init__(self, list_processes: Callable[[], Sequence[TaskProcess]], clock: Clock) -> None:
+        self._list_processes = list_processes
+        self._clock = clock
+        # The cgroup files of the last reading's processes, by name.
+        self._paths: dict[TaskProcess, dict[str, str]] = {}
+
+    async def read(self) -> Reading:
+        """Return the current counters. Errors: OSError, ValueError if the node's are unreadable."""
+        return await asyncio.to_thread(self._read, self._list_processes())
+
+    def _read(self, processes: Sequence[TaskProcess]) -> Reading:
+        node = self._read_node()
+        tasks, paths = {}, {}
+        for process in processes:
+            # A container may exit at any moment.
+            with suppress(OSError, ValueError):
+                files = self._paths.get(process) or _find_cgroup_files(process)
+                tasks[process.task_id] = self._read_task(process, files)
+                paths[process] = files
+        self._paths = paths
+        return Reading(node, tasks)
+
+    def _read_node(self) -> Counters:
+        traffic = parse.parse_traffic(_read_text("/proc/self/net/dev"))
+        devices = {name for name in traffic if os.path.exists(f"/sys/class/net/{name}/device")}
+        uplinks = [traffic[name] for name in parse.select_uplinks(traffic, devices)]
+        return Counters(
+            cpu_s=parse.parse_host_cpu_s(_read_text("/proc/stat")),
+            time_s=self._clock.now_s(),
+            memory_bytes=parse.parse_host_memory_bytes(_read_text("/proc/meminfo")),
+            receive_bytes=sum(received for received, _ in uplinks),
+            transmit_bytes=sum(transmitted for _, transmitted in uplinks),
+        )
+
+    def _read_task(self, process: TaskProcess, paths: dict[str, str]) -> TaskCounters:
+        # Each task has its own time, since a busy daemon can delay this thread between tasks.
+        time_s = self._clock.now_s()
+        cpu_s, memory_bytes = parse.parse_cgroup(
+            {name: _read_text(path) for name, path in paths.items()}
+        )
+        net_dev = _read_text(f"/proc/{process.pid}/net/dev") if process.has_own_network else ""
+        traffic = parse.parse_traffic(net_dev).values()
+        return TaskCounters(
+            time_s=time_s,
+            cpu_s=cpu_s,
+            memory_bytes=memory_bytes,
+            receive_bytes=sum(received for received, _ in traffic),
+            transmit_bytes=sum(transmitted for _, transmitted in traffic),
+            pid=process.pid,
+            age_s=(self._clock.now_ns() - process.started_ns) / 1e9,
+        )
+
+
+def _find_cgroup_files(process: TaskProcess) -> dict[str, str]:
+    """Return the paths of a container's counters by name. Errors: OSError, ValueError."""
+    paths = parse_counter_paths(_read_text(f"/proc/{process.pid}/cgroup"), process.container_id)
+    names = parse.CGROUP_V2_FILES if "memory.current" in paths else parse.CGROUP_V1_FILES
+    if not all(name in paths for name in names):
+        raise ValueError("the container has no CPU or memory cgroup")
+    return {name: str(paths[name]) for name in names}
+
+
+def _read_text(path: str) -> str:
+    # `open` would add three system calls for each file.
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        chunks = iter(lambda: os.read(descriptor, _READ_BYTES), b"")
+        return b"".join(chunks).decode(errors="replace")
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,67 @@
+"""Take a reading shortly before each heartbeat, which carries the usage since the previous one."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import structlog
+
+from agent.stats.core.rates import Reading, build_report
+from api.types.usage import UsageReport
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+# How long before a heartbeat the reading starts. A late reading waits for the next heartbeat.
+_LEAD_S = 0.3
+# With a very short heartbeat period, only some heartbeats carry samples.
+_MIN_INTERVAL_S = 2.0
+
+
+class UsageSampler:
+    """Samples usage for the heartbeats of a session. A heartbeat never waits for it."""
+
+    def __init__(self, read: Callable[[], Awaitable[Reading]], clock: Clock) -> None:
+        self._read = read
+        self._clock = clock
+        self._due_s = 0.0
+        self._scheduled = asyncio.Event()
+        self._reported: Reading | None = None
+        self._latest: Reading | None = None
+        self._is_failing = False
+
+    async def run(self) -> None:
+        """Take readings until cancelled. The first is the baseline of the session's reports."""
+        self._reported = self._latest = None
+        while True:
+            await self._take_reading()
+            await self._scheduled.wait()
+            self._scheduled.clear()
+            await self._clock.sleep(self._due_s - self._clock.now_s())
+
+    def schedule(self, delay_s: float) -> None:
+        """Schedule a reading for the heartbeat that is sent after this delay."""
+        self._due_s = self._clock.now_s() + delay_s - _LEAD_S
+        self._scheduled.set()
+
+    def take_report(self) -> UsageReport:
+        """Return the usage since the last report; an empty report if there is no new reading."""
+        previous, latest = self._reported, self._latest
+        if previous is None or latest is None:
+            return UsageReport()
+        if latest.node.time_s - previous.node.time_s < _MIN_INTERVAL_S:
+            return UsageReport()
+        self._reported = latest
+        return build_report(previous, latest, self._clock.now_s())
+
+    async def _take_reading(self) -> None:
+        try:
+            self._latest = await self._read()
+        except (OSError, ValueError) as error:
+            if not self._is_failing:
+                log.warning("stats.unreadable", error=str(error))
+            self._is_failing = True
+            return
+        self._is_failing = False
+        self._reported = self._reported or self._latest

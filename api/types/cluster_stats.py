@@ -1,0 +1,90 @@
+"""The responses of GET /cluster/stats/nodes, /services and /tasks."""
+
+from __future__ import annotations
+
+from typing import Final, Generic, Literal, TypeVar
+
+from msgspec import Struct
+
+SortKey = Literal["name", "cpu", "memory", "network"]
+
+MAX_HISTORY_S: Final = 3600
+MAX_PAGE_SIZE: Final = 1000
+MAX_HISTORY_PAGE_SIZE: Final = 250
+
+
+class ResourceUsage(Struct, frozen=True, kw_only=True, gc=False):
+    """Current usage. One core is 10^9 NanoCPUs; memory is the working set."""
+
+    NanoCPUs: int
+    MemoryBytes: int
+    ReceiveBytesPerSecond: int
+    TransmitBytesPerSecond: int
+
+
+class ResourceAmount(Struct, frozen=True, gc=False):
+    """A reservation, limit or capacity; 0 for none."""
+
+    NanoCPUs: int = 0
+    MemoryBytes: int = 0
+
+
+class UsageHistory(Struct, frozen=True, kw_only=True):
+    """The mean usage in each step from `Start` until now; null for a step without samples."""
+
+    Start: str
+    StepSeconds: int
+    NanoCPUs: list[int | None]
+    MemoryBytes: list[int | None]
+    ReceiveBytesPerSecond: list[int | None]
+    TransmitBytesPerSecond: list[int | None]
+
+
+class ObjectStats(Struct, frozen=True, kw_only=True):
+    """An object's usage. `Reason` says why `Usage` is null or incomplete; otherwise it is ""."""
+
+    ID: str
+    Name: str
+    Usage: ResourceUsage | None
+    Reason: str
+    Reservation: ResourceAmount
+    History: UsageHistory | None = None
+
+
+class NodeStats(ObjectStats, frozen=True, kw_only=True):
+    """The usage of a whole machine. `Reservation` is the sum over its running tasks."""
+
+    Capacity: ResourceAmount
+    Tasks: int
+
+
+class ServiceStats(ObjectStats, frozen=True, kw_only=True):
+    """The sums over a service's running tasks. A limit is 0 if any task has none."""
+
+    Limit: ResourceAmount
+    Stack: str
+    Tasks: int
+    SampledTasks: int
+
+
+class TaskStats(ObjectStats, frozen=True, kw_only=True):
+    """The usage of a task. `Slot` is 0 in a global service."""
+
+    Limit: ResourceAmount
+    Service: str
+    ServiceID: str
+    Stack: str
+    Slot: int
+    Node: str
+    NodeID: str
+
+
+StatsT = TypeVar("StatsT", bound=ObjectStats)
+
+
+class StatsPage(Struct, Generic[StatsT], frozen=True, kw_only=True):
+    """One page of the `Total` objects that match. The leader has samples since `CollectedSince`."""
+
+    Items: list[StatsT]
+    Total: int
+    CollectedSince: str

@@ -1,0 +1,58 @@
+"""Record the usage of services, and forget the samples of removed objects."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+
+from api.types.usage import UsageSample
+from manager.stats.core.series import RETENTION_S, SeriesTable
+from manager.stats.core.store import StatsStore
+from manager.stats.scan import iter_batches, sum_tasks
+from manager.store.replicated_store import ReplicatedStore
+from process.clock import Clock
+
+_SUM_INTERVAL_S = 5.0
+_SUMS_PER_PRUNE = 12
+
+
+class StatsLoop:
+    """Maintains the store of one term. Tasks report at different times, so sums are periodic."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock, stats: StatsStore) -> None:
+        self._store = store
+        self._clock = clock
+        self._stats = stats
+
+    async def run(self) -> None:
+        """Record every five seconds, and prune every minute, until cancelled."""
+        while True:
+            for _ in range(_SUMS_PER_PRUNE):
+                await self._clock.sleep(_SUM_INTERVAL_S)
+                await self.record_services()
+            await self.prune()
+
+    async def record_services(self) -> None:
+        """Add the sum of each service's tasks to its history."""
+        view, now_s = self._store.view(), self._clock.now_s()
+        async for services in iter_batches(view.services):
+            for service in services:
+                tasks = await sum_tasks(self._stats, view.tasks.by(service=service.id), now_s)
+                if (usage := tasks.usage) is not None:
+                    self._stats.services.add(service.id, UsageSample(usage, _SUM_INTERVAL_S), now_s)
+
+    async def prune(self) -> None:
+        """Forget removed objects, and objects without a sample in the last hour."""
+        stats = self._stats
+        await self._prune_table(stats.nodes, self._store.view().nodes)
+        await self._prune_table(stats.services, self._store.view().services)
+        await self._prune_table(stats.tasks, self._store.view().tasks)
+        for node_id in list(stats.problems):
+            if node_id not in self._store.view().nodes:
+                del stats.problems[node_id]
+
+    async def _prune_table(self, table: SeriesTable, existing: Container[str]) -> None:
+        oldest_s = self._clock.now_s() - RETENTION_S
+        async for object_ids in iter_batches(table.list_ids()):
+            for object_id in object_ids:
+                if object_id not in existing or table.get_latest(object_id, oldest_s) is None:
+                    table.remove(object_id)
