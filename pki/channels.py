@@ -32,8 +32,8 @@ SERVER_OPTIONS = (
     ("grpc.http2.ping_timeout_ms", _SERVER_PING_TIMEOUT_MS),
     ("grpc.keepalive_time_ms", _SERVER_PING_MS),
     ("grpc.http2.min_ping_interval_without_data_ms", _CLIENT_PING_MS // 2),
-    # Each connection has a buffer for an encrypted frame, 16 KiB by default.
-    ("grpc.tsi.max_frame_size", 4096),
+    # Leave grpc.tsi.max_frame_size alone. With 4 KiB, which saves memory, gRPC 1.85 breaks a busy
+    # connection about once per gigabyte that the manager sends (TSI_DATA_CORRUPTED).
     ("grpc.so_reuseport", 0),  # a second manager on the port must fail, not share it
 )
 """Options for all of the managers' servers; they allow the clients' pings."""
