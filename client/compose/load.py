@@ -16,6 +16,7 @@ from typing import BinaryIO, Final
 import msgspec
 
 from api.types.stacks import StackSpec
+from client.compose.core.interpolation import overlay
 from client.compose.core.namespace import Namespace
 from client.compose.core.report import ComposeRequired, Dialect, InvalidValue, Location, Report
 from client.compose.core.stack_spec import convert_stack, iterate_file_users, select_profiles
@@ -91,7 +92,7 @@ def _load(request: _Request, report: Report) -> LoadedStack:
     paths, scope = _find_project(request, report)
     name = _choose_name(request, paths, scope, report)
     if report.is_compose:
-        scope = Scope(scope.directory, {**scope.variables, "COMPOSE_PROJECT_NAME": name})
+        scope = Scope(scope.directory, overlay({"COMPOSE_PROJECT_NAME": name}, scope.variables))
     project = Project(request.files, request.environment, report)
     model = project.load(paths, scope, _COMMAND_LINE)
     profiles = request.profiles or _split(scope.variables.get("COMPOSE_PROFILES", ""), ",")
@@ -118,7 +119,7 @@ def _find_project(request: _Request, report: Report) -> tuple[list[str], Scope]:
     variables, paths = request.environment, request.paths
     env_files = request.env_files or _split(variables.get("COMPOSE_ENV_FILES", ""), ",")
 
-    def add_variables(directory: Path) -> dict[str, str]:
+    def add_variables(directory: Path) -> Mapping[str, str]:
         sources = [request.make_absolute(path) for path in env_files] or find_dotenv(directory)
         return load_variables(sources, variables, _COMMAND_LINE, request.files, report)
 

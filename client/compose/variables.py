@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from client.compose.core.env_files import parse_dotenv, parse_raw
+from client.compose.core.interpolation import overlay
 from client.compose.core.merge import merge_as_compose
 from client.compose.core.report import CHARACTERS_PER_VALUE, Location, Report
 from client.compose.core.values import Dictionary, Section
@@ -22,13 +23,13 @@ def find_dotenv(directory: Path) -> list[str]:
 
 def load_variables(
     paths: Iterable[str], base: Mapping[str, str], referrer: Location, files: Files, report: Report
-) -> dict[str, str]:
+) -> Mapping[str, str]:
     """Return the variables of the files, overridden by those of `base`. Errors: ComposeError."""
     loaded: dict[str, str] = {}
     for path in paths:
         text = _read(path, referrer, files, report)
-        loaded |= parse_dotenv(text, files.describe(path), {**loaded, **base}, report)
-    return {**loaded, **base}
+        loaded |= parse_dotenv(text, files.describe(path), overlay(base, loaded), report)
+    return overlay(base, loaded)
 
 
 def resolve_environment(
@@ -43,9 +44,11 @@ def resolve_environment(
     shell: the variables without those of `.env`, which Docker does not read.
     """
     resolved = service.copy()
+    own = {name: value for name, value in service.get("environment", {}).items() if value}
+    visible = overlay(variables, own) if report.is_compose else variables
     for key, files_key in (("environment", "env_file"), ("labels", "label_file")):
         if files_key in service:
-            loaded = _load_service_files(resolved.pop(files_key), variables, files, report)
+            loaded = _load_service_files(resolved.pop(files_key), visible, files, report)
             resolved[key] = merge_as_compose(loaded, service.get(key, Dictionary(service.location)))
     if "environment" in resolved:
         environment = resolved["environment"] = resolved["environment"].copy()
@@ -67,8 +70,7 @@ def _load_service_files(
         path = entry["path"]
         if entry.get("required", True) or Path(path).exists():
             text = _read(path, entry.location, files, report)
-            visible = {**loaded, **variables}
-            report.spend(entry.location, len(loaded))
+            visible = overlay(variables, loaded)
             for name, value in _parse(text, files.describe(path), entry, visible, report).items():
                 loaded.put(name, value, entry.location)
     return loaded

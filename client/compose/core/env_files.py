@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections import ChainMap
 from collections.abc import Mapping
 from typing import Final
 
-from client.compose.core.interpolation import interpolate
+from client.compose.core.interpolation import interpolate, overlay
 from client.compose.core.report import InvalidValue, Location, Report
 from client.compose.errors import ComposeError
 
@@ -34,7 +33,7 @@ def parse_dotenv(
     In a value, `variables` take precedence over the file's earlier lines. Errors: ComposeError.
     """
     parsed: dict[str, str] = {}
-    visible = ChainMap(variables, parsed)  # type: ignore[arg-type]  # it is only read
+    visible = overlay(variables, parsed)
     position, line = 0, 1
     while position < len(text):
         location = Location(file, line)
@@ -99,8 +98,9 @@ def parse_raw(text: str, file: str, variables: Mapping[str, str], report: Report
             parsed[name] = value if separator else variables[name]
         if _AMBIGUOUS_VALUE.search(value):
             ambiguous_lines.append(number)
-    for number in ambiguous_lines if not report.is_compose else ():
-        report.warn_of_dialect(
-            Location(file, number), "quotes, spaces, $ and # stay part of the value"
-        )
+    if ambiguous_lines and not report.is_compose:
+        first, *others = ambiguous_lines
+        message = "quotes, spaces, $ and # stay part of the value"
+        message += f" (also in {len(others)} more)" if others else ""
+        report.warn_of_dialect(Location(file, first), message)
     return parsed

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import ChainMap
 from collections.abc import Mapping
 from typing import Final
 
@@ -19,6 +20,14 @@ _DOCKER_TOKEN: Final = re.compile(
 )
 _ONLY_COMPOSE: Final = re.compile(rf"\$\{{{_NAME}(?::?\+|:?[-?][^}}$]*\$\{{)")
 _SYNTAX_HINT: Final = "write ${NAME} or ${NAME:-default}, or $$ for a dollar sign"
+
+
+def overlay(*variables: Mapping[str, str]) -> Mapping[str, str]:
+    """Return a view in which earlier variables take precedence.
+
+    Unlike a copy, it ignores the case of the shell's names on Windows.
+    """
+    return ChainMap(*variables)  # type: ignore[arg-type]  # it is only read
 
 
 def interpolate(text: str, variables: Mapping[str, str], location: Location, report: Report) -> str:

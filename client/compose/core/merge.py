@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from client.compose.core.ports import identify_port
 from client.compose.core.report import Report
+from client.compose.core.schema import OBJECT_KINDS
 from client.compose.core.values import Dictionary, Section
 
 _REPLACED_LISTS: Final = ("command", "entrypoint", "test")
@@ -61,7 +62,7 @@ def _changes_driver(old: Section, new: Section) -> bool:
 def merge_as_docker(base: Section, override: Section, report: Report) -> Section:
     """Merge two documents as `docker stack deploy` does, and warn where it loses a value."""
     merged = merge_as_compose(base, override)
-    for kind in ("services", "networks", "volumes", "secrets", "configs"):
+    for kind in OBJECT_KINDS:
         for name in base.get(kind, {}).keys() & override.get(kind, {}).keys():
             old, new, by_compose = base[kind][name], override[kind][name], merged[kind][name]
             merged[kind][name] = _merge_docker_service(old, new) if kind == "services" else new

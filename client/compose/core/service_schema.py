@@ -110,7 +110,7 @@ _DEPENDENCY: Final = r.section_of(
             "service_started", "service_healthy", "service_completed_successfully"
         ),
         "required": r.read_bool,
-        "restart": ignored("an update of a dependency does not restart the service"),
+        "restart": ignored("an update of a dependency does not restart the service", "false"),
     }
 )
 _ATTACHMENT: Final = r.section_of(

@@ -116,7 +116,7 @@ def _check_external(definition: Section, kind: str, report: Report) -> None:
         return
     if isinstance(external, str) and definition.get("name", external) != external:
         report.reject(definition.locate("name"), "conflicts with external.name: remove one")
-    for key in definition.keys() - {"external", "name"}:
+    for key in sorted(definition.keys() - {"external", "name"}):
         if kind == "volumes" and definition[key]:
             report.reject(definition.locate(key), "cannot be combined with external")
         else:

@@ -25,27 +25,32 @@ def ignored_by_docker(read: Reader) -> Reader:
     return lambda value: read(value) if value.report.is_compose else unsupported
 
 
-def ignored(reason: str) -> Reader:
+def ignored(reason: str, *defaults: str) -> Reader:
     """Return the reader of a key without which the service still works as intended."""
-    return lambda _: Unsupported(f"ignored: {reason}")
+    return lambda value: Unsupported("" if _is_default(value, defaults) else f"ignored: {reason}")
 
 
 def refused(reason: str, *defaults: str, even_if_docker_ignores: bool = False) -> Reader:
     """Return the reader of a key without which the service would be wrong.
 
     In a file that `docker stack deploy` accepts, the key gets a warning, and so the file deploys.
-    defaults: the values that ask for nothing.
     """
 
     def read(value: Value) -> Unsupported:
-        is_scalar = not (value.is_list or value.is_mapping)
-        if not value.node.content or (is_scalar and value.as_text().lower() in ("", *defaults)):
+        if _is_default(value, defaults):
             return Unsupported()
         if value.report.is_compose or even_if_docker_ignores:
             return Unsupported(f"not supported: {reason}", is_error=True)
         return Unsupported(f"ignored, as with docker stack deploy: {reason}")
 
     return read
+
+
+def _is_default(value: Value, defaults: tuple[str, ...]) -> bool:
+    """Return whether a value asks for nothing: it is empty, or one of the defaults."""
+    if value.is_list or value.is_mapping:
+        return not value.node.content
+    return value.as_text().lower() in ("", *defaults)
 
 
 def report_unsupported(section: Section, report: Report) -> Section:

@@ -198,3 +198,11 @@ def test_quotes_that_docker_keeps_in_an_env_file_are_reported(folder: Folder) ->
 
     assert get_container(loaded).Env == ["A=1", 'B="b"']
     assert [warning.partition(",")[0] for warning in loaded.warnings] == ["web.env:2: quotes"]
+
+
+def test_env_file_can_use_the_services_own_variables(folder: Folder) -> None:
+    folder.write("web.env", "B=$A")
+
+    loaded = folder.load(compose_file("env_file: web.env\n    environment: [A=1]"))
+
+    assert get_container(loaded).Env == ["A=1", "B=1"]
