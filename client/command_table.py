@@ -37,6 +37,12 @@ class Entry(Struct, frozen=True):
 SECTIONS: Mapping[str, Sequence[Entry]] = {
     "Deploy": (
         Entry("stack", "", "plan, deploy and roll back whole stacks"),
+        Entry("stack plan", "client.commands.stack_deploy:PLAN", "show what a deploy would change"),
+        Entry("stack deploy", "client.commands.stack_deploy:DEPLOY", "deploy a stack, wait for it, and roll it back if it fails"),
+        Entry("stack rollback", "client.commands.stack_deploy:ROLLBACK", "return to an earlier revision, or undo the deploy in progress"),
+        Entry("stack ls", "client.commands.stack:LS", "list the stacks"),
+        Entry("stack status", "client.commands.stack:STATUS", "show the state of a deploy, or wait for its result"),
+        Entry("stack history", "client.commands.stack:HISTORY", "show a stack's revisions, and who deployed them"),
         Entry("stack config", "client.commands.stack_files:CONFIG", "check compose files, and print their specs"),
 
         Entry("rollout", "", "control canaries and blue-green rollouts"),

@@ -19,5 +19,7 @@ class ExitCode(IntEnum):
     """The wait cannot learn the result: the object is gone, or the daemon does not respond."""
     FORCED = 6
     """A drain has ended, but only because its deadline stopped tasks."""
+    CHANGES = 7
+    """A plan with --detailed-exitcode has found changes."""
     INTERRUPTED = 130
     BROKEN_PIPE = 141

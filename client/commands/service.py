@@ -40,12 +40,16 @@ def print_revisions(api: ApiClient, args: argparse.Namespace) -> None:
     print_listing(args, revisions, _HEADINGS, format_row, key=lambda revision: str(revision.Number))
 
 
+def format_time(api_time: str) -> str:
+    """Return a time of the API in UTC, to the second."""
+    return datetime.fromisoformat(api_time).astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
+
+
 def _format_row(changes: dict[int, list[str]], revision: ServiceRevision) -> Sequence[str]:
     container = revision.Spec.TaskTemplate.ContainerSpec
-    created = datetime.fromisoformat(revision.CreatedAt).astimezone(UTC)
     return (
         f"{revision.Number}{' (current)' if revision.IsCurrent else ''}",
-        created.strftime("%Y-%m-%d %H:%M:%S UTC"),
+        format_time(revision.CreatedAt),
         revision.Author or "-",
         "" if container is None else container.Image.partition("@")[0],
         ", ".join(changes.get(revision.Number, ["-"])),

@@ -160,12 +160,19 @@ def _inherit(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
     """Keep what a stack file cannot say: the count of forced updates, and a tag's pinned digest."""
     template = replace(new.TaskTemplate, ForceUpdate=old.TaskTemplate.ForceUpdate)
     before, after = old.TaskTemplate.ContainerSpec, template.ContainerSpec
-    if before is not None and after is not None and before.Image.startswith(f"{after.Image}@"):
-        platforms = (old.TaskTemplate.Placement or Placement()).Platforms
+    tag, is_pinned, _ = ("" if before is None else before.Image).partition("@")
+    if (
+        before is not None
+        and after is not None
+        and is_pinned
+        and after.Image in (tag, before.Image)
+    ):
+        placement = template.Placement or Placement()
+        platforms = placement.Platforms or (old.TaskTemplate.Placement or Placement()).Platforms
         template = replace(
             template,
             ContainerSpec=replace(after, Image=before.Image),
-            Placement=replace(template.Placement or Placement(), Platforms=platforms),
+            Placement=replace(placement, Platforms=platforms),
         )
     return replace(new, TaskTemplate=template)
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from contextlib import suppress
+from collections.abc import Callable, Collection
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -94,13 +94,18 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
         tx.stack_revisions.update(revision)
         return
     # The revision goes first, since it protects the secrets that the clean-up removes.
-    tx.stack_revisions.update(_without_deploy_state(revision))
+    stored = tx.stack_revisions.update(_without_deploy_state(revision))
     trim_history(tx, revision.stack)
-    if revision.state is DeployState.DEPLOYED:
-        _remove_services(tx, revision.pruned_ids)
-        _clean_up(tx, revision.stack, revision.pruned_ids)
-    elif revision.state is not DeployState.SUPERSEDED:
-        _clean_up(tx, revision.stack, revision.created_ids)
+    if revision.state is DeployState.SUPERSEDED:
+        return
+    is_deployed = revision.state is DeployState.DEPLOYED
+    if in_use := _clean_up(
+        tx, revision.stack, revision.pruned_ids if is_deployed else revision.created_ids
+    ):
+        note = f"not removed, because they are in use: {', '.join(in_use)}"
+        tx.stack_revisions.update(
+            replace(stored, reason="; ".join(filter(None, (stored.reason, note))))
+        )
 
 
 def _roll_back(tx: Transaction, revision: StackRevision) -> StackRevision:
@@ -131,22 +136,35 @@ def _remove_services(tx: Transaction, object_ids: Collection[str]) -> None:
             delete_service(tx, service)
 
 
-def _clean_up(tx: Transaction, stack: str, object_ids: Collection[str]) -> None:
-    """Remove these networks, secrets and configs, and all older versions, unless they are in use.
+def _clean_up(tx: Transaction, stack: str, object_ids: Collection[str]) -> list[str]:
+    """Remove these objects, and unused older versions; return the names of objects still in use.
 
     A removed secret that a kept revision needs becomes an older version, until that revision goes.
     """
-    for network in filter(None, map(tx.networks.get, object_ids)):
-        with suppress(SkepError), tx.savepoint():
-            delete_network(tx, network)
+    _remove_services(tx, object_ids)
+    in_use = [
+        network.spec.Name
+        for network in filter(None, map(tx.networks.get, object_ids))
+        if not _try_removal(tx, partial(delete_network, tx, network))
+    ]
     services = list_services(tx, stack)
     specs = [spec for s in services for spec in (s.spec, s.previous_spec) if spec is not None]
     spared_ids = {id_ for spec in specs for id_ in secret_and_config_ids(spec.TaskTemplate)}
     for content in list_contents(tx, stack):
-        is_obsolete = is_older_version(content) and content.id not in spared_ids
-        if content.id in object_ids or is_obsolete:
-            with suppress(SkepError), tx.savepoint():
-                _remove_content(tx, content)
+        is_listed = content.id in object_ids
+        if is_listed or (is_older_version(content) and content.id not in spared_ids):
+            is_removed = _try_removal(tx, partial(_remove_content, tx, content))
+            in_use += [content.spec.Name] if is_listed and not is_removed else []
+    return in_use
+
+
+def _try_removal(tx: Transaction, remove: Callable[[], None]) -> bool:
+    try:
+        with tx.savepoint():
+            remove()
+    except SkepError:
+        return False
+    return True
 
 
 def _remove_content(tx: Transaction, content: Secret | Config) -> None:

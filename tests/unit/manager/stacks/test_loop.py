@@ -195,6 +195,14 @@ def test_prune_comes_last(shop: Shop) -> None:
     assert shop.secrets == {b"1": True}
 
 
+def test_result_names_a_pruned_network_that_another_service_still_uses(shop: Shop) -> None:
+    shop.deploy(stack(service("web", networks=("a",))))
+    shop.call(create_service(shop.env, replace(service("guest", networks=("a",)), Labels={})))
+
+    assert shop.deploy(stack(service("web")), Prune=True) is S.DEPLOYED
+    assert shop.revision.Reason == "not removed, because they are in use: shop_a"
+
+
 @pytest.mark.parametrize("after_s", [0, 1.5, 3, 8])
 @pytest.mark.parametrize(("image", "result"), [("v2", V2), (BROKEN, V1)])
 def test_new_leader_ends_the_deploy(shop: Shop, after_s: float, image: str, result: list) -> None:

@@ -1,0 +1,130 @@
+"""`skep stack ls`, `status` and `history`."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from api.errors import Unsupported
+from api.types.stacks import StackHistoryEntry, StackStatus
+from client.command import Command
+from client.commands.service import format_time
+from client.commands.stack_format import format_result, format_service_state
+from client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
+from client.connection.api_client import ErrorResponse, api_path, connect
+from client.exit_codes import ExitCode
+from client.output.formats import add_format_flags, print_listing, print_object
+from client.output.table import format_table
+
+
+def add_stack_argument(parser: argparse.ArgumentParser) -> None:
+    """Add the argument that names a stack."""
+    parser.add_argument("stack", metavar="STACK", help="name of the stack")
+
+
+@contextmanager
+def explain_missing_route() -> Iterator[None]:
+    """Explain the response of a daemon that has no routes for stacks. Errors: Unsupported."""
+    try:
+        yield
+    except ErrorResponse as error:
+        if error.message != "page not found":
+            raise
+        raise Unsupported("this command needs Skep 0.3 or newer on the managers") from error
+
+
+def _list_stacks(args: argparse.Namespace) -> int:
+    with explain_missing_route():
+        stacks = connect(args).get("/stacks", list[StackStatus])
+    headings = ("NAME", "SERVICES", "TASKS", "REVISION", "STATE", "CREATED", "BY")
+    print_listing(args, stacks, headings, _format_stack)
+    return ExitCode.OK
+
+
+def _format_stack(stack: StackStatus) -> Sequence[str]:
+    running = sum(service.RunningTasks for service in stack.Services)
+    desired = sum(service.DesiredTasks for service in stack.Services)
+    revision = ("-",) * 4 if stack.Revision is None else _format_revision(stack.Revision)[:4]
+    return stack.Name, str(len(stack.Services)), f"{running}/{desired}", *revision
+
+
+def _format_revision(revision: StackHistoryEntry) -> Sequence[str]:
+    return (
+        str(revision.Number),
+        revision.State.replace("_", " "),
+        format_time(revision.CreatedAt),
+        revision.Author or "-",
+        revision.Reason or revision.Summary,
+    )
+
+
+def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
+    add_stack_argument(parser)
+    add_format_flags(parser, quiet_help="print only revision numbers")
+
+
+def _show_history(args: argparse.Namespace) -> int:
+    with explain_missing_route():
+        path = api_path("stacks", args.stack, "revisions")
+        revisions = connect(args).get(path, list[StackHistoryEntry])
+    headings = ("REVISION", "STATE", "CREATED", "BY", "DESCRIPTION")
+    print_listing(args, revisions, headings, _format_revision)
+    return ExitCode.OK
+
+
+def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
+    add_stack_argument(parser)
+    parser.add_argument("-w", "--watch", action="store_true", help="wait until the deploy ends")
+    add_wait_flags(parser)
+    add_format_flags(parser, quiet_help="print only the state; in a wait, only failures")
+
+
+def _show_status(args: argparse.Namespace) -> int:
+    api = connect(args)
+    if args.watch or args.until_paused or args.timeout is not None:
+        return watch_deploy(api, args, args.stack)
+    with explain_missing_route():
+        status = api.get(api_path("stacks", args.stack), StackStatus)
+    state = "none" if status.Revision is None else status.Revision.State
+    print_object(args, status, [state] if args.quiet else _format_status(status))
+    return ExitCode.OK
+
+
+def _format_status(status: StackStatus) -> Iterator[str]:
+    if status.Revision is None:
+        yield f"Stack {status.Name} has no revisions: `skep stack deploy` takes it over."
+    else:
+        yield from format_result(status.Name, status.Revision)
+    rows = [
+        (
+            s.Name,
+            f"{s.RunningTasks}/{s.DesiredTasks}",
+            s.Image.partition("@")[0],
+            format_service_state(s),
+        )
+        for s in status.Services
+    ]
+    if rows:
+        yield from ("", *format_table([("SERVICE", "TASKS", "IMAGE", "PROGRESS"), *rows]))
+
+
+LS = Command(
+    description="List the stacks, with the result of each one's last deploy.",
+    examples=("skep stack ls", "skep stack ls --format json"),
+    add_arguments=lambda parser: add_format_flags(parser, quiet_help="print only names"),
+    run=_list_stacks,
+)
+STATUS = Command(
+    description="Show a stack's services, and the progress or the result of its last deploy.\n\n"
+    f"{WAIT_HELP}",
+    examples=("skep stack status shop", "skep stack status --watch --timeout 10m shop"),
+    add_arguments=_add_status_arguments,
+    run=_show_status,
+)
+HISTORY = Command(
+    description="List the revisions of a stack, newest first: who deployed each, and its result.",
+    examples=("skep stack history shop", "skep stack history shop --format json"),
+    add_arguments=_add_history_arguments,
+    run=_show_history,
+)

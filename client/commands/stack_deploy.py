@@ -1,0 +1,209 @@
+"""`skep stack plan`, `deploy` and `rollback`."""
+
+from __future__ import annotations
+
+import argparse
+
+from msgspec.structs import replace
+
+from api.errors import SkepError
+from api.types.stacks import (
+    DEFAULT_DEADLINE_NS,
+    DeployState,
+    StackDeployRequest,
+    StackDeployResponse,
+    StackPlan,
+    StackRollbackRequest,
+)
+from client.command import Command, UsageError
+from client.commands.stack import add_stack_argument, explain_missing_route
+from client.commands.stack_files import add_file_arguments, load_from_arguments
+from client.commands.stack_format import format_changes, format_plan
+from client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
+from client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
+from client.credentials import find_registry_auth
+from client.exit_codes import ExitCode
+from client.output.formats import add_format_flags, print_object
+from client.output.terminal import print_error, print_lines, print_warning
+from client.waiting import is_transient, parse_seconds
+
+
+def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
+    add_file_arguments(parser)
+    parser.add_argument(
+        "--prune",
+        action="store_true",
+        help="remove the stack's objects that the file lacks, once the deploy has succeeded",
+    )
+    parser.add_argument(
+        "--resolve-image",
+        choices=("always", "changed", "never"),
+        default="always",
+        help="when to ask the registry for an image's digest (default: always)",
+    )
+    parser.add_argument(
+        "--with-registry-auth",
+        action="store_true",
+        help="use the credentials of `docker login`, and send them to the nodes",
+    )
+
+
+def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--deadline",
+        type=parse_seconds,
+        default=DEFAULT_DEADLINE_NS / 1e9,
+        metavar="DURATION",
+        help="roll back after this long without progress (default: 10m)",
+    )
+    parser.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
+    # Scripts for docker spell the flag in these ways.
+    for flag, action in (("--detach=true", "store_true"), ("--detach=false", "store_false")):
+        parser.add_argument(
+            flag, dest="detach", action=action, default=False, help=argparse.SUPPRESS
+        )
+    add_wait_flags(parser)
+    add_format_flags(parser, quiet_help="print only warnings and failures")
+
+
+def _build_request(api: ApiClient, args: argparse.Namespace) -> StackDeployRequest:
+    from client.commands.stack_images import get_image, pin_images  # noqa: PLC0415 - slow to import
+
+    stack = load_from_arguments(args)
+    images = {service.Name: get_image(service) for service in stack.Services}
+    private = set(filter(None, images.values())) if args.with_registry_auth else set()
+    auth = {image: find_registry_auth(args, image) for image in sorted(private)}
+    return StackDeployRequest(
+        Spec=pin_images(api, stack, args.resolve_image, auth),
+        Prune=args.prune,
+        RegistryAuth={name: auth[image] for name, image in images.items() if auth.get(image)},
+    )
+
+
+def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:
+    _add_spec_arguments(parser)
+    parser.add_argument(
+        "--detailed-exitcode", action="store_true", help="exit with 7 if there are changes"
+    )
+    add_format_flags(parser, quiet_help="print only the plan's id, for `deploy --plan`")
+
+
+def _plan(args: argparse.Namespace) -> int:
+    api = connect(args)
+    request = _build_request(api, args)
+    with explain_missing_route():
+        plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
+    for warning in plan.Warnings:
+        print_warning(warning)
+    print_object(args, plan, [plan.ID] if args.quiet else format_plan(plan))
+    if plan.Faults:
+        raise SkepError(
+            "\n  ".join([f"a deploy of stack {plan.Stack} would be refused:", *plan.Faults])
+        )
+    return ExitCode.CHANGES if plan.Changes and args.detailed_exitcode else ExitCode.OK
+
+
+def _add_deploy_arguments(parser: argparse.ArgumentParser) -> None:
+    _add_spec_arguments(parser)
+    parser.add_argument(
+        "--plan", metavar="ID", help="deploy only if the changes are still those of this plan"
+    )
+    _add_progress_arguments(parser)
+
+
+def _deploy(args: argparse.Namespace) -> int:
+    if args.plan == "":  # an unset variable must not skip the check
+        raise UsageError("--plan needs the id that `skep stack plan -q` prints")
+    api = connect(args)
+    request = replace(
+        _build_request(api, args), Deadline=round(args.deadline * 1e9), PlanID=args.plan or ""
+    )
+    return _start(api, args, request.Spec.Name, "deploy", request)
+
+
+def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
+    add_stack_argument(parser)
+    parser.add_argument(
+        "--to", type=int, metavar="REVISION", help="a revision number from `skep stack history`"
+    )
+    _add_progress_arguments(parser)
+
+
+def _roll_back(args: argparse.Namespace) -> int:
+    if args.to is not None and args.to < 1:
+        raise UsageError("--to needs a revision number: they count from 1")
+    request = StackRollbackRequest(Revision=args.to or 0, Deadline=round(args.deadline * 1e9))
+    return _start(connect(args), args, args.stack, "rollback", request)
+
+
+def _start(api: ApiClient, args: argparse.Namespace, stack: str, verb: str, body: object) -> int:
+    """Start a deploy or a rollback, show its changes, and wait for its result."""
+    with explain_missing_route():
+        _check_reachable(api, stack)
+    try:
+        response = api.post(api_path("stacks", stack, verb), StackDeployResponse, body=body)
+    except SkepError as error:
+        if not is_transient(error):
+            raise
+        print_error(
+            f"{args.prog}: {error.message}\n"
+            f"If the {verb} has started, it continues: see `skep stack status {stack}`."
+        )
+        return ExitCode.UNKNOWN
+    for warning in response.Warnings:
+        print_warning(warning)
+    if response.IsUnchanged:
+        lines = [f"Stack {stack} has no changes, and stays at revision {response.Revision}."]
+    else:
+        action = "Undoing" if response.IsAborted else "Deploying"
+        lines = [
+            *format_changes(response.Changes),
+            f"{action} revision {response.Revision} of stack {stack}.",
+        ]
+    if response.IsUnchanged or args.detach:
+        print_object(args, response, [] if args.quiet else lines)
+        return ExitCode.OK
+    if not args.quiet and not args.format:
+        print_lines(lines)
+    goal = DeployState.ROLLED_BACK if response.IsAborted else DeployState.DEPLOYED
+    return watch_deploy(api, args, stack, response.Revision, goal)
+
+
+def _check_reachable(api: ApiClient, stack: str) -> None:
+    """Fail now if there is no manager or no leader. Later, that would leave the outcome unknown."""
+    try:
+        api.call("GET", api_path("stacks", stack, "revisions"))
+    except ErrorResponse as error:
+        if error.message != f"stack {stack} not found":
+            raise
+
+
+PLAN = Command(
+    description="Show what a deploy would change: objects, fields, and the tasks that would be "
+    "replaced or find no node. Nothing is changed.\n\nExit codes: 0: the stack can be deployed; "
+    "1: a deploy would be refused; with --detailed-exitcode, 7: there are changes.",
+    examples=(
+        "skep stack plan -c shop.yml shop",
+        "skep stack plan -c shop.yml --prune --detailed-exitcode shop",
+    ),
+    add_arguments=_add_plan_arguments,
+    run=_plan,
+)
+DEPLOY = Command(
+    description="Check a whole stack, deploy it, and wait for the result. If a service fails, the "
+    f"managers roll the whole stack back, even if this command was interrupted.\n\n{WAIT_HELP}",
+    examples=(
+        "skep stack deploy -c shop.yml shop",
+        "skep stack deploy -c shop.yml -c prod.yml --prune --with-registry-auth shop",
+        "skep stack deploy -c shop.yml --until-paused shop  # return at a canary's gate",
+    ),
+    add_arguments=_add_deploy_arguments,
+    run=_deploy,
+)
+ROLLBACK = Command(
+    description="Return a stack to an earlier revision, by default the previous one, without "
+    f"canaries. During a deploy, undo that deploy.\n\n{WAIT_HELP}",
+    examples=("skep stack rollback shop", "skep stack rollback shop --to 3"),
+    add_arguments=_add_rollback_arguments,
+    run=_roll_back,
+)

@@ -1,0 +1,104 @@
+"""Format the plans, the progress and the results of stacks for people."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+
+from api.types.stacks import (
+    IMAGE_LABEL,
+    DeployState,
+    FieldChange,
+    ServiceState,
+    StackChange,
+    StackHistoryEntry,
+    StackPlan,
+    StackServiceStatus,
+    TaskForecast,
+)
+from client.output.terminal import Color, colored
+
+_MARKS: Mapping[str, tuple[str, Color]] = {
+    "create": ("+", "green"),
+    "update": ("~", "yellow"),
+    "remove": ("-", "red"),
+}
+_RESULTS = {
+    DeployState.DEPLOYING: "is being deployed",
+    DeployState.PAUSED: "is paused",
+    DeployState.ROLLING_BACK: "has failed, and the stack is being rolled back",
+    DeployState.DEPLOYED: "is deployed",
+    DeployState.ROLLED_BACK: "has failed, and the stack was rolled back",
+    DeployState.ROLLBACK_FAILED: "has failed, and so has its rollback",
+    DeployState.SUPERSEDED: "was superseded, and not rolled back",
+}
+_COMMON_PREFIX = re.compile(r"^TaskTemplate\.(ContainerSpec\.)?|^Mode\.Replicated\.")
+_DIGEST = re.compile(r"(@sha256:[0-9a-f]{12})[0-9a-f]{52}$")
+_DURATION_PATH = re.compile(
+    r"(Config|Policy|Healthcheck)\.(Delay|Monitor|Window|\w*Interval|Timeout|StartPeriod)$"
+    r"|Spec\.StopGracePeriod$"
+)
+
+
+def format_plan(plan: StackPlan) -> Iterator[str]:
+    """Yield a plan's changes, and a line that sums them up."""
+    yield from format_changes(plan.Changes)
+    counts = Counter(change.Action for change in plan.Changes)
+    if plan.Faults:
+        return
+    totals = ", ".join(f"{counts[action]} to {action}" for action in _MARKS)
+    yield f"Plan {plan.ID}: {totals}." if counts else f"Stack {plan.Stack} has no changes."
+
+
+def format_changes(changes: Sequence[StackChange]) -> Iterator[str]:
+    """Yield one line for each changed object, and one for each of its changed fields."""
+    for change in changes:
+        mark, color = _MARKS[change.Action]
+        effects = [*_describe_tasks(change.Tasks or TaskForecast())]
+        effects += [f"as a {change.Strategy} rollout"] if change.Strategy else []
+        suffix = f" ({', '.join(effects)})" if effects else ""
+        yield colored(f"{mark} {change.Kind} {change.Name}", color) + suffix
+        is_new_image = any(field.Path.endswith("Spec.Image") for field in change.Fields)
+        for field in change.Fields:
+            if not (is_new_image and field.Path == f"Labels.{IMAGE_LABEL}"):
+                yield f"    {_format_field(field)}"
+
+
+def format_result(stack: str, revision: StackHistoryEntry) -> list[str]:
+    """Return the state of a revision with its reason, and the errors of its tasks."""
+    text = f"Revision {revision.Number} of stack {stack} {_RESULTS[revision.State]}"
+    headline = f"{text}: {revision.Reason}" if revision.Reason else f"{text}."
+    return [headline, *(f"  {error}" for error in revision.Errors)]
+
+
+def format_service_state(service: StackServiceStatus) -> str:
+    """Return the state of a service in a deploy, with its reason; "" if it takes no part."""
+    state = (service.State or "").replace("_", " ")
+    needs_state = service.State in (ServiceState.FAILED, ServiceState.HALTED)
+    return f"{state}: {service.Message}" if needs_state else service.Message or state
+
+
+def _describe_tasks(tasks: TaskForecast) -> Iterator[str]:
+    counts = {
+        "started": tasks.Started,
+        "replaced": tasks.Replaced,
+        "stopped": tasks.Stopped,
+        "without a node": sum(tasks.Unplaced.values()),
+    }
+    for effect, count in counts.items():
+        if count:
+            yield f"{count} {'task' if count == 1 else 'tasks'} {effect}"
+
+
+def _format_field(field: FieldChange) -> str:
+    old, new = (_format_value(field.Path, text) for text in (field.Old, field.New))
+    return f"{_COMMON_PREFIX.sub('', field.Path)}: {old} -> {new}"
+
+
+def _format_value(path: str, text: str | None) -> str:
+    if text is None:
+        return "(none)"
+    if text.isdecimal() and _DURATION_PATH.search(path):
+        return f"{int(text) / 1e9:g}s"
+    return _DIGEST.sub(r"\1", text) or '""'

@@ -1,0 +1,173 @@
+"""`skep stack` on three managers: docs/stacks.md, a leader that dies, and Docker's own commands."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.integration.cluster.docker_cli import needs_docker_cli
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.services import running_tasks
+from tests.integration.cluster.swarm import leader_of, wait_for_managers
+from tests.integration.node import registry
+from tests.integration.node.images import (
+    ImageFile,
+    ImageSpec,
+    busybox_layer,
+    docker_archive,
+    make_layer,
+)
+from tests.integration.node.node import wait_until
+from tests.manual import shell
+from tests.manual.pages import example
+
+MANAGERS = 3
+
+pytestmark = needs_docker_cli(25)  # `stack deploy` of jobs
+
+BROKEN = "4"
+QUICK = """update_config: {order: start-first, parallelism: 0, monitor: 300ms}
+      rollback_config: {parallelism: 0, monitor: 300ms}"""
+LOCAL = {"-c blog.yml": "--resolve-image never -c blog.yml"}
+DEPLOY = "skep stack deploy --resolve-image never"
+REGISTRY = "127.0.0.1:5000"
+IDLE = f"""
+services:
+  app:
+    image: {REGISTRY}/blog
+    environment: {{B: "2", A: "1"}}
+    networks: [front, back]
+    configs: [page]
+    deploy: {{replicas: 0}}
+networks:
+  front: {{attachable: true}}
+  back: {{ipam: {{config: [{{subnet: 10.77.0.0/24}}]}}}}
+configs:
+  page: {{file: api-key.txt}}
+"""
+
+
+@pytest.fixture(scope="module")
+def follower(swarm: Cluster) -> Host:
+    """Provide a manager that is not the leader, with the manual's files; load the images."""
+    layers = [busybox_layer(), make_layer([ImageFile("bin/migrate", b"#!/bin/sh\n")])]
+    serve, broken = ["httpd", "-f", "-h", "/run/secrets"], ["sh", "-c", "exit 7"]
+    archive = docker_archive(
+        [
+            ImageSpec(
+                [f"blog:{version}"],
+                layers,
+                {"Cmd": command, "Env": ["PATH=/bin", f"V={version}"], "StopSignal": "KILL"},
+            )
+            for version, command in (("1", serve), ("2", serve), ("3", serve), (BROKEN, broken))
+        ]
+    )
+    for host in swarm:
+        host.docker("load", stdin=archive)
+    host = next(host for host in swarm if host is not leader_of(swarm))
+    files = {
+        "blog.yml": example(
+            "stacks.md", "blog.yml", {"update_config: {order: start-first}": QUICK}
+        ),
+        "canary.yml": example("stacks.md", "canary.yml", {"10m": "1s"}),
+        "idle.yml": IDLE,
+        "api-key.txt": "first",
+    }
+    for name, text in files.items():
+        (shell.home(host) / name).write_text(text)
+    return host
+
+
+@pytest.fixture
+def local_registry(follower: Host, tmp_path: Path) -> Iterator[None]:
+    """Run a registry on the follower's loopback address."""
+    if registry.BINARY is None:
+        pytest.skip("needs docker-registry")
+    storage = {"filesystem": {"rootdirectory": str(tmp_path)}}
+    config = tmp_path / "config.yml"
+    config.write_text(json.dumps({"version": 0.1, "storage": storage, "http": {"addr": REGISTRY}}))
+    namespace = f"--net=/run/netns/{follower.network.namespace(follower.number)}"
+    command = ["nsenter", namespace, registry.BINARY, "serve", str(config)]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
+        try:
+            curl = ("curl", "-s", f"http://{REGISTRY}/v2/")
+            wait_until(lambda: follower.run(*curl, check=False), "the registry", 60)
+            yield
+        finally:
+            server.kill()
+
+
+def list_images(manager: Host) -> list[str]:
+    return [task["Spec"]["ContainerSpec"]["Image"] for task in running_tasks(manager, "blog_web")]
+
+
+def fetch_key(host: Host) -> str:
+    return host.run("curl", "-sm5", f"http://{host.address}:8080/api_key", check=False)
+
+
+def list_stack_objects(manager: Host) -> list[str]:
+    label = "label=com.docker.stack.namespace"
+    kinds = ("service", "secret", "config", "network")
+    scope = {"network": ("-f", "scope=swarm")}
+    listings = (manager.docker(k, "ls", "-q", "-f", label, *scope.get(k, ())) for k in kinds)
+    return [object_id for listing in listings for object_id in listing.stdout.split()]
+
+
+def test_manual_and_a_broken_release_whose_leader_dies(swarm: Cluster, follower: Host) -> None:
+    output = shell.run(follower, example("stacks.md", "first", LOCAL))
+    assert output.endswith("Revision 1 of stack blog is deployed.\n")
+    assert list_images(follower) == ["blog:1"] * 3
+
+    output = shell.run(follower, example("stacks.md", "plan", LOCAL))
+    assert "~ service blog_web (3 tasks replaced)" in output
+    assert "    Image: blog:1 -> blog:2" in output
+
+    (shell.home(follower) / "api-key.txt").write_text("second")
+    shell.run(follower, example("stacks.md", "planned", LOCAL))
+    assert list_images(follower) == ["blog:2"] * 3
+    wait_until(lambda: fetch_key(follower) == "second", "the new key", 60)
+
+    output = shell.run(follower, example("stacks.md", "canary", LOCAL))
+    assert "Revision 3 of stack blog is paused" in output
+    assert list_images(follower) == ["blog:3"] * 3
+
+    output = shell.run(follower, example("stacks.md", "history"))
+    assert output.endswith("Revision 4 of stack blog is deployed.\n")
+    assert list_images(follower) == ["blog:1"] * 3
+
+    leader = leader_of(swarm)
+    shell.run(follower, f"VERSION={BROKEN} {DEPLOY} --detach -c blog.yml blog")
+    leader.kill_manager()
+    output = shell.run(follower, "skep stack status --watch blog", exit_code=1)
+    assert "Revision 5 of stack blog has failed, and the stack was rolled back" in output
+    assert "non-zero exit (7)" in output
+    wait_for_managers(follower, MANAGERS)
+    wait_until(lambda: list_images(follower) == ["blog:1"] * 3, "the old tasks", 60)
+    wait_until(lambda: fetch_key(follower) == "first", "the old key", 60)
+
+    assert follower.docker("stack", "ls", "--format", "{{.Name}}").stdout == "blog\n"
+    follower.docker("stack", "rm", "blog")
+    assert list_stack_objects(follower) == []
+    assert "not found" in shell.run(follower, "skep stack history blog", exit_code=1)
+
+
+@pytest.mark.usefixtures("local_registry")
+def test_stack_of_docker_is_taken_over_and_images_are_pinned_alike(follower: Host) -> None:
+    push = f"docker tag blog:$V {REGISTRY}/blog; docker push -q {REGISTRY}/blog"
+    plan = "skep stack plan --detailed-exitcode -c idle.yml idle"
+    shell.run(follower, f"V=1; {push}; docker stack deploy -d -c idle.yml idle")
+
+    assert shell.run(follower, plan) == "Stack idle has no changes.\n"
+
+    shell.run(follower, f"V=2; {push}; {plan} --resolve-image changed")
+    output = shell.run(follower, plan, exit_code=7)
+    assert f"    Image: {REGISTRY}/blog:latest@sha256:" in output
+    shell.run(follower, "skep stack deploy --detach=false -c idle.yml idle")
+    history = shell.run(follower, "skep stack history idle --format '{{.State}}: {{.Summary}}'")
+    assert history == "deployed: updated idle_app\ndeployed: changed by other commands\n"
+    follower.docker("stack", "rm", "idle")
