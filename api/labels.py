@@ -76,6 +76,7 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.max-unavailable": Label(),
     "skep.overlay.key-rotation": Label((LabelScope.SWARM,)),
     "skep.overlay.port": Label((LabelScope.NETWORK_OPTIONS,)),
+    "skep.publish.address": Label(),
     "skep.rebalance": Label((LabelScope.SERVICE, LabelScope.SWARM), is_switch=True),
     "skep.replaced-at": Label((LabelScope.NODE,), is_internal=True),
     "skep.rollout.bake": Label(),

@@ -143,18 +143,26 @@ def _service_to_wire(service: OverlayService) -> overlay_pb2.ServiceEndpoint:
         names=service.names,
         addresses=service.addresses,
         targets=_weights_to_wire(service.targets),
-        ports=[
-            overlay_pb2.Port(
-                protocol=port.Protocol or "tcp",
-                published=port.PublishedPort,
-                target=port.TargetPort,
-            )
-            for port in service.ports
-        ],
+        ports=_ports_to_wire(service, is_limited=False),
+        limited_ports=_ports_to_wire(service, is_limited=True),
         local_only=service.is_local_only,
         health_port=service.health_port,
         http=b"" if service.http is None else msgspec.msgpack.encode(service.http),
     )
+
+
+def _ports_to_wire(service: OverlayService, *, is_limited: bool) -> list[overlay_pb2.Port]:
+    return [
+        overlay_pb2.Port(
+            protocol=port.Protocol or "tcp",
+            published=port.PublishedPort,
+            target=port.TargetPort,
+            subnets=subnets,
+        )
+        for port in service.ports
+        for subnets in [service.port_subnets.get((port.Protocol or "tcp", port.PublishedPort))]
+        if (subnets is not None) is is_limited
+    ]
 
 
 def _service_from_wire(service: overlay_pb2.ServiceEndpoint) -> OverlayService:
@@ -165,8 +173,11 @@ def _service_from_wire(service: overlay_pb2.ServiceEndpoint) -> OverlayService:
         targets={target.member_id: target.weight for target in service.targets},
         ports=tuple(
             PortConfig(Protocol=port.protocol, PublishedPort=port.published, TargetPort=port.target)
-            for port in service.ports
+            for port in (*service.ports, *service.limited_ports)
         ),
+        port_subnets={
+            (port.protocol, port.published): tuple(port.subnets) for port in service.limited_ports
+        },
         is_local_only=service.local_only,
         health_port=service.health_port,
         http=_route_from_wire(service.http),

@@ -9,14 +9,18 @@ from pathlib import Path
 
 import msgspec
 import structlog
+from msgspec.structs import replace
 
+from agent.adapters.interfaces import list_interfaces
 from agent.core.connections import count_inbound, parse_exposed_tcp_ports, parse_listening_ports
+from agent.core.host_bindings import has_subnets, resolve_subnets
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import ExitStatus, RunningContainer
 from api.errors import Internal, NoSuchContainer, NotFound, NotModified, SkepError
 from api.references import parse_normalized
 from api.types.cluster_networks import PortConfig, PublishMode
+from api.types.containers import ContainerCreateRequest
 from engine.containers.create import create
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
@@ -87,10 +91,9 @@ class EngineExecutor:
     async def create(self, container: TaskContainer, files: Sequence[TaskFileMount]) -> str:
         """Create the container."""
         file_mounts = {file.target: file.source for file in files}
+        request = await _with_host_addresses(container.request)
         async with self._start_semaphore:
-            response = await create(
-                self._env, container.request, container.name, file_mounts, is_task=True
-            )
+            response = await create(self._env, request, container.name, file_mounts, is_task=True)
         return response.Id
 
     async def start(self, container_id: str) -> None:
@@ -235,6 +238,16 @@ def _read_tcp_tables(pid: int) -> list[str]:
     """Return /proc/PID/net/tcp and tcp6 of a process's network namespace. Errors: OSError."""
     net_dir = Path(f"/proc/{pid}/net")
     return [path.read_text() for path in (net_dir / "tcp", net_dir / "tcp6") if path.exists()]
+
+
+async def _with_host_addresses(request: ContainerCreateRequest) -> ContainerCreateRequest:
+    """Return the request with this machine's addresses in place of its port bindings' subnets."""
+    config = request.HostConfig
+    if not config or not config.PortBindings or not has_subnets(config.PortBindings):
+        return request
+    addresses = [address for link in await list_interfaces() for address in link.addresses]
+    bindings = resolve_subnets(config.PortBindings, addresses)
+    return replace(request, HostConfig=replace(config, PortBindings=bindings))
 
 
 def _get_health_status(record: ContainerRecord) -> HealthStatus:

@@ -12,16 +12,17 @@ from dataclasses import dataclass
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from agent.core.host_bindings import build_port_bindings
 from agent.core.privileges import build_security_options
 from api.container_templates import TemplateContext, expand_container
 from api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from api.templates.limits import Budget
 from api.types.assignments import AssignedTask
-from api.types.cluster_networks import ClusterNetwork, PublishMode
+from api.types.cluster_networks import ClusterNetwork
 from api.types.container_spec import ContainerSpec
 from api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, Mount
 from api.types.gateway import PORT_LABEL
-from api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkingConfig, PortBinding
+from api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkingConfig
 from api.types.resources import GenericResource, ResourceRequirements
 from api.types.tasks import READY_PORT_LABEL
 
@@ -75,7 +76,7 @@ def build_task_container(
         Hostname=spec.Hostname,
         WorkingDir=spec.Dir,
         Image=spec.Image,
-        ExposedPorts={port: {} for port in _build_port_bindings(task)} or UNSET,
+        ExposedPorts={port: {} for port in build_port_bindings(task)} or UNSET,
         Healthcheck=spec.Healthcheck or UNSET,
         Entrypoint=spec.Command or None,
         Cmd=spec.Args or None,
@@ -145,7 +146,7 @@ def _build_host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:
     dns = spec.DNSConfig
     return HostConfig(
         GroupAdd=spec.Groups or None,
-        PortBindings=_build_port_bindings(task) or None,
+        PortBindings=build_port_bindings(task) or None,
         Mounts=[_check_mount(mount) for mount in spec.Mounts] or UNSET,
         ReadonlyRootfs=spec.ReadOnly,
         Isolation=spec.Isolation,
@@ -178,17 +179,6 @@ def _to_extra_hosts(lines: list[str]) -> list[str]:
     """Convert lines in the form of hosts(5) to `name:address`, with the first name only."""
     rows = (line.split() for line in lines)
     return [f"{names[0]}:{address}" for address, *names in filter(None, rows) if names]
-
-
-def _build_port_bindings(task: AssignedTask) -> dict[str, list[PortBinding] | None]:
-    """Return the bindings of the ports that are published in host mode."""
-    bindings: dict[str, list[PortBinding] | None] = {}
-    for port in task.Ports:
-        if port.PublishMode == PublishMode.HOST:
-            target = f"{port.TargetPort}/{port.Protocol or 'tcp'}"
-            binding = PortBinding(HostPort=str(port.PublishedPort or ""))
-            bindings[target] = [*(bindings.get(target) or ()), binding]
-    return bindings
 
 
 def _build_resource_limits(task: AssignedTask) -> dict[str, int | None]:

@@ -33,6 +33,7 @@ class OverlayService(Struct, frozen=True, kw_only=True):
     addresses:     its VIPs, without prefix length. If empty, the names use DNS round robin.
     targets:       the weight of each member that may receive traffic.
     ports:         the ports published on all nodes; set only on the ingress network.
+    port_subnets:  by (protocol, port), the subnets of ports that are not open on all addresses.
     is_local_only: a node forwards its clients only to targets on the same node.
     health_port:   the port on which each node reports its number of local targets; 0 for none.
     http:          a route that the gateway serves; nodes without a gateway use the weights.
@@ -43,6 +44,7 @@ class OverlayService(Struct, frozen=True, kw_only=True):
     addresses: tuple[str, ...] = ()
     targets: Mapping[str, int] = {}
     ports: tuple[PortConfig, ...] = ()
+    port_subnets: Mapping[tuple[str, int], tuple[str, ...]] = {}
     is_local_only: bool = False
     health_port: int = 0
     http: HttpRoute | None = None

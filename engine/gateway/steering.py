@@ -106,6 +106,7 @@ class GatewayDnat:
         desired = {
             f"{set_name} {key} : {value}" if value else f"{set_name} {key}"
             for (set_name, key), value in elements.items()
+            if not set_name.startswith("subnets")  # `read_elements` skips interval sets
         }
         present = await self._env.nft.read_elements(path, table.name, with_maps=True)
         return format_differences(desired, present)

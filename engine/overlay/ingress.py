@@ -192,11 +192,21 @@ async def _apply_tables(
         )
     if not env.settings.current.iptables:
         return  # Without rules on the host, this node publishes no services.
+    subnets = {
+        port: port_subnets
+        for service in state.published.values()
+        for port, port_subnets in service.port_subnets.items()
+    }
     if state.host_mesh is None:
         state.host_mesh = new_host_mesh(env)
-        await env.nft.run("host", HOST_NETNS, state.host_mesh.rebuild(compute_all_targets().host))
+        script = state.host_mesh.rebuild(compute_all_targets().host, subnets)
+        await env.nft.run("host", HOST_NETNS, script)
     else:
-        script = state.host_mesh.update(host_targets, removed_ports)
+        script = (
+            state.host_mesh.update(host_targets, removed_ports)
+            if subnets == state.host_mesh.subnets
+            else state.host_mesh.rebuild(compute_all_targets().host, subnets)
+        )
         await _run_or_rebuild(
             env, "host", HOST_NETNS, script, state.host_mesh, lambda: compute_all_targets().host
         )

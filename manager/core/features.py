@@ -97,6 +97,7 @@ FEATURES: Final = (
     Feature(name="drains with a deadline", schema=3, routes=("/nodes/*/drain",)),
     Feature(name="drain orders", schema=3, label="skep.drain"),
     Feature(name="disruption budgets", schema=3, label="skep.max-unavailable"),
+    Feature(name="ports on one address", schema=3, label="skep.publish"),
     Feature(name="HTTP routes", schema=3, label="skep.http"),
     Feature(name="ACME settings", schema=3, label="skep.acme", spec_types=(SwarmSpec,)),
     Feature(name="canaries by header", schema=3, label="skep.rollout.header"),

@@ -14,6 +14,8 @@ so that they see their clients' addresses. The ingress sandbox is an additional 
 represents the tasks on all other nodes. In the sandbox, the targets are these remote tasks at their
 addresses on the ingress network, and connections to them are masqueraded.
 
+The host's table also limits ports to some of its addresses (port_subnets.py).
+
 There is no NAT between IPv4 and IPv6, so a port is only served in the IP versions of its targets.
 Mid-connection TCP packets without a conntrack entry are delivered locally and reset, because their
 target was removed and no other target knows the connection.
@@ -25,6 +27,12 @@ from collections.abc import Iterable, Mapping
 
 from api.addresses import get_ip_version
 from engine.core.networks.nft_batch import NftBatch, delete_table_script, replace_table_script
+from engine.core.overlay.port_subnets import (
+    SubnetsByPort,
+    format_subnet_rules,
+    format_subnet_sets,
+    list_subnet_elements,
+)
 from engine.core.overlay.slots import SlotChange, Slots, chain_name, write_slots
 
 Port = tuple[str, int]
@@ -50,13 +58,15 @@ chain refuse {
     type filter hook input priority 0; policy accept;
     ct state new meta l4proto { udp, sctp } meta l4proto . th dport @known reject
 }
-chain published {
-    meta l4proto != { tcp, udp, sctp } return
+"""
+_PUBLISHED_CHAIN = """
+chain published {{
+    meta l4proto != {{ tcp, udp, sctp }} return
     tcp flags & (fin | syn | rst | ack) != syn return
-    fib daddr type != local return
+    fib daddr type != local return{subnet_rules}
     meta nfproto ipv4 meta l4proto . th dport vmap @ports4
     meta nfproto ipv6 meta l4proto . th dport vmap @ports6
-}
+}}
 """
 # The kernel forwards nothing from ::1 or a link-local address to other interfaces.
 _HOST_CHAINS = """
@@ -97,9 +107,11 @@ class MeshTable:
         self._chains = _HOST_CHAINS if is_host else _SANDBOX_CHAINS
         self._slots: dict[Port, dict[int, Slots]] = {}
         self._max_slots = _MIN_CHAINS
+        self.subnets: SubnetsByPort = {}
 
-    def rebuild(self, published: TargetsByPort) -> str:
-        """Return the script that replaces the whole table."""
+    def rebuild(self, published: TargetsByPort, subnets: SubnetsByPort | None = None) -> str:
+        """Return the script that replaces the whole table, with new `subnets` if they are given."""
+        self.subnets = self.subnets if subnets is None else subnets
         self._slots, self._max_slots = {}, _MIN_CHAINS
         self.update(published)
         return self._replace_table()
@@ -169,7 +181,12 @@ class MeshTable:
                 write_slots(
                     batch, _format_key(port), version, change, verdict_map=f"ports{version}"
                 )
-        content = f"{maps}{chains}{_COMMON_RULES}{self._chains}"
+        for set_name, element in list_subnet_elements(self.subnets):
+            batch.add(set_name, element)
+        protocols = sorted({protocol for protocol, _ in self.subnets})
+        sets, rules = format_subnet_sets(*protocols), format_subnet_rules(*protocols)
+        published = _PUBLISHED_CHAIN.format(subnet_rules=rules)
+        content = f"{maps}{sets}{chains}{_COMMON_RULES}{published}{self._chains}"
         return replace_table_script(self._table, content, batch.script())
 
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from api.addresses import get_ip_version
 from api.types.gateway import HttpRoute, gateway_id
 from api.types.overlay import Member, OverlayService, OverlayUpdate
+from engine.core.overlay.port_subnets import SubnetsByPort
 from engine.gateway.core.route import ProxyRoute
 
 AddressesByNetwork = Mapping[str, tuple[str, ...]]
@@ -37,6 +38,7 @@ class RoutePlan(Struct, frozen=True, kw_only=True):
     route: ProxyRoute
     virtual_addresses: tuple[str, ...] = ()
     published_ports: tuple[int, ...] = ()
+    port_subnets: SubnetsByPort = {}
 
 
 def update_addresses(
@@ -83,6 +85,7 @@ def build_route_plans(
     )
     if not ports:
         return {key: plan, local_key: None}
+    plan = replace(plan, port_subnets=service.port_subnets)
     route = replace(route, addresses=endpoint.gwbridge_ips)
     if not service.is_local_only:
         return {key: replace(plan, route=route, published_ports=ports), local_key: None}

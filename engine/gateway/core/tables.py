@@ -21,6 +21,11 @@ from msgspec import Struct
 
 from api.addresses import get_ip_version
 from engine.core.networks.nft_batch import NftBatch, replace_table_script
+from engine.core.overlay.port_subnets import (
+    format_subnet_rules,
+    format_subnet_sets,
+    list_subnet_elements,
+)
 from engine.gateway.core.plan import RoutePlan
 
 Elements = Mapping[tuple[str, str], str]
@@ -79,27 +84,27 @@ chain output {{
 }}
 """,
 )
-_HOST_RULES: Final = """
-map routes4 { type inet_service : ipv4_addr . inet_service; }
-map routes6 { type inet_service : ipv6_addr . inet_service; }
-chain steer {
+_HOST_RULES: Final = f"""{format_subnet_sets("tcp")}
+map routes4 {{ type inet_service : ipv4_addr . inet_service; }}
+map routes6 {{ type inet_service : ipv6_addr . inet_service; }}
+chain steer {{
     meta l4proto != tcp return
     tcp flags & (fin | syn | rst | ack) != syn return
-    fib daddr type != local return
+    fib daddr type != local return{format_subnet_rules("tcp")}
     meta nfproto ipv4 dnat ip to tcp dport map @routes4
     meta nfproto ipv6 dnat ip6 to tcp dport map @routes6
-}
-chain prerouting {
+}}
+chain prerouting {{
     type nat hook prerouting priority -102; policy accept;
     ip daddr 127.0.0.0/8 return
     ip6 daddr fe80::/10 return
     jump steer
-}
-chain output {
+}}
+chain output {{
     type nat hook output priority -102; policy accept;
-    ip6 daddr { ::1, fe80::/10 } return
+    ip6 daddr {{ ::1, fe80::/10 }} return
     jump steer
-}
+}}
 """
 # The gateway's tables need no connection tracking, which would cost time for every packet.
 OPEN_PORTS_TABLE: Final = GatewayTable(
@@ -151,6 +156,11 @@ class RouteElements(Struct, frozen=True, kw_only=True):
 def build_route_elements(plan: RoutePlan, port: int) -> RouteElements:
     """Return the elements that redirect connections to a route's `port` in the proxy."""
     targets = {get_ip_version(address): f"{address} . {port}" for address in plan.route.addresses}
+    subnets = {
+        key: plan.port_subnets[key]
+        for published in plan.published_ports
+        if (key := ("tcp", published)) in plan.port_subnets
+    }
     return RouteElements(
         network_id=plan.network_id,
         client={
@@ -162,7 +172,8 @@ def build_route_elements(plan: RoutePlan, port: int) -> RouteElements:
             (f"routes{family}", str(published)): target
             for published in plan.published_ports
             for family, target in targets.items()
-        },
+        }
+        | dict.fromkeys(list_subnet_elements(subnets), ""),
         gateway={(f"open{family}", target): "" for family, target in targets.items()},
     )
 

@@ -13,6 +13,7 @@ from manager.cluster.services.references import check_ports, check_references, r
 from manager.core.cron_schedule import parse_schedule
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
+from manager.core.port_addresses import list_address_warnings
 from manager.core.revisions import record_revision
 from manager.core.service_spec import normalize_spec
 from manager.core.store.transaction import Transaction
@@ -68,4 +69,4 @@ def add_service(
     )
     check_cycles(tx, service)
     record_revision(tx, None, service, author)
-    return warnings
+    return [*warnings, *list_address_warnings(resolved, tx.nodes)]

@@ -31,6 +31,7 @@ from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
 from manager.core.orchestrator.blocked_update import explain_blocked_update
+from manager.core.port_addresses import list_address_warnings
 from manager.core.revisions import record_revision
 from manager.core.rollout.admission import admit_rollout
 from manager.core.rollout.changes import abort, active_rollout, record_service_change
@@ -108,6 +109,7 @@ def store_update(
         *admit_route_change(tx, service.spec, stored),
         *admit_rollout(tx, stored, previous_rollout),
         *_warn_if_blocked(tx, stored),
+        *list_address_warnings(stored.spec, tx.nodes),
         *iter_outage_warnings(service.spec, stored.spec),
         *iter_gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
     ]

@@ -26,6 +26,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
 from manager.core.orchestrator.view import is_up
+from manager.core.port_addresses import map_port_subnets
 from manager.core.rollout.traffic import (
     compute_target_weights,
     get_side_name_and_tasks,
@@ -108,6 +109,7 @@ def build_overlay_service(view: View, network: Network, endpoint_id: str) -> Ove
         addresses=addresses,
         targets=targets,
         ports=tuple(_ingress_ports(service)) if is_ingress else (),
+        port_subnets=map_port_subnets(service) if is_ingress else {},
         is_local_only=is_local_only(service.spec),
         health_port=health_port(service.spec) if is_ingress else 0,
         http=route,

@@ -10,7 +10,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
-from manager.core.orchestrator.dirty import is_dirty
+from manager.core.orchestrator.dirty import needs_update
 from manager.core.orchestrator.draft import get_slot_key
 from manager.core.rollout.changes import active_rollout
 from manager.core.rollout.nodes import build_sample_task, list_rollout_nodes
@@ -60,7 +60,7 @@ def _find_outdated_tasks(view: View | Transaction, service: Service) -> dict[str
     outdated: list[Task] = []
     updated_slots = set()
     for task in filter(_is_placed, view.tasks.by(service=service.id)):
-        if is_dirty(service, task, view.nodes.get(task.node_id)):
+        if needs_update(service, task, view.nodes.get(task.node_id)):
             outdated.append(task)
         else:
             updated_slots.add(get_slot_key(task))

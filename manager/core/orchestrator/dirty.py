@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from api.publish_address import LABEL as ADDRESS_LABEL
+from api.publish_address import list_host_mode_subnets
 from api.types.services import ServiceSpec
 from api.types.tasks import Placement, TaskSpec, TaskState
 from manager.claims.core.labels import is_stateful, is_stateful_task
@@ -43,6 +45,21 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
     if node is None or _without_placement(task_spec) != _without_placement(template):
         return True
     return not is_met(parse_constraints(constraints), node)
+
+
+def needs_update(service: Service, task: Task, node: Node | None) -> bool:
+    """Return whether a rolling update replaces a task: it is dirty, or bound to other addresses.
+
+    The addresses of host-mode ports come from a label, so they play no part in a rollout.
+    """
+    if is_dirty(service, task, node):
+        return True
+    labels, ports = service.spec.Labels, task.endpoint.Spec.Ports
+    if labels.get(ADDRESS_LABEL) == task.service_labels.get(ADDRESS_LABEL):
+        return False
+    return list_host_mode_subnets(labels, ports) != list_host_mode_subnets(
+        task.service_labels, ports
+    )
 
 
 def is_canary_task(

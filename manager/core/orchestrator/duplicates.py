@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.types.tasks import TaskState
 from manager.core.objects.task import Task
-from manager.core.orchestrator.dirty import is_dirty
+from manager.core.orchestrator.dirty import needs_update
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.move import is_move_in_progress
 from manager.drain.core.lifecycle import is_drain_replacement
@@ -40,4 +40,4 @@ def _keep_order(task: Task) -> tuple[bool, int]:
 
 
 def _is_dirty(draft: ServiceDraft, task: Task) -> bool:
-    return is_dirty(draft.service_for(task), task, draft.nodes.get(task.node_id))
+    return needs_update(draft.service_for(task), task, draft.nodes.get(task.node_id))

@@ -21,7 +21,7 @@ from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import RollBack, SetUpdateStatus
 from manager.core.orchestrator.defaults import UpdateSettings, update_policy
-from manager.core.orchestrator.dirty import is_dirty
+from manager.core.orchestrator.dirty import needs_update
 from manager.core.orchestrator.draft import ServiceDraft, SlotKey, slot_order
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
@@ -149,7 +149,7 @@ def _is_node_unavailable(draft: ServiceDraft, key: SlotKey) -> bool:
 
 
 def _is_dirty(draft: ServiceDraft, task: Task) -> bool:
-    return is_dirty(draft.service, task, draft.nodes.get(task.node_id))
+    return needs_update(draft.service, task, draft.nodes.get(task.node_id))
 
 
 def _stop_replaced_tasks(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> None:

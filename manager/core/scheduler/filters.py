@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import ClassVar
 
+from api import publish_address
 from api.types.nodes import NodeAvailability, NodeState, Platform
 from api.wire_version import supported_version
 from manager.core.scheduler.constraint import is_met
@@ -52,16 +53,20 @@ class ReadyFilter(Filter):
 
 
 class VersionFilter(Filter):
-    """The node's agent is recent enough to decode all fields of the task."""
+    """The node's agent is recent enough to decode all fields of the task, and to bind its ports."""
 
     is_static = True
     reason = "this task is too new for the Skep version of {nodes}"
 
     def __init__(self, requirements: Requirements) -> None:
-        version = requirements.wire_version
-        super().__init__(
-            lambda info: supported_version(info.node.description) >= version, is_enabled=version > 1
-        )
+        version, binds_address = requirements.wire_version, requirements.binds_address
+
+        def fits(info: NodeInfo) -> bool:
+            node = info.node.description
+            can_bind = not binds_address or publish_address.is_supported_by(node)
+            return can_bind and supported_version(node) >= version
+
+        super().__init__(fits, is_enabled=version > 1 or binds_address)
 
 
 class ResourceFilter(Filter):

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct, UnsetType
 
+from api.publish_address import list_host_mode_subnets
 from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.containers import Mount
 from api.types.nodes import Platform
@@ -35,6 +36,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
     plugins:       the required plugins, as (type, name) pairs.
     preferences:   the `--placement-pref` spread labels, most important first.
     wire_version:  the minimum agent protocol version that can decode the task.
+    binds_address: a host-mode port is limited to some addresses, which older nodes would ignore.
     """
 
     service_id: str
@@ -48,6 +50,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
     needs_cluster_volume: bool
     preferences: tuple[str, ...]
     wire_version: int = 1
+    binds_address: bool = False
 
     @property
     def placement_key(self) -> tuple[object, ...]:
@@ -58,6 +61,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
             self.plugins,
             self.needs_cluster_volume,
             self.wire_version,
+            self.binds_address,
         )
 
 
@@ -66,6 +70,7 @@ def build_requirements(task: Task) -> Requirements:
     spec = task.spec
     placement = spec.Placement or _NO_PLACEMENT
     mounts = spec.ContainerSpec.Mounts if spec.ContainerSpec is not None else []
+    host_mode_subnets = list_host_mode_subnets(task.service_labels, task.endpoint.Spec.Ports)
     return Requirements(
         service_id=task.service_id,
         spec_version=task.spec_version,
@@ -78,6 +83,7 @@ def build_requirements(task: Task) -> Requirements:
         needs_cluster_volume=any(mount.Type == "cluster" for mount in mounts),
         preferences=list_spread_labels(placement),
         wire_version=required_version(spec),
+        binds_address=any(subnets is not None for subnets in host_mode_subnets),
     )
 
 

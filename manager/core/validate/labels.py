@@ -11,6 +11,7 @@ from manager.autoscale.core.admission import check_autoscaling
 from manager.claims.core.admission import check_stateful_service
 from manager.core import cron_schedule, dependencies
 from manager.core.ingress_labels import check_ingress_labels
+from manager.core.port_addresses import check_address_label
 from manager.core.rollout.policy import parse_rollout_policy, validate_labels
 from manager.drain.core import budget
 from manager.drain.core.order import check_order_label
@@ -51,6 +52,7 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
     warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, exempt)
     check_ingress_labels(spec)
     check_order_label(spec)
+    check_address_label(spec)
     validate_labels(spec.Labels, *(old.Labels for old in stored))
     parse_rollout_policy(spec)
     check_stateful_service(spec)

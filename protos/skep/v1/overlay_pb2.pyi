@@ -186,7 +186,7 @@ class Member(_message.Message):
     def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., node_id: _Optional[str] = ..., node_address: _Optional[str] = ...) -> None: ...
 
 class ServiceEndpoint(_message.Message):
-    __slots__ = ("id", "names", "addresses", "targets", "ports", "local_only", "health_port", "http")
+    __slots__ = ("id", "names", "addresses", "targets", "ports", "local_only", "health_port", "http", "limited_ports")
     ID_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     ADDRESSES_FIELD_NUMBER: _ClassVar[int]
@@ -195,6 +195,7 @@ class ServiceEndpoint(_message.Message):
     LOCAL_ONLY_FIELD_NUMBER: _ClassVar[int]
     HEALTH_PORT_FIELD_NUMBER: _ClassVar[int]
     HTTP_FIELD_NUMBER: _ClassVar[int]
+    LIMITED_PORTS_FIELD_NUMBER: _ClassVar[int]
     id: str
     names: _containers.RepeatedScalarFieldContainer[str]
     addresses: _containers.RepeatedScalarFieldContainer[str]
@@ -203,7 +204,8 @@ class ServiceEndpoint(_message.Message):
     local_only: bool
     health_port: int
     http: bytes
-    def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., local_only: _Optional[bool] = ..., health_port: _Optional[int] = ..., http: _Optional[bytes] = ...) -> None: ...
+    limited_ports: _containers.RepeatedCompositeFieldContainer[Port]
+    def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., local_only: _Optional[bool] = ..., health_port: _Optional[int] = ..., http: _Optional[bytes] = ..., limited_ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ...) -> None: ...
 
 class Target(_message.Message):
     __slots__ = ("member_id", "weight")
@@ -214,11 +216,13 @@ class Target(_message.Message):
     def __init__(self, member_id: _Optional[str] = ..., weight: _Optional[int] = ...) -> None: ...
 
 class Port(_message.Message):
-    __slots__ = ("protocol", "published", "target")
+    __slots__ = ("protocol", "published", "target", "subnets")
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     PUBLISHED_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
+    SUBNETS_FIELD_NUMBER: _ClassVar[int]
     protocol: str
     published: int
     target: int
-    def __init__(self, protocol: _Optional[str] = ..., published: _Optional[int] = ..., target: _Optional[int] = ...) -> None: ...
+    subnets: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, protocol: _Optional[str] = ..., published: _Optional[int] = ..., target: _Optional[int] = ..., subnets: _Optional[_Iterable[str]] = ...) -> None: ...

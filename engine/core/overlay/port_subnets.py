@@ -1,0 +1,56 @@
+"""The nftables sets and rules that limit published ports to some of the host's addresses.
+
+    limited_tcp    every TCP port that is not published on all addresses
+    subnets4_tcp   port . subnet on which such a port is published; subnets6_tcp for IPv6
+
+Every table that forwards published ports has its own copy. A port and its limit therefore change in
+one transaction, and no table can be restored without its limits.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from ipaddress import ip_address, ip_network
+from typing import Final
+
+from api.addresses import get_ip_version
+
+SubnetsByPort = Mapping[tuple[str, int], tuple[str, ...]]
+"""The subnets of each limited port, by protocol and port number."""
+
+# Each protocol has its own sets: libnftables 1.0.6 cannot look up a protocol in an interval set.
+_SETS: Final = """
+set limited_{protocol} {{ type inet_service; }}
+set subnets4_{protocol} {{ type inet_service . ipv4_addr; flags interval; }}
+set subnets6_{protocol} {{ type inet_service . ipv6_addr; flags interval; }}
+"""
+_RULES: Final = """
+    {protocol} dport @limited_{protocol} th dport . ip daddr != @subnets4_{protocol} return
+    {protocol} dport @limited_{protocol} th dport . ip6 daddr != @subnets6_{protocol} return
+"""
+
+
+def format_subnet_sets(*protocols: str) -> str:
+    """Return the definitions of the sets for these protocols."""
+    return "".join(_SETS.format(protocol=protocol) for protocol in protocols)
+
+
+def format_subnet_rules(*protocols: str) -> str:
+    """Return the rules that leave a chain if a limited port is reached on another address."""
+    return "".join(_RULES.format(protocol=protocol) for protocol in protocols)
+
+
+def list_subnet_elements(subnets_by_port: SubnetsByPort) -> list[tuple[str, str]]:
+    """Return the elements of the sets, as (set, element)."""
+    elements = []
+    for (protocol, number), subnets in subnets_by_port.items():
+        elements.append((f"limited_{protocol}", str(number)))
+        # The userland proxy forwards connections from ::1 to 127.0.0.1.
+        needs_loopback = "::1/128" in subnets and not any(map(_has_ipv4_loopback, subnets))
+        for subnet in (*subnets, "127.0.0.1/32") if needs_loopback else subnets:
+            elements.append((f"subnets{get_ip_version(subnet)}_{protocol}", f"{number} . {subnet}"))
+    return elements
+
+
+def _has_ipv4_loopback(subnet: str) -> bool:
+    return ip_address("127.0.0.1") in ip_network(subnet)
