@@ -95,7 +95,7 @@ def test_plain_drain_moves_a_single_replica_without_a_gap(cluster: Operator) -> 
     node = cluster.call(inspect_node(cluster.env, old.node_id))
     cluster.wait(2)
 
-    assert node.Status.Message == f"the drain waits for {old.name}"
+    assert node.Status.Message == f"draining; web.1: {node.Drain.Tasks[0].Reason}"
     (new,) = cluster.running()
     assert (
         node.Drain.Tasks[0].Reason == f"waits for its replacement on host-{new.node_id}: starting"
@@ -254,7 +254,7 @@ def test_global_task_stops_last(cluster: Operator) -> None:
     reasons = cluster.reasons(old.node_id)
     cluster.wait(2)
 
-    assert reasons[0] == "stops last, because its service is global"
+    assert reasons[-1] == "stops last, because its service is global"
     tasks = cluster.view.tasks
     assert tasks.require(collector.id).ended_ns > tasks.require(old.id).ended_ns > 0
 

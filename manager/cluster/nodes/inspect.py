@@ -20,6 +20,6 @@ async def inspect_node(env: ClusterEnv, ref: str) -> Node:
     if node.drain is None:
         return rendered
     drain, status = describe_drain(view, node), node.status
-    if drain.Tasks and not status.Message:  # `docker node inspect --pretty` shows only this field
+    if drain.Tasks and not status.Message:  # `docker node inspect` omits the field Drain
         status = replace(status, Message=drain.Message)
     return replace(rendered, Status=status, Drain=drain)

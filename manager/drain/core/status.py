@@ -34,29 +34,34 @@ def describe_drain(view: View, node: Node) -> DrainStatus:
     if not is_drained:
         return DrainStatus() if node.drain is None else to_drain_status(node.drain)
     tasks = view.tasks.by(node=node.id)
-    remaining = sorted(list_remaining_tasks(node, tasks), key=lambda task: task.name)
+    remaining = sorted(list_remaining_tasks(node, tasks), key=_leaving_order)
     status = (
         DrainStatus(State=DrainState.STOPPING if remaining else DrainState.COMPLETE)
         if node.drain is None
         else to_drain_status(node.drain)
     )
+    waiting = [_to_drain_task(task, _explain_stay(view, node, task)) for task in remaining]
     return replace(
         status,
-        Message=_summarize(node, remaining),
-        Tasks=[_to_drain_task(task, _explain_stay(view, node, task)) for task in remaining],
+        Message=_summarize(node, waiting),
+        Tasks=waiting,
         PendingTasks=[
             _to_drain_task(task, task.status.Err) for task in _list_unplaced(view, node, tasks)
         ],
     )
 
 
-def _summarize(node: Node, remaining: list[Task]) -> str:
+def _leaving_order(task: Task) -> tuple[bool, str, int]:
+    return not task.slot, task.service_name, task.slot
+
+
+def _summarize(node: Node, remaining: list[DrainTask]) -> str:
     if not is_up(node):
         return "the node is down: its containers may run until it reconnects"
     if not remaining:
         return "the node has no tasks"
-    others = f" and {len(remaining) - 1} more" if len(remaining) > 1 else ""
-    return f"the drain waits for {remaining[0].name}{others}"
+    others = f" ({len(remaining)} tasks remain)" if len(remaining) > 1 else ""
+    return f"draining{others}; {remaining[0].Name}: {remaining[0].Reason}"
 
 
 def _to_drain_task(task: Task, reason: str) -> DrainTask:

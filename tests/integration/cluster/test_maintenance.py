@@ -127,7 +127,7 @@ def test_drain_that_a_budget_holds_is_explained_awaited_and_forced(cluster, mana
     mistyped = shell.run(manager, "skep node drain host2 host9", exit_code=1)
 
     assert "db.1: waits for the budget (skep.max-unavailable=0)" in waiting
-    assert [task["Name"] for task in node["Drain"]["Tasks"]] == ["db.1"]
+    assert node["Status"]["Message"].startswith("draining; db.1: waits for the budget")
     assert "host1: drained by force at the deadline" in forced
     assert "host9" in mistyped
     assert manager.get("/nodes/host2")["Spec"]["Availability"] == "active"
