@@ -1,7 +1,8 @@
 """Simulated agents: real certificates and gRPC, but no containers.
 
 They share the machine with the manager under test, so they do minimal work: they decode only an
-assignment's task ID and desired state, and report tasks in batches.
+assignment's task ID and desired state, and report tasks in batches. The heartbeats of a node with
+tasks carry constant samples.
 
 `python -m bench.simulated_agents ADDRESS TOKEN COUNT` prints a line when all are registered, and
 runs until its standard input closes.
@@ -23,6 +24,7 @@ from agent.adapters.assignments_wire import to_wire
 from api.types.nodes import EngineDescription, NodeDescription, Platform
 from api.types.resources import ResourceObject
 from api.types.tasks import TaskState, TaskStatus
+from api.types.usage import Usage, UsageReport, UsageSample
 from pki.certificates import new_csr
 from pki.channels import Credentials, open_channel
 from pki.join_channel import open_join_channel
@@ -32,6 +34,7 @@ from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
 from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
+from protos.usage import to_wire as usage_to_wire
 
 _MAX_CONCURRENT_JOINS = 20
 _PAUSE_S = 0.02
@@ -43,6 +46,7 @@ _RUNNING = wire.ApiValue(
 _SHUTDOWN = wire.ApiValue(
     version=1, msgpack=msgspec.msgpack.encode(TaskStatus(State=TaskState.SHUTDOWN))
 )
+_SAMPLE = UsageSample(Usage(0.25, 100e6, 20e3, 50e3), window_s=4.5)
 
 
 class _SessionEnded(Exception):
@@ -85,6 +89,8 @@ class SimulatedAgent:
         self._stub = DispatcherStub(open_channel(address, credentials))
         self._pending: dict[str, wire.ApiValue] = {}
         self._has_pending = asyncio.Event()
+        self._running: set[str] = set()
+        self._usage: wire.UsageReport | None = None
 
     async def run(self) -> None:
         """Run until cancelled, and register again whenever the session ends."""
@@ -135,7 +141,8 @@ class SimulatedAgent:
     async def _send_heartbeats(self, session_id: str, period_s: float) -> None:
         while True:
             await asyncio.sleep(period_s * random.uniform(0.8, 1))
-            response = await self._stub.Heartbeat(wire.HeartbeatRequest(session_id=session_id))
+            request = wire.HeartbeatRequest(session_id=session_id, usage=self._usage)
+            response = await self._stub.Heartbeat(request)
             period_s = response.period_ms / 1000
 
     async def _watch_assignments(self, session_id: str) -> None:
@@ -163,6 +170,13 @@ class SimulatedAgent:
                 wire.UpdateTaskStatusRequest(session_id=session_id, updates=updates)
             )
             self._counts.running += sum(status is _RUNNING for status in reports.values())
+            self._update_usage(reports)
+
+    def _update_usage(self, reports: Mapping[str, wire.ApiValue]) -> None:
+        self._running.difference_update(reports)
+        self._running.update(task_id for task_id, status in reports.items() if status is _RUNNING)
+        samples = dict.fromkeys(self._running, _SAMPLE)
+        self._usage = usage_to_wire(UsageReport(node=_SAMPLE, tasks=samples))
 
 
 async def _join(address: str, text: str, count: int) -> list[Credentials]:

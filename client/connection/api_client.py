@@ -273,6 +273,8 @@ def check_status(response: HTTPResponse) -> None:
         message = str(msgspec.json.decode(response.read(_MAX_ERROR_BYTES))["message"])
     except (msgspec.DecodeError, HTTPException, KeyError, TypeError):
         message = f"status {response.status}"
+    if message == "page not found":  # the server has no such route
+        message = f"{message}: the server is not Skep, or is too old for this command; upgrade it"
     raise ErrorResponse(message, response.status)
 
 

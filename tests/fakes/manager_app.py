@@ -7,7 +7,16 @@ from typing import Any
 import msgspec
 
 from manager.ports.leadership import ApiRequest
-from manager.routes import nodes, secrets_and_configs, services, stacks, swarm, tasks, traefik
+from manager.routes import (
+    nodes,
+    secrets_and_configs,
+    services,
+    stacks,
+    stats,
+    swarm,
+    tasks,
+    traefik,
+)
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_local
 from tests.fakes.leadership import FakeLeader, FakeLeadership
@@ -22,7 +31,7 @@ class ManagerApp:
     def __init__(self, cluster: SmallCluster) -> None:
         self.app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store)
         self.app.state.cluster_env = cluster.env
-        for routes in (secrets_and_configs, nodes, traefik, services, stacks, swarm, tasks):
+        for routes in (secrets_and_configs, nodes, traefik, services, stacks, stats, swarm, tasks):
             self.app.include_router(routes.router)
 
     async def request(

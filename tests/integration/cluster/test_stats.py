@@ -5,17 +5,24 @@ from __future__ import annotations
 import json
 import shutil
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from api.errors import SkepError
 from api.go_text import parse_size
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
 from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
-from tests.integration.cluster.swarm import create_swarm, leader_of, wait_for_managers
+from tests.integration.cluster.swarm import (
+    ELECTION_TIMEOUT_S,
+    create_swarm,
+    leader_of,
+    wait_for_managers,
+)
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
@@ -33,7 +40,16 @@ needs_promtool = pytest.mark.skipif(shutil.which("promtool") is None, reason="ne
 
 
 def list_stats(manager: Host, kind: str) -> dict[str, dict[str, Any]]:
-    return {item["Name"]: item for item in manager.get(f"/cluster/stats/{kind}")["Items"]}
+    """Return the statistics by name, once the cluster has a leader."""
+    items: list[dict[str, Any]] = []
+
+    def responds() -> bool:
+        with suppress(SkepError):
+            items[:] = manager.get(f"/cluster/stats/{kind}")["Items"]
+        return bool(items)
+
+    wait_until(responds, f"the statistics of {kind}", ELECTION_TIMEOUT_S)
+    return {item["Name"]: item for item in items}
 
 
 def wait_for_usage(manager: Host, name: str, **minimums: float) -> dict[str, Any]:

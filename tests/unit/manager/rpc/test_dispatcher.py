@@ -28,6 +28,8 @@ from protos.skep.v1.dispatcher_pb2 import (
     PauseRequest,
     SessionMessage,
     SessionRequest,
+    UsageReport,
+    UsageSample,
 )
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster
@@ -190,3 +192,17 @@ async def test_invalid_descriptions_are_refused(
             await _first(_session(dispatcher, context(), description=description))
 
         assert 0 == len(sessions)
+
+
+async def test_usage_is_recorded_only_from_a_current_session() -> None:
+    async with small_cluster(workers=1) as cluster:
+        dispatcher, sessions = _create_dispatcher(cluster)
+        _call_as("w1")
+        session = (await _first(_session(dispatcher, context()))).session_id
+        usage = UsageReport(node=UsageSample(window_s=5, cpu_cores=2))
+
+        with pytest.raises(NoSession):
+            await dispatcher.Heartbeat(HeartbeatRequest(session_id="old", usage=usage), context())
+        assert sessions.stats.nodes.list_ids() == []
+        await dispatcher.Heartbeat(HeartbeatRequest(session_id=session, usage=usage), context())
+        assert sessions.stats.nodes.list_ids() == ["w1"]

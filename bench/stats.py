@@ -1,0 +1,164 @@
+"""`python -m bench.stats`: measure what statistics cost the leader, or with --node an agent.
+
+The leader's CPU time is measured twice, over real gRPC sessions of simulated agents: with plain
+heartbeats and no tasks, and with running tasks whose samples the heartbeats carry. The difference
+counts as the cost of statistics. Prints each result with its target, and exits with 1 if a target
+is missed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import statistics
+import sys
+import time
+import tracemalloc
+from concurrent.futures import ThreadPoolExecutor
+from typing import IO
+
+from agent.stats.core.rates import build_report
+from agent.stats.kernel_counters import KernelCounters, TaskProcess
+from api.ids import new_object_id
+from api.types.usage import Usage, UsageSample
+from bench.control_plane import cluster, cpu_s, spec
+from bench.servers import Skep
+from bench.store import Report
+from manager.stats.core.series import RETENTION_S, SeriesTable
+from manager.stats.core.store import STEP_S, TASK_STEP_S
+from process.clock import SystemClock
+from protos.usage import to_wire
+from tests.integration.managers.process import ManagerProcess
+from tests.integration.node.images import busybox_archive
+
+_MEASURE_S = 10.0
+_SETTLE_S = 5.5
+_SERVICES = 20
+_NODE_TASKS = 100
+_QUERIES = {
+    "the 50 busiest tasks": "/cluster/stats/tasks?sort=cpu&limit=50",
+    "250 nodes with history": "/cluster/stats/nodes?history=3600",
+    "Prometheus metrics": "/cluster/stats/metrics",
+}
+
+
+def measure_cpu_percent(manager: ManagerProcess) -> float:
+    """Return the share of a core that a manager uses, once every agent has sent a heartbeat."""
+    assert manager.process is not None
+    time.sleep(_SETTLE_S)
+    before_s = cpu_s(manager.process.pid)
+    time.sleep(_MEASURE_S)
+    return (cpu_s(manager.process.pid) - before_s) / _MEASURE_S * 100
+
+
+def measure_query(report: Report, manager: ManagerProcess, name: str, path: str) -> None:
+    """Report how long a query takes, and the longest that another request waits meanwhile."""
+    waits_s = []
+    started_s = time.perf_counter()
+    with ThreadPoolExecutor(1) as pool:
+        query = pool.submit(manager.request, "GET", path)
+        while not query.done():
+            sent_s = time.perf_counter()
+            manager.get("/health/live")
+            waits_s.append(time.perf_counter() - sent_s)
+            time.sleep(0.005)
+    assert query.result().status == 200, query.result().body
+    report.add_info(name, (time.perf_counter() - started_s) * 1e3, "ms")
+    report.add("  longest wait of another request", max(waits_s) * 1e3, "ms", 100, least=False)
+
+
+def measure_leader(
+    report: Report, manager: ManagerProcess, progress: IO[bytes], tasks: int
+) -> None:
+    """Report the leader's CPU time without and with statistics, and the cost of queries."""
+    without = measure_cpu_percent(manager)
+    for number in range(_SERVICES):
+        manager.request("POST", "/services/create", spec(f"web{number}", tasks // _SERVICES))
+    while int(progress.readline().split()[0]) < tasks:
+        pass
+    with_stats = measure_cpu_percent(manager)
+    services = manager.get("/cluster/stats/services")["Items"]
+    assert sum(service["SampledTasks"] for service in services) == tasks, services
+    report.add_info("leader with plain heartbeats", without, "% of a core")
+    report.add_info("leader with statistics", with_stats, "% of a core")
+    report.add("cost of statistics", with_stats - without, "% of core", 10, least=False)
+    for name, path in _QUERIES.items():
+        measure_query(report, manager, name, path)
+
+
+def measure_series_bytes(step_s: int, count: int) -> float:
+    """Return the memory of one series that covers an hour."""
+    object_ids = [new_object_id() for _ in range(count)]
+    sample = UsageSample(Usage(1, 2, 3, 4), step_s)
+    tracemalloc.start()
+    table = SeriesTable(step_s)
+    for time_s in range(0, RETENTION_S + 2 * step_s, step_s):
+        for object_id in object_ids:
+            table.add(object_id, sample, time_s)
+    size, _ = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    return size / count
+
+
+async def measure_sampling(report: Report, processes: list[TaskProcess]) -> None:
+    """Report the CPU time of a reading and of the report, and the report's size."""
+    clock = SystemClock()
+    counters = KernelCounters(lambda: processes, clock)
+    first = await counters.read()
+    await asyncio.sleep(1)
+    read_s, report_s = [], []
+    for _ in range(20):
+        started_s = time.process_time()
+        reading = await counters.read()
+        read_s.append(time.process_time() - started_s)
+        message = to_wire(build_report(first, reading, clock.now_s()))
+        report_s.append(time.process_time() - started_s - read_s[-1])
+    assert message is not None
+    assert len(message.tasks) == len(processes)
+    reading_ms, report_ms = statistics.median(read_s) * 1e3, statistics.median(report_s) * 1e3
+    report.add(f"reading of {len(processes)} tasks, in a thread", reading_ms, "ms", 50, least=False)
+    report.add("their report, on the event loop", report_ms, "ms", 5, least=False)
+    report.add_info("its size", message.ByteSize(), "bytes")
+
+
+def measure_node(report: Report) -> None:
+    """Start real containers, and measure their sampling."""
+    daemon = Skep()
+    try:
+        server = daemon.start()
+        server.docker("load", stdin=busybox_archive())
+        ids = [
+            server.docker("run", "-d", "busybox", "sleep", "600").strip()
+            for _ in range(_NODE_TASKS)
+        ]
+        pids = server.docker("inspect", "-f", "{{.State.Pid}}", *ids).split()
+        processes = [
+            TaskProcess(new_object_id(), container_id, int(pid), 0, has_own_network=True)
+            for container_id, pid in zip(ids, pids, strict=True)
+        ]
+        asyncio.run(measure_sampling(report, processes))
+    finally:
+        daemon.stop()
+
+
+def main() -> int:
+    """Measure; return 1 if a target is missed."""
+    parser = argparse.ArgumentParser(prog="bench.stats", description=__doc__)
+    parser.add_argument("--agents", type=int, default=1000)
+    parser.add_argument("--tasks", type=int, default=20_000, help="a multiple of 20")
+    parser.add_argument("--node", action="store_true", help="sample 100 containers (needs root)")
+    options = parser.parse_args()
+    report = Report()
+    if options.node:
+        measure_node(report)
+        return int(report.missed > 0)
+    with cluster(options.agents) as (manager, progress):
+        measure_leader(report, manager, progress, options.tasks)
+    task_bytes = measure_series_bytes(TASK_STEP_S, 2000)
+    report.add("an hour of a task", task_bytes, "bytes", 400, least=False)
+    report.add_info("an hour of a node or service", measure_series_bytes(STEP_S, 200), "bytes")
+    return int(report.missed > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

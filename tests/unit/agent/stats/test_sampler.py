@@ -1,0 +1,83 @@
+"""The sampler reads counters before heartbeats, and never holds one up."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest_asyncio
+from structlog.testing import capture_logs
+
+from agent.stats.sampler import UsageSampler
+from api.types.usage import UsageReport
+from process.tasks import cancel
+from tests.fakes.clock import FakeClock
+from tests.fakes.counters import FakeCounters
+
+
+class Harness:
+    """A sampler with fake counters."""
+
+    def __init__(self) -> None:
+        self.clock = FakeClock(0)
+        self.counters = FakeCounters(self.clock)
+        self.sampler = UsageSampler(self.counters.read, self.clock)
+
+    async def heartbeat(self, delay_s: float = 5) -> UsageReport:
+        """Schedule a heartbeat, let the time pass, and return the heartbeat's report."""
+        self.sampler.schedule(delay_s)
+        for step_s in (0, delay_s - 0.25, 0.25):
+            self.clock.advance(step_s)
+            for _ in range(5):
+                await asyncio.sleep(0)
+        return self.sampler.take_report()
+
+
+@pytest_asyncio.fixture
+async def harness() -> AsyncIterator[Harness]:
+    harness = Harness()
+    running = asyncio.create_task(harness.sampler.run())
+    yield harness
+    await cancel(running)
+
+
+def summarize(report: UsageReport) -> tuple[float, float] | None:
+    return None if report.node is None else (report.node.window_s, report.age_s)
+
+
+async def test_first_heartbeat_carries_a_fresh_sample(harness: Harness) -> None:
+    assert summarize(await harness.heartbeat()) == (4.75, 0.25)
+    assert harness.counters.reads == 2
+
+
+async def test_sample_is_reported_once(harness: Harness) -> None:
+    await harness.heartbeat()
+
+    assert harness.sampler.take_report() == UsageReport()
+
+
+async def test_slow_reading_goes_with_the_next_heartbeat(harness: Harness) -> None:
+    await harness.heartbeat()
+    harness.counters.is_responsive.clear()
+    assert await harness.heartbeat() == UsageReport()
+
+    harness.counters.is_responsive.set()
+
+    assert summarize(await harness.heartbeat()) == (10, 0.25)
+
+
+async def test_frequent_heartbeats_carry_a_sample_every_two_seconds(harness: Harness) -> None:
+    reports = [await harness.heartbeat(1) for _ in range(7)]
+
+    assert [report.node.window_s for report in reports if report.node] == [2.75, 2, 2]
+
+
+async def test_unreadable_counters_are_logged_once_and_tried_again(harness: Harness) -> None:
+    harness.counters.error = OSError("no /proc")
+    with capture_logs() as logs:
+        assert [await harness.heartbeat() for _ in range(3)] == [UsageReport()] * 3
+    harness.counters.error = None
+    await harness.heartbeat()
+
+    assert summarize(await harness.heartbeat()) == (5, 0.25)
+    assert [entry["event"] for entry in logs] == ["stats.unreadable"]

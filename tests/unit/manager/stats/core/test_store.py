@@ -1,0 +1,55 @@
+"""The store accepts only valid reports, and only about a node's own tasks."""
+
+from __future__ import annotations
+
+import math
+
+import pytest
+
+from api.types.usage import Usage, UsageReport, UsageSample
+from manager.stats.core.series import Sample
+from manager.stats.core.store import StatsStore
+from tests.unit.manager.stats.harness import StatsHarness, sample
+
+
+async def test_sample_is_dated_by_the_leaders_clock(harness: StatsHarness) -> None:
+    now_s = harness.clock.now_s()
+
+    harness.record("w1", UsageReport(tasks={"task1": sample(0.5)}, age_s=2))
+
+    assert harness.stats.get_task("task1", now_s) == Sample(Usage(0.5), now_s - 2, 5)
+
+
+async def test_samples_of_foreign_and_unknown_tasks_are_ignored(harness: StatsHarness) -> None:
+    harness.report("w1", task1=sample(1), task2=sample(9), task9=sample(9))
+
+    assert harness.stats.tasks.list_ids() == ["task1"]
+
+
+@pytest.mark.parametrize(
+    "report",
+    [
+        UsageReport(node=sample(), tasks={"task1": sample(math.nan)}),
+        UsageReport(node=sample(), tasks={"task1": sample(memory=-1)}),
+        UsageReport(node=sample(receive=math.inf), tasks={"task1": sample()}),
+        UsageReport(node=UsageSample(Usage(), window_s=0)),
+        UsageReport(node=sample(), age_s=-1),
+        UsageReport(node=sample(), age_s=math.nan),
+    ],
+)
+async def test_malformed_report_is_ignored(harness: StatsHarness, report: UsageReport) -> None:
+    harness.record("w1", report)
+
+    assert (harness.stats.nodes.list_ids(), harness.stats.tasks.list_ids()) == ([], [])
+    assert "malformed" in (await harness.list_stats("nodes"))["host-w1"]["Reason"]
+
+
+@pytest.mark.parametrize(("period_s", "max_age_s"), [(1, 15), (5, 15), (60, 180)])
+async def test_sample_is_current_for_three_heartbeats(
+    harness: StatsHarness, period_s: float, max_age_s: float
+) -> None:
+    stats = StatsStore(0, lambda: period_s)
+    stats.record(harness.cluster.store.view(), "w1", UsageReport(node=sample()), 100)
+
+    assert stats.get_node("w1", 100 + max_age_s) is not None
+    assert stats.get_node("w1", 101 + max_age_s) is None
