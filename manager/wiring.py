@@ -82,6 +82,7 @@ from process.clock import Clock, SystemClock
 from process.malloc import limit_malloc_arenas
 
 ROUTES = (
+    autoscalers,
     cluster,
     secrets_and_configs,
     gateway,
@@ -184,6 +185,7 @@ def _wire(
         on_unlock_key_shown=autolock.on_key_shown,
         rollout_monitor=leader.create_getter(lambda term: term.monitor),
         stats=leader.create_getter(lambda term: term.stats),
+        scaling_evaluations=leader.create_getter(lambda term: term.autoscaling.evaluations),
     )
     manager_env = ManagerEnv(
         leadership=consensus,

@@ -56,6 +56,9 @@ SKEP_OPERATIONS: Final = (
     Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER),
     Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER),
 
+    Operation("AutoscalerList", "GET /cluster/autoscalers", "list", "service", LEADER),
+    Operation("AutoscalerInspect", "GET /services/{id}/autoscaler", "inspect", "service", LEADER),
+
     Operation("RolloutList", "GET /cluster/rollouts", "list", "rollout", MANAGER_LOCAL),
     Operation("RolloutInspect", "GET /services/{id}/rollout", "inspect", "rollout", LEADER_IF_REACHABLE),
     Operation("RolloutHistory", "GET /services/{id}/rollouts", "inspect", "rollout", LEADER_IF_REACHABLE),

@@ -61,3 +61,13 @@ class AutoscalerStatus(Struct, frozen=True, kw_only=True):
     Message: str
     Problem: str
     Decisions: list[ScalingDecision]
+
+
+def format_load(metric: Metric, load: float | None) -> str:
+    """Return a load or a target with its unit, such as `0.25 cores`."""
+    if load is None:
+        return "unknown"
+    if metric is Metric.MEMORY:
+        return f"{load / 2**20:.0f} MiB"
+    number = f"{load:.0f}" if 1000 <= abs(load) < 1e15 else f"{load:.3g}"
+    return number + {Metric.CPU: " cores", Metric.REQUESTS: "/s"}.get(metric, "")

@@ -15,6 +15,9 @@ from msgspec import Struct
 PORT_LABEL: Final = "skep.http.port"
 HTTP_PORT: Final = 80
 HTTPS_PORT: Final = 443
+COLD_START_TIMEOUT_S: Final = 60
+"""How long a request waits for a task, if its route has `waits_for_task`."""
+
 LATENCY_BOUNDS_MS: Final = (
     *(1, 2, 3, 5, 7, 10, 15, 20, 30, 50, 75, 100, 150, 200, 250, 300, 400, 500, 750),
     *(1000, 1500, 2000, 3000, 5000, 10000, 30000),
@@ -103,6 +106,8 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
     certificates:    plain requests for a name with a certificate are redirected to HTTPS.
     acme_thumbprint: the gateway answers HTTP challenges for the hosts with this account key.
     trusted_proxies: subnets whose `Forwarded` and `X-Forwarded-…` headers are kept.
+    is_counted:      the gateway reports the service's requests, also outside a rollout.
+    waits_for_task:  requests wait while there is no target, since the service scales to zero.
     """
 
     port: int
@@ -112,6 +117,8 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
     certificates: tuple[HostCertificate, ...] = ()
     acme_thumbprint: str = ""
     trusted_proxies: tuple[str, ...] = ()
+    is_counted: bool = False
+    waits_for_task: bool = False
 
 
 class RequestCount(Struct, frozen=True, gc=False):
@@ -150,13 +157,26 @@ class SideRequestCount(Struct, frozen=True, kw_only=True):
     count: RequestCount
 
 
+class ServiceRequests(Struct, frozen=True, gc=False):
+    """A running total of a service's requests, and the number that are waiting or in progress.
+
+    The total may fall, for example when a rollout ends: only its increases have a meaning.
+    """
+
+    service_id: str
+    started: int = 0
+    open: int = 0
+
+
 class GatewayReport(Struct, frozen=True, kw_only=True):
     """A node's request counts for active rollouts, and the health of its gateway.
 
     instance: changes whenever the counters are reset.
     problem:  the gateway's error message; "" if it is healthy.
+    requests: the totals of the services whose routes have `is_counted`.
     """
 
     instance: str = ""
     counts: tuple[SideRequestCount, ...] = ()
     problem: str = ""
+    requests: tuple[ServiceRequests, ...] = ()

@@ -43,7 +43,7 @@ class Proxy(Protocol):
         ...
 
     async def report(self) -> GatewayReport:
-        """Return any problems, and the cumulative request counts of routes with a canary split."""
+        """Return any problems, and the cumulative request counts of split or counted routes."""
         ...
 
     async def detach(self) -> None:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
+from manager.autoscale.core.autoscaler import Evaluation
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.ports.issuer import ExternalIssuer, Issuer
 from manager.ports.logs import ClusterLogs
@@ -18,7 +19,7 @@ class ClusterEnv:
     """The replicated store, Raft members, CAs and logs. `node_id` is this manager's own node.
 
     `on_unlock_key_shown` is called before a client is shown the unlock key.
-    `rollout_monitor` and `stats` return None unless this manager is the leader.
+    `rollout_monitor`, `stats` and `scaling_evaluations` return None except on the leader.
     """
 
     node_id: str
@@ -30,3 +31,4 @@ class ClusterEnv:
     on_unlock_key_shown: Callable[[], None]
     rollout_monitor: Callable[[], RolloutMonitor | None] = lambda: None
     stats: Callable[[], StatsStore | None] = lambda: None
+    scaling_evaluations: Callable[[], Mapping[str, Evaluation] | None] = lambda: None

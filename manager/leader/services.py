@@ -8,6 +8,7 @@ from functools import partial
 from secrets import token_bytes
 from typing import TypeVar
 
+from manager.autoscale.loop import AutoscaleLoop
 from manager.core.network_keys import SECRET_BYTES
 from manager.core.rollout.results import CheckResultCache
 from manager.gateway.acme_server import ConnectAcme
@@ -68,6 +69,7 @@ class LeaderServices:
     overlays: OverlayLoop
     network_keys: NetworkKeyLoop
     monitor: RolloutMonitor
+    autoscaling: AutoscaleLoop
     stats: StatsStore
     loops: Mapping[str, Loop]
 
@@ -104,6 +106,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     overlays = OverlayLoop(store, clock, sessions)
     network_keys = NetworkKeyLoop(store, clock, store.now_ns, partial(token_bytes, SECRET_BYTES))
     monitor = RolloutMonitor(GatewayReports(), sessions.connections, CheckResultCache())
+    autoscaling = AutoscaleLoop(store, clock, sessions.stats, monitor.reports, env.metrics_provider)
     certificates = CertificateLoop(
         store, clock, store.now_ns, env.connect_acme, overlays.wait_confirmed
     )
@@ -115,6 +118,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         overlays=overlays,
         network_keys=network_keys,
         monitor=monitor,
+        autoscaling=autoscaling,
         stats=sessions.stats,
         loops={
             "sessions": sessions.run,
@@ -126,6 +130,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "logs": log_broker.run,
             "overlays": overlays.run,
             "network keys": network_keys.run,
+            "autoscale": autoscaling.run,
             "certificates": certificates.run,
             **create_service_loops(store, clock, store.now_ns, env.metrics_provider, monitor),
         },

@@ -11,6 +11,7 @@ from api.errors import SkepError
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import NodeDescription
+from api.types.resources import ResourceObject
 from api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from manager.core.dispatcher.assign import AssignedObject, AssignmentKey
 from manager.core.dispatcher.node_status import Registration
@@ -46,6 +47,7 @@ class Agent:
         self.containers: dict[str, Container] = {}
         self.overlays = NodeView()
         self.errors: list[str] = []
+        self.resources = ResourceObject()
         self.is_cut_off = False
         self.rejects_tasks = False
         self._crashes = crashes
@@ -80,7 +82,7 @@ class Agent:
 
     async def _run_session(self, leader: Leader) -> None:
         with suppress(SkepError):  # the term has ended
-            description = NodeDescription(Hostname=f"host-{self.node_id}")
+            description = NodeDescription(Hostname=f"host-{self.node_id}", Resources=self.resources)
             registration = Registration(
                 description=description, address=f"10.9.0.{self.node_id[1:]}"
             )

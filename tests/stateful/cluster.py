@@ -11,6 +11,7 @@ from unittest import mock
 
 from msgspec.structs import replace
 
+from api.types.resources import ResourceObject
 from manager.cluster.env import ClusterEnv
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.core.objects.service import Service
@@ -29,7 +30,7 @@ NODES = ("w1", "w2", "w3")
 class Cluster:
     """Runs only during `call` and `wait`. crashing_images: their tasks fail after a second."""
 
-    def __init__(self) -> None:
+    def __init__(self, node_resources: ResourceObject | None = None) -> None:
         # Ids decide the order of objects, so an example must get the same ones when it is replayed.
         self._ids = mock.patch(
             "api.ids.secrets", SimpleNamespace(randbits=random.Random(0).getrandbits)
@@ -40,6 +41,8 @@ class Cluster:
         self.disruptions = Disruptions(self.view)
         self.crashing_images: set[str] = set()
         self.agents = {name: Agent(name, self.crashing_images.__contains__) for name in NODES}
+        for agent in self.agents.values():
+            agent.resources = node_resources or agent.resources
         self.call(self._bootstrap())
         self.wait(0.1)
 

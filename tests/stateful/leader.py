@@ -8,6 +8,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any
 
+from manager.autoscale.loop import AutoscaleLoop
 from manager.core.rollout.results import CheckResultCache
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
@@ -45,6 +46,7 @@ class Leader(SmallCluster):
         self.store = ReplicatedStore(clock.now_ns)
         self.log = SlowLog(self.store.apply)
         self.env = replace(self.env, store=self.store)
+        self.metrics = FakeMetricsProvider(backlog=20)
         self._snapshot: tuple[list[bytes], int] | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._spawn(self.store.run(self.log))
@@ -58,7 +60,10 @@ class Leader(SmallCluster):
         self.reports = GatewayReports()
         monitor = RolloutMonitor(self.reports, self.sessions.connections, CheckResultCache())
         self.env = replace(self.env, rollout_monitor=lambda: monitor)
-        loops = create_service_loops(store, clock, store.now_ns, FakeMetricsProvider(), monitor)
+        loops = create_service_loops(store, clock, store.now_ns, self.metrics, monitor)
+        autoscaling = AutoscaleLoop(store, clock, self.sessions.stats, self.reports, self.metrics)
+        self.env = replace(self.env, scaling_evaluations=lambda: autoscaling.evaluations)
+        self._spawn(autoscaling.run())
         for loop in (self.sessions.run, self.dispatch.run, self.overlays.run, *loops.values()):
             self._spawn(loop())
 
@@ -78,7 +83,7 @@ class Leader(SmallCluster):
     def successor(self) -> Leader:
         """Return a manager that has only the state that this one has replicated."""
         other = Leader(self.clock)
-        other._snapshot = self._snapshot
+        other._snapshot, other.metrics = self._snapshot, self.metrics
         if self._snapshot is not None:
             chunks, other.log.index = self._snapshot
             other.store.load(chunks)(other.log.index)

@@ -46,7 +46,7 @@ from manager.core.revisions import revisions_of
 from manager.core.rollout.machine import RolloutCommand
 from manager.drain.operations import drain_node
 from manager.gateway.core.admission import HostTaken
-from tests.stateful import claims, gateway, invariants
+from tests.stateful import autoscale, claims, gateway, invariants
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.specs import (
     CONTENTS,
@@ -79,6 +79,7 @@ class ClusterMachine(RuleBasedStateMachine):
 
     least_values: by service and name, the oldest value of a secret or config that it may still use.
     data_nodes: by slot of a stateful service, the node that has its data.
+    autoscaled: the autoscaled services, as of the last check.
     completed: by job, the slots with a completed task, and the tasks that they had at that time.
     """
 
@@ -89,6 +90,7 @@ class ClusterMachine(RuleBasedStateMachine):
         self.completed: dict[str, dict[int | str, set[str]]] = {}
         self.earlier_runs: set[str] = set()
         self.data_nodes: dict[str, str] = {}
+        self.autoscaled: dict[str, Service] = {}
         self.numbers = count(1)
         self.requests: Counter[tuple] = Counter()
 
@@ -182,6 +184,7 @@ class ClusterMachine(RuleBasedStateMachine):
         service = self.pick(pick)
         if service.spec.Mode.Replicated is not None:
             self.update(service, replace(service.spec, Mode=replicas(number)))
+            self.autoscaled.pop(service.id, None)
         self.cluster.wait(pause_s)
 
     @precondition(lambda self: any(not r.is_finished for r in self.cluster.view.rollouts))
@@ -239,6 +242,24 @@ class ClusterMachine(RuleBasedStateMachine):
         if self.attempt(release_claim(self.cluster.env, name), ClaimInUse):
             self.data_nodes.pop(name, None)
         self.cluster.wait(pause_s)
+
+    # Autoscaling
+
+    @has_services
+    @rule(pick=picks, backlog=st.sampled_from([40, 0, 10, None]), pause_s=pauses)
+    def deploy_autoscaled(self, pick: int, backlog: int | None, pause_s: float) -> None:
+        """Change the load, or with None its source's health; then deploy a file with 1 replica."""
+        metrics = self.cluster.leader.metrics
+        metrics.is_down = backlog is None
+        if backlog is not None:
+            metrics.values["backlog"] = backlog
+        self.cluster.wait(pause_s)
+        self.check_all()
+        service = self.pick(pick)
+        if service.spec.Mode.Replicated is not None:
+            template = replace(service.spec.TaskTemplate, Runtime="")
+            spec = replace(service.spec, Mode=replicas(1), TaskTemplate=template)
+            self.update(service, autoscale.with_autoscaling(spec))
 
     # The gateway
 
@@ -362,6 +383,7 @@ class ClusterMachine(RuleBasedStateMachine):
         """Once all faults are repaired, every service reaches its spec, and the cluster rests."""
         cluster = self.cluster
         cluster.crashing_images.clear()
+        cluster.leader.metrics.is_down = False
         for node_id in NODES:
             cluster.reconnect(node_id)
             self.set_availability(node_id, "active", pause_s=0.1)
@@ -376,6 +398,7 @@ class ClusterMachine(RuleBasedStateMachine):
             quiet_s = quiet_s + 4 if cluster.view.version == version else 0
         assert [service.spec.Name for service in cluster.view.services if service.is_removed] == []
         gateway.check_hosts_served(cluster)
+        autoscale.check_load_is_met(cluster)
         for service in cluster.services:
             invariants.check_converged(cluster, service)
             if service.job is None and invariants.rollout_of(cluster.view, service) is None:
@@ -408,6 +431,7 @@ class ClusterMachine(RuleBasedStateMachine):
         gateway.check_addresses(self.cluster)
         claims.check_slots_stay_with_their_data(self.cluster, self.data_nodes)
         invariants.check_drains(self.cluster)
+        autoscale.check_counts(self.cluster, self.autoscaled)
         self._check_rotations_last()
         self._check_jobs_stay_completed()
 

@@ -23,7 +23,12 @@ from api.types.gateway import GatewayReport
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime import pidfd
 from engine.gateway.core.haproxy.config import render_static_files
-from engine.gateway.core.haproxy.counts import SHOW_TABLES, build_clear_commands, parse_counts
+from engine.gateway.core.haproxy.counts import (
+    SHOW_TABLES,
+    build_clear_commands,
+    parse_counts,
+    parse_totals,
+)
 from engine.gateway.core.haproxy.slots import MAX_POOL_SIZE, RouteSlot, SlotPool
 from engine.gateway.core.haproxy.state import ChangeScope, DesiredState
 from engine.gateway.core.haproxy.validation import check_route
@@ -130,7 +135,7 @@ class HaProxy:
                     return await (await self._synchronize()).list_draining_tasks(self._desired)
 
     async def report(self) -> GatewayReport:
-        """Return any problems, and the cumulative request counts of routes with a canary split."""
+        """Return any problems, and the cumulative request counts of split or counted routes."""
         if self._watcher is None:
             return GatewayReport()
         try:
@@ -145,6 +150,7 @@ class HaProxy:
             instance=f"{pid}-{pidfd.start_time(pid)}",
             counts=parse_counts(requests, responses, self._desired.split_services),
             problem="; ".join(problems),
+            requests=parse_totals(requests, self._desired.counted_services),
         )
 
     async def detach(self) -> None:
@@ -180,7 +186,8 @@ class HaProxy:
         with self._invalidate_on_failure():
             if self._worker is None:
                 await self._synchronize()
-            scope, splits = ChangeScope(), set(self._desired.split_services)
+            desired, scope = self._desired, ChangeScope()
+            splits, counted = set(desired.split_services), set(desired.counted_services)
             # Apply removals first, so that new routes reuse their slots and the pool need not grow.
             for key, route in sorted(changes.items(), key=lambda change: change[1] is not None):
                 slot = await self._prepare_slot(key, route)
@@ -189,7 +196,7 @@ class HaProxy:
                     await asyncio.sleep(0)  # yield, since there may be thousands of routes
             if scope.backends:
                 await self._load(scope)
-            if not splits.issubset(self._desired.split_services):
+            if splits - desired.split_services.keys() or counted - desired.counted_services.keys():
                 await self._clear_counts()
 
     async def _prepare_slot(self, key: str, route: ProxyRoute | None) -> RouteSlot | None:
@@ -252,7 +259,8 @@ class HaProxy:
 
     async def _clear_counts(self) -> None:
         requests, responses = await self._api.run(SHOW_TABLES)
-        await self._api.run(build_clear_commands(requests, responses, self._desired.split_services))
+        splits, counted = self._desired.split_services, self._desired.counted_services
+        await self._api.run(build_clear_commands(requests, responses, splits, counted))
 
     async def _synchronize(self) -> HaProxyWorker:
         """Start or reload HAProxy as needed, then read and reconcile its worker's state."""

@@ -16,6 +16,8 @@ from api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 from manager.autoscale.core.policy import PREFIX, get_policy
 from manager.core.objects.service import Service
 from manager.core.orchestrator.replicated import get_replicas
+from manager.core.store.additions import FIELDS
+from manager.core.store.query import View
 
 MAX_DECISIONS: Final = 10
 
@@ -46,6 +48,11 @@ def without_count(spec: ServiceSpec) -> ServiceSpec:
 def is_count_change(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Return whether an update changes only the count of an autoscaled service."""
     return old.Mode != new.Mode and without_count(old) == without_count(new)
+
+
+def can_store_decisions(view: View) -> bool:
+    """Return whether all managers can read decisions; an older one may have stored the labels."""
+    return view.schema >= FIELDS[Service]["scaling_decisions"]
 
 
 def with_decision(service: Service, decision: ScalingDecision) -> Service:

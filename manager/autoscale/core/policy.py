@@ -76,6 +76,11 @@ class AutoscalePolicy(Struct, frozen=True, kw_only=True):
     fallback: int = 1
     is_paused: bool = False
 
+    @property
+    def wakes_on_request(self) -> bool:
+        """Whether the service scales to zero, and a request then starts a task."""
+        return not self.min_replicas and bool(self.requests_per_s) and not self.is_paused
+
     def clamp(self, replicas: int) -> int:
         """Return the nearest count within the bounds."""
         return min(max(replicas, self.min_replicas), self.max_replicas)

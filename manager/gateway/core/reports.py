@@ -34,17 +34,21 @@ class GatewayReports:
     latest: the most recent report, by node id.
     analyzers: the analyzer of each rollout, by (service id, canary revision).
     on_report: called after each report that contains request counts.
+    on_requests: called with the node's id and each report that has totals for autoscaling.
     """
 
     def __init__(self) -> None:
         self.latest: dict[str, GatewayReport] = {}
         self.analyzers: dict[tuple[str, int], RequestAnalyzer] = {}
         self.on_report: Callable[[], None] = lambda: None
+        self.on_requests: Callable[[str, GatewayReport], None] = lambda _node_id, _report: None
         self._unread: dict[str, GatewayReport] = {}
 
     def add(self, node_id: str, report: GatewayReport) -> None:
         """Record a node's report."""
         self.latest[node_id] = report
+        if report.requests:
+            self.on_requests(node_id, report)
         if report.counts:
             self._unread[node_id] = report
             self.on_report()

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from api.types.gateway import HttpRoute, Split
+from manager.autoscale.core.policy import get_policy
 from manager.core.objects.network import Network
 from manager.core.objects.service import Service
 from manager.core.rollout.changes import active_rollout, split_canary_and_stable
@@ -35,11 +36,14 @@ def build_route(
     )
     if is_ingress and not has_hosts and not publishes_port(service.spec, settings.port):
         return None
+    policy = get_policy(service.spec)
     route = HttpRoute(
         port=settings.port,
         protocol=settings.protocol,
         split=_build_split(view, service, targets),
         trusted_proxies=settings.trusted_proxies,
+        is_counted=policy is not None and bool(policy.requests_per_s),
+        waits_for_task=policy is not None and policy.wakes_on_request,
     )
     if not has_hosts:
         return route

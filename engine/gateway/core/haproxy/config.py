@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Struct
 
 from api.types.gateway import HTTP_PORT, HTTPS_PORT, LATENCY_BOUNDS_MS
-from engine.gateway.core.haproxy import trailers
+from engine.gateway.core.haproxy import cold_start, trailers
 from engine.gateway.core.haproxy.backends import build_servers, needs_trailer_filter
 from engine.gateway.core.haproxy.certificates import (
     CERTIFICATE_LIST,
@@ -73,6 +73,7 @@ def render_static_files(host: HostCapabilities, pool_size: int) -> tuple[dict[st
         SCRIPT: _SCRIPT,
         LATENCIES: _render_latency_map(),
         trailers.FILE: trailers.SOURCE,
+        cold_start.FILE: cold_start.SOURCE,
         CONFIG: _render_config(host, pool_size),
     }
     description = hashlib.sha256(repr(files).encode()).hexdigest()[:16]
@@ -158,6 +159,7 @@ tune.pattern.cache-size 0
 tune.ssl.cachesize 2000
 ssl-default-bind-options ssl-min-ver TLSv1.2
 lua-load {trailers.FILE}
+lua-load {cold_start.FILE}
 set-var proc.first_place rand({SAMPLE_RANGE - 1})
 
 ring discarded
@@ -195,6 +197,8 @@ backend requests
 stick-table type string len 200 size 100k store conn_cnt,conn_cur,gpc0,gpc1
 backend answers
 stick-table type string len 200 size 1m store conn_cnt,gpc0,gpc1
+
+backend none
 
 backend successor
 use-server %[fe_name]%[fc_http_major] if TRUE

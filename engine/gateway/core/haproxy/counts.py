@@ -1,4 +1,4 @@
-"""Parse a rollout's stable and canary request counts from HAProxy's stick tables.
+"""Parse the request counts of rollouts and autoscaled services from HAProxy's stick tables.
 
 table     key                         data
 requests  SERVICE/PERIOD/SIDE         conn_cnt: started; conn_cur: in progress; gpc0: logged;
@@ -6,8 +6,9 @@ requests  SERVICE/PERIOD/SIDE         conn_cnt: started; conn_cur: in progress; 
 answers   BUCKET/SERVICE/PERIOD/SIDE  conn_cnt: answered by a task; gpc0: with an error;
                                       gpc1: logged
 
-PERIOD changes with each canary weight. SIDE is `stable`, `canary`, or `chosen` for canary requests
-that matched a header, cookie or preview host. BUCKET is the index of a latency histogram bucket.
+PERIOD changes with each canary weight, and is `NO_PERIOD` for a service that is counted outside a
+rollout. SIDE is `stable`, `canary`, or `chosen` for canary requests that matched a header, cookie
+or preview host. BUCKET is the index of a latency histogram bucket.
 
 If a task drops a request on a keep-alive connection, HAProxy closes the connection without running
 any rule or logging. Dropped requests are therefore counted as those that ended but were not logged.
@@ -18,15 +19,16 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Container, Iterator
+from collections.abc import Collection, Container, Iterator
 from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.gateway import RequestCount, Side, SideRequestCount
+from api.types.gateway import RequestCount, ServiceRequests, Side, SideRequestCount
 
 TABLES: Final = ("requests", "answers")
 SHOW_TABLES: Final = tuple(f"show table {table}" for table in TABLES)
+NO_PERIOD: Final = "steady"
 _ROW = re.compile(r" key=(\S+) (.*)")
 
 
@@ -54,19 +56,34 @@ def parse_counts(
             count=replace(count, abandoned=max(count.abandoned, 0)),
         )
         for (service_id, period, side), count in sorted(counts.items())
-        if count.requests or count.abandoned > 0
+        if period != NO_PERIOD and (count.requests or count.abandoned > 0)
     )
 
 
+def parse_totals(requests_table: str, services: Collection[str]) -> tuple[ServiceRequests, ...]:
+    """Return the started and the open requests of each of these services, in all periods."""
+    started, active = dict.fromkeys(services, 0), dict.fromkeys(services, 0)
+    for (service_id, _, _), counters in _parse_rows(requests_table, services):
+        started[service_id] += counters["conn_cnt"]
+        active[service_id] += counters["conn_cur"]
+    return tuple(ServiceRequests(id_, started[id_], active[id_]) for id_ in sorted(services))
+
+
 def build_clear_commands(
-    requests_table: str, responses_table: str, services: Container[str]
+    requests_table: str,
+    responses_table: str,
+    services: Container[str],
+    counted: Container[str] = (),
 ) -> list[str]:
-    """Return the commands that delete the counts of every service that is not in `services`."""
+    """Return the commands that delete all counts, except those that are still needed.
+
+    These are the rollout counts of `services`, and the other counts of the `counted` services.
+    """
     return [
         f"clear table {table} key {key}"
         for table, response in zip(TABLES, (requests_table, responses_table), strict=True)
         for key, _ in _ROW.findall(response)
-        if key.split("/")[-3] not in services
+        if key.split("/")[-3] not in (counted if f"/{NO_PERIOD}/" in key else services)
     ]
 
 

@@ -25,6 +25,7 @@ from typing import Final, NamedTuple
 from api.types.gateway import HostRule, RequestField, Side, Split
 from engine.gateway.core.haproxy.backends import get_side_backends, list_side_tasks
 from engine.gateway.core.haproxy.certificates import compute_certificate_id
+from engine.gateway.core.haproxy.counts import NO_PERIOD
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 from engine.gateway.core.route import ProxyRoute
@@ -49,8 +50,9 @@ class PlanField(IntEnum):
 
     Short fields come first, since HAProxy scans a plan from its start for each field. STABLE,
     CANARY and MATCHED are destinations: the backend for plain requests, the backend for gRPC, and
-    the key under which the request is counted, delimited by `~`. MATCHED is the canary
-    destination for requests that match a header or cookie.
+    the key under which the request is counted, delimited by `~`. If requests wait for a task,
+    `wait` and the route's serial follow. MATCHED is the canary destination for requests that match
+    a header or cookie.
     """
 
     TRUST = 1
@@ -77,8 +79,8 @@ class PlanField(IntEnum):
 class SplitMode(StrEnum):
     """How a plan splits requests between the stable and the canary tasks.
 
-    STEADY: no split, since there is no rollout. WEIGHTED: by weight. MATCHING: by weight, and also
-    by headers and cookies.
+    STEADY: no split, and no counting. WEIGHTED: by weight, which is 0 for a route that is only
+    counted. MATCHING: by weight, and also by headers and cookies.
     """
 
     STEADY = "steady"
@@ -128,7 +130,10 @@ def _encode_plan(slot: RouteSlot, route: ProxyRoute, rule: HostRule | None) -> s
     if route.has_internal_clients and rule is None:
         trust = "everybody"
     has_prefix = int(rule is not None and bool(rule.path))
-    if (split := route.http.split) is None:
+    if (split := route.http.split) is None and route.http.is_counted:
+        stable = _encode_destination(slot, Side.STABLE, f"{route.service_id}/{NO_PERIOD}/stable")
+        return _join([trust, 0, slot.serial, has_prefix, stable, stable, SplitMode.WEIGHTED])
+    if split is None:
         return _join(
             [trust, 0, 0, has_prefix, _encode_destination(slot, Side.STABLE, ""), SplitMode.STEADY]
         )
@@ -162,7 +167,9 @@ def _join(fields: list[object]) -> str:
 
 
 def _encode_destination(slot: RouteSlot, side: Side, key: str) -> str:
-    return "~".join(("", *get_side_backends(slot, side), key, ""))
+    waits = slot.route is not None and slot.route.http.waits_for_task
+    wait_fields = ("wait", str(slot.serial)) if waits else ()
+    return "~".join(("", *get_side_backends(slot, side), key, *wait_fields, ""))
 
 
 def _compute_canary_threshold(route: ProxyRoute, split: Split) -> int:

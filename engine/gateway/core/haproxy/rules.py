@@ -41,6 +41,9 @@ _PLAIN_TEXT: Final = "content-type text/plain"
 _COUNT_REQUEST: Final = (
     "http-request track-sc1 var(txn.plan),field(4,~),set-var(txn.key) table requests"
 )
+_MUST_WAIT: Final = (
+    "{ var(txn.plan),field(5,~) -m str wait } { var(txn.plan),field(2,~),nbsrv eq 0 }"
+)
 
 
 def render_route_port_rules() -> str:
@@ -134,6 +137,9 @@ http-request set-var(txn.limit) {_field(PlanField.THRESHOLD)}
 {_render_weight_rules()}
 {_render_match_rules()}
 {_render_counting_rules()}
+# The slot of a removed route may serve another service by the time that a request has waited.
+use_backend none if {{ var(txn.waited) -m found }} \
+    !{{ var(txn.waited),map({ROUTES}) -m found }}
 use_backend successor unless {_is_set("txn.plan")}
 use_backend %[var(txn.plan),field(3,~)] \
     if {{ req.fhdr(content-type) -m reg '^application/grpc($|[+;])' }}
@@ -160,6 +166,7 @@ http-request track-sc0 {_field(PlanField.SEQUENCE)} table sequences if {is_weigh
 http-request set-var(txn.plan) {_field(PlanField.CANARY)} \
     if {{ sc0_inc_gpc0,mul({_GOLDEN_STEP}),{_MASK32},sub(txn.limit) lt 0 }}
 {_COUNT_REQUEST} if {{ sc0_tracked }}
+http-request lua.wait_for_task if {{ sc0_tracked }} {_MUST_WAIT}
 http-request allow if {{ sc0_tracked }}
 """
 
@@ -201,6 +208,7 @@ http-request set-var(txn.draw) var(txn.place),{_MASK32},mul({_GOLDEN_STEP}),add(
 http-request set-var(txn.plan) {_field(PlanField.CANARY)} if {{ var(txn.draw),sub(txn.limit) lt 0 }}
 http-request set-var(txn.plan) var(txn.chosen)
 {_COUNT_REQUEST}
+http-request lua.wait_for_task if {_MUST_WAIT}
 http-after-response add-header set-cookie '%[var(txn.cookie)]; Path=/; HttpOnly; SameSite=Lax' \
     if {_is_set("txn.cookie")}
 """

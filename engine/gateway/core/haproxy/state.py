@@ -40,12 +40,14 @@ class DesiredState:
 
     certificates: the number of slots that use each certificate, by id.
     split_services: the number of slots that have a canary split, by service id.
+    counted_services: the number of slots whose requests are always counted, by service id.
     """
 
     def __init__(self) -> None:
         self.servers: dict[str, dict[str, str]] = {}
         self.certificates: Counter[str] = Counter()
         self.split_services: Counter[str] = Counter()
+        self.counted_services: Counter[str] = Counter()
         self._entries: dict[EntryKey, dict[int, str]] = {}
 
     def replace(self, old: RouteSlot, new: RouteSlot, scope: ChangeScope) -> None:
@@ -63,6 +65,9 @@ class DesiredState:
         scope.backends.update(servers)
         _update_counter(self.certificates, old.certificates, new.certificates)
         _update_counter(self.split_services, _list_split_services(old), _list_split_services(new))
+        _update_counter(
+            self.counted_services, _list_counted_services(old), _list_counted_services(new)
+        )
 
     def value(self, key: EntryKey) -> str | None:
         """Return an entry's value. If slots conflict, the smallest value wins."""
@@ -171,6 +176,10 @@ def _parse_rows(response: str, columns: int) -> Iterator[list[str]]:
 
 def _list_split_services(slot: RouteSlot) -> list[str]:
     return [slot.route.service_id] if slot.route and slot.route.http.split else []
+
+
+def _list_counted_services(slot: RouteSlot) -> list[str]:
+    return [slot.route.service_id] if slot.route and slot.route.http.is_counted else []
 
 
 def _update_counter(counter: Counter[str], removed: Iterable[str], added: Iterable[str]) -> None:

@@ -1,0 +1,36 @@
+"""An HAProxy Lua action that delays a request while its service starts from zero replicas.
+
+The action runs again after each poll interval, and whenever the client sends data or leaves. It
+stores the route's serial in `txn.waited`, with which `rules.py` detects a removed route.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from api.types.gateway import COLD_START_TIMEOUT_S
+
+FILE: Final = "cold_start.lua"
+SOURCE: Final = f"""\
+local POLL_MS = 100
+local HALF_BUFFER = 16384
+
+-- HAProxy logs an alert for each action that still waits after its client has left.
+local function has_left(request)
+    return not request:may_recv() and request:input() < HALF_BUFFER
+end
+
+core.register_action("wait_for_task", {{"http-req"}}, function(txn)
+    local http, grpc, serial = txn:get_var("txn.plan"):match("~(.-)~(.-)~.-~wait~(%d+)~")
+    txn:set_var("txn.waited", serial)
+    if txn.f:stopping() == 1 then
+        -- After a reload, only the new worker learns of tasks. It gets requests without a plan.
+        txn:unset_var("txn.plan")
+    elseif (txn.f:nbsrv(http) == 0 or txn.f:nbsrv(grpc) == 0) and not has_left(txn.req)
+        and core.now().sec < txn:get_var("txn.start") // 1000000 + {COLD_START_TIMEOUT_S} then
+        act:wake_time(POLL_MS)
+        return act.YIELD
+    end
+    return act.CONTINUE
+end)
+"""

@@ -1,0 +1,171 @@
+"""Choose a service's replica count from its readings.
+
+    readings ─► the largest ─► fallback ─► bounds ─► stabilisation ─► limit ─► count
+                recommendation                       windows          on growth
+
+Source:  the algorithm of Kubernetes' Horizontal Pod Autoscaler. docs/decisions/0032 lists the
+         differences.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from math import ceil
+from typing import Final
+
+from msgspec import Struct
+
+from api.types.autoscale import Metric, MetricStatus, format_load
+from manager.autoscale.core.policy import MAX_LABEL, PREFIX, AutoscalePolicy
+from manager.autoscale.core.reading import Reading, recommend
+
+FALLBACK_AFTER_S: Final = 15.0
+MAX_GROWTH: Final = 10
+GROWTH_PERIOD_S: Final = 15.0
+
+
+class Evaluation(Struct, frozen=True, kw_only=True):
+    """The count that a service should have now.
+
+    reason:   the cause of a change.
+    message, problem:  as in `AutoscalerStatus`.
+    """
+
+    replicas: int
+    metrics: list[MetricStatus]
+    reason: str = ""
+    message: str = ""
+    problem: str = ""
+
+
+class _RecentCounts:
+    """Remembers when each count was last seen."""
+
+    def __init__(self) -> None:
+        self._seen_s: dict[int, float] = {}
+
+    def add(self, count: int, now_s: float, keep_s: float) -> None:
+        self._seen_s = {**self.since(now_s - keep_s), count: now_s}
+
+    def since(self, start_s: float) -> dict[int, float]:
+        return {count: seen_s for count, seen_s in self._seen_s.items() if seen_s >= start_s}
+
+
+class Autoscaler:
+    """The recent history of one service. It is lost with the leader's term."""
+
+    def __init__(self) -> None:
+        self._chosen: int | None = None
+        self._recommended = _RecentCounts()
+        self._counts = _RecentCounts()
+        self._failing_since_s: dict[Metric, float] = {}
+
+    def evaluate(
+        self,
+        policy: AutoscalePolicy,
+        replicas: int,
+        readings: Sequence[Reading],
+        now_s: float,
+        *,
+        is_in_rollout: bool = False,
+    ) -> Evaluation:
+        """Return the count for a service that has `replicas` now. Call it every few seconds."""
+        keep_s = max(policy.up_window_s, policy.down_window_s)
+        if replicas != self._chosen or policy.is_paused:
+            # A count that a user or an earlier leader has set lasts for one window.
+            self._recommended.add(replicas, now_s, keep_s)
+        self._counts.add(replicas, now_s, GROWTH_PERIOD_S)
+        self._chosen = replicas
+        metrics = [_to_status(reading, replicas, policy) for reading in readings]
+        errors = self._find_lasting_errors(readings, now_s)
+        if policy.is_paused:
+            message = f"paused by the label {PREFIX}paused"
+            return Evaluation(replicas=replicas, metrics=metrics, message=message, problem=errors)
+        needed, reason = _select_largest(metrics)
+        if errors and policy.fallback > max(needed, replicas):
+            needed, reason = policy.fallback, f"fallback, because {errors}"
+        if is_in_rollout and not needed:
+            needed, reason = 1, "a rollout needs a task"
+        wanted = policy.clamp(needed)
+        # One failed query must not restart the window, or an unreliable server would block it.
+        if errors or wanted > replicas or not self._failing_since_s:
+            self._recommended.add(wanted, now_s, keep_s)
+        allowed, message = self._stabilise(policy, replicas, wanted, now_s)
+        self._chosen = policy.clamp(allowed)
+        problems = [errors and f"cannot scale down, because {errors}"]
+        if needed > policy.max_replicas == self._chosen:
+            problems.append(f"the load needs {needed} replicas, but {MAX_LABEL} is {self._chosen}")
+        return Evaluation(
+            replicas=self._chosen,
+            metrics=metrics,
+            reason=reason,
+            message=message,
+            problem="; ".join(filter(None, problems)),
+        )
+
+    def _find_lasting_errors(self, readings: Sequence[Reading], now_s: float) -> str:
+        """Describe the metrics that have been unreadable for `FALLBACK_AFTER_S`; "" for none."""
+        failing = [reading for reading in readings if reading.error]
+        self._failing_since_s = {
+            reading.metric: self._failing_since_s.get(reading.metric, now_s) for reading in failing
+        }
+        return "; ".join(
+            f"the metric {reading.metric} cannot be read: {reading.error}"
+            for reading in failing
+            if now_s - self._failing_since_s[reading.metric] >= FALLBACK_AFTER_S
+        )
+
+    def _stabilise(
+        self, policy: AutoscalePolicy, replicas: int, wanted: int, now_s: float
+    ) -> tuple[int, str]:
+        """Return the count nearest to `wanted` that the history allows, and why it differs."""
+        if wanted == replicas:
+            return replicas, ""
+        is_up = wanted > replicas
+        window_s = policy.up_window_s if is_up else policy.down_window_s
+        recent = self._recommended.since(now_s - window_s)
+        if is_up:
+            # A service without tasks does not wait, since its first requests do.
+            allowed = max(min(recent), replicas, 1)
+            limit = MAX_GROWTH * max(min(self._counts.since(now_s - GROWTH_PERIOD_S)), 1)
+            if limit < allowed:
+                rule = f"a service grows at most {MAX_GROWTH} times in {GROWTH_PERIOD_S:.0f} s"
+                return max(limit, replicas), f"the load needs {wanted} replicas, but {rule}"
+        else:
+            allowed = min(max(recent, default=replicas), replicas)
+        if allowed == wanted:
+            return allowed, ""
+        blocking = [
+            seen_s
+            for count, seen_s in recent.items()
+            if (count <= allowed if is_up else count >= allowed)
+        ]
+        left_s = ceil(max(blocking, default=now_s) + window_s - now_s)
+        window = "up-window" if is_up else "down-window"
+        return allowed, f"the load needs {wanted} replicas; the {window} ends in {left_s} s"
+
+
+def _to_status(reading: Reading, replicas: int, policy: AutoscalePolicy) -> MetricStatus:
+    return MetricStatus(
+        Name=reading.metric,
+        Total=None if reading.total is None else round(reading.total, 4),
+        Target=float(f"{reading.target:.12g}"),
+        Replicas=recommend(reading, replicas, policy.tolerance),
+        Note=reading.note,
+        Error=reading.error,
+    )
+
+
+def _select_largest(metrics: Sequence[MetricStatus]) -> tuple[int, str]:
+    """Return the largest recommendation, and a description of its reading."""
+
+    def get_count(metric: MetricStatus) -> int:
+        # Even an idle task uses CPU and memory, which must not keep a service from reaching zero.
+        is_resource = metric.Name in (Metric.CPU, Metric.MEMORY)
+        is_idle = is_resource and metric.Replicas == 1 and metric.Total is not None
+        return 0 if is_idle else metric.Replicas
+
+    metric = max(metrics, key=lambda metric: (get_count(metric), metric.Total is not None))
+    total, target = (format_load(metric.Name, load) for load in (metric.Total, metric.Target))
+    note = f" ({metric.Note})" if metric.Note else ""
+    return get_count(metric), f"{metric.Name}: {total} in all, target {target} per task{note}"

@@ -1,0 +1,118 @@
+"""Read a service's CPU or memory load from the samples of its tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from api.types.autoscale import Metric
+from manager.autoscale.core.reading import Reading
+from manager.autoscale.core.targets import TaskTarget, get_limit
+from manager.core.dispatcher.network_members import is_target
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.rollout.changes import active_rollout, split_canary_and_stable
+from manager.core.rollout.traffic import compute_target_weights
+from manager.core.store.query import View
+from manager.stats.core.store import StatsStore
+
+# Tasks that use this much of their CPU limit are saturated: their demand is unknown, and higher.
+_SATURATED: Final = 0.95
+SATURATION_FACTOR: Final = 3
+
+
+class TaskUsage(Struct, frozen=True, gc=False):
+    """The usage and the CPU limit of one task."""
+
+    cpu_cores: float
+    memory_bytes: float
+    cpu_limit_cores: float = 0.0
+
+
+class ServiceUsage(Struct, frozen=True, kw_only=True):
+    """The usage of the tasks that get traffic, by side of the rollout; one side outside of one.
+
+    `warming_up` and `unreported` count the other tasks that get traffic.
+    """
+
+    sides: Sequence[Sequence[TaskUsage]]
+    warming_up: int = 0
+    unreported: int = 0
+
+
+def collect_usage(
+    view: View, service: Service, stats: StatsStore, warm_up_s: float, now_s: float, now_ns: int
+) -> ServiceUsage:
+    """Return a service's usage. `now_s` is the monotonic time, and `now_ns` the wall-clock time."""
+    sides, warming_up, unreported = [], 0, 0
+    for tasks in _list_serving_tasks(view, service):
+        side = []
+        for task in tasks:
+            sample = stats.get_task(task.id, now_s)
+            started_s = now_s - (now_ns - task.running_ns) / 1e9
+            if (now_s if sample is None else sample.time_s) < started_s + warm_up_s:
+                warming_up += 1
+            elif sample is None:
+                unreported += 1
+            else:
+                usage, limit = sample.usage, get_limit(task.spec, Metric.CPU)
+                side.append(TaskUsage(usage.cpu_cores, usage.memory_bytes, limit))
+        if side:
+            sides.append(side)
+    return ServiceUsage(sides=sides, warming_up=warming_up, unreported=unreported)
+
+
+def _list_serving_tasks(view: View, service: Service) -> list[list[Task]]:
+    if active_rollout(view, service.id) is None:
+        return [[task for task in view.tasks.by(service=service.id) if is_target(task)]]
+    canary, stable = ([*filter(is_target, side)] for side in split_canary_and_stable(view, service))
+    weights = compute_target_weights(view, service, [*canary, *stable])
+    return [[task for task in side if weights[task.id]] for side in (canary, stable)]
+
+
+def read_resource(usage: ServiceUsage, target: TaskTarget, replicas: int) -> Reading:
+    """Return the reading for CPU or memory.
+
+    A task without a usable sample counts as idle for scaling up, and as at the target for scaling
+    down. Tasks that do not run count for nothing, so crashes cannot drive a service to its maximum.
+    """
+    metric = target.metric
+    if not target.value:
+        return Reading(metric=metric, target=0, error="the tasks have no reservation")
+    if not usage.sides:
+        error = "no task's node reports its usage" if usage.unreported else ""
+        note = _describe_unmeasured(usage) or "no task is running"
+        return Reading(metric=metric, target=target.value, note="" if error else note, error=error)
+    is_cpu = metric is Metric.CPU
+    sums = [sum(t.cpu_cores if is_cpu else t.memory_bytes for t in side) for side in usage.sides]
+    means = [total / len(side) for total, side in zip(sums, usage.sides, strict=True)]
+    if is_cpu:
+        total = sum(sums)
+        low = sum(
+            cores * (SATURATION_FACTOR if _is_saturated(side) else 1)
+            for cores, side in zip(sums, usage.sides, strict=True)
+        )
+    else:
+        # Memory is not shared out like work: each extra task of an update brings its own.
+        total = low = max(
+            mean * min(len(side), replicas) for mean, side in zip(means, usage.sides, strict=True)
+        )
+    high = low + target.value * (usage.warming_up + usage.unreported)
+    notes = ["the tasks are at their CPU limit" if low > total else "", _describe_unmeasured(usage)]
+    if max(means) <= target.value:
+        # The idle usage of an update's extra tasks adds up, although no task is overloaded.
+        low = min(low, target.value * replicas)
+    note = "; ".join(filter(None, notes))
+    return Reading(metric=metric, target=target.value, total=total, low=low, high=high, note=note)
+
+
+def _is_saturated(side: Sequence[TaskUsage]) -> bool:
+    limits = [task.cpu_limit_cores for task in side]
+    return all(limits) and sum(task.cpu_cores for task in side) >= _SATURATED * sum(limits)
+
+
+def _describe_unmeasured(usage: ServiceUsage) -> str:
+    counts = ((usage.warming_up, "warming up"), (usage.unreported, "without a sample"))
+    return "; ".join(f"tasks {state}: {count}" for count, state in counts if count)
