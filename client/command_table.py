@@ -61,6 +61,10 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("service history", "client.commands.service:HISTORY", "show the service's revisions, and who requested them"),
         Entry("service rollback", "client.commands.service:ROLLBACK", "roll back to an earlier revision"),
 
+        Entry("autoscale", "", "show the load and the decisions of autoscaled services"),
+        Entry("autoscale ls", "client.commands.autoscale:LS", "list the autoscaled services"),
+        Entry("autoscale status", "client.commands.autoscale:STATUS", "show a service's metrics and last decisions"),
+
         Entry("secret", "", "create new versions of secrets"),
         Entry("secret rotate", "client.commands.rotate:SECRET", "create a new version, and update the services that use it"),
         Entry("config", "", "create new versions of configs"),

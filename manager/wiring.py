@@ -38,6 +38,7 @@ from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
 from manager.ports.issuer import Issuer
 from manager.routes import (
+    autoscalers,
     cluster,
     gateway,
     health,

@@ -28,7 +28,7 @@ core.register_action("wait_for_task", {{"http-req"}}, function(txn)
         txn:unset_var("txn.plan")
     elseif (txn.f:nbsrv(http) == 0 or txn.f:nbsrv(grpc) == 0) and not has_left(txn.req)
         and core.now().sec < txn:get_var("txn.start") // 1000000 + {COLD_START_TIMEOUT_S} then
-        act:wake_time(POLL_MS)
+        act.wake_time(POLL_MS)
         return act.YIELD
     end
     return act.CONTINUE
