@@ -8,6 +8,7 @@ stream's memory has a bound.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import deque
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable
 from contextlib import suppress
@@ -17,10 +18,11 @@ from api.errors import InvalidArgument, Unavailable
 from process.notifier import Notifier
 from protos.skep.v1.control_pb2 import Header
 from protos.skep.v1.tunnel_pb2 import Frame, Packet, RequestHead, ResponseHead
+from protos.tunnel_pacing import Pacer
 
 WINDOW_BYTES = 2 << 20
-# gRPC costs much per message, so packets are large. A frame and a packet are full at this size, and
-# no write is larger. A packet thus stays below three times this size, and within gRPC's limit.
+# gRPC costs much per message, so packets are large. A packet is full at this size, and no
+# frame's data is larger. With one request's body, a packet thus stays within gRPC's limit.
 _PACKET_BYTES = 1 << 20
 _MIN_CREDIT_BYTES = WINDOW_BYTES // 4
 
@@ -49,6 +51,7 @@ class TunnelStream:
         self._changed = Notifier()
         self._response: ResponseHead | None = None
         self._received: deque[bytes] = deque()
+        self._partial_write: list[bytes] = []
         self._has_eof = False
         self._unread_bytes = 0
         self._unreported_bytes = 0  # read, but not yet returned to the peer as credit
@@ -124,7 +127,10 @@ class TunnelStream:
         if frame.HasField("response"):
             self._response = frame.response
         if data := frame.data:
-            self._received.append(data)
+            self._partial_write.append(data)
+            if not frame.is_partial:
+                self._received.append(b"".join(self._partial_write))
+                self._partial_write.clear()
             self._unread_bytes += len(data)
             if self._unread_bytes > WINDOW_BYTES + _PACKET_BYTES:
                 raise ProtocolViolation("the peer exceeded the window of a stream")
@@ -135,30 +141,38 @@ class TunnelStream:
             self._end()
         self._changed.notify()
 
-    def fill_frame(self, frame: Frame) -> int:
-        """Move unsent output into a frame, and return its size."""
+    def fill_frame(self, frame: Frame, limit_bytes: int) -> int:
+        """Move unsent output into a frame, and return its size. Only a head exceeds the limit."""
         frame.stream_id = self.id
         head, self._unsent_head = self._unsent_head, None
         if isinstance(head, RequestHead):
             frame.request.CopyFrom(head)
         elif head is not None:
             frame.response.CopyFrom(head)
-        pieces, size = [], 0 if head is None else head.ByteSize()
-        while self._unsent and size < _PACKET_BYTES:
-            pieces.append(self._unsent.popleft())
-            size += len(pieces[-1])
-        frame.data = b"".join(pieces)
+        data, frame.is_partial = self._take_unsent(limit_bytes)
+        frame.data = data
         frame.credit_bytes, self._unreported_bytes = self._unreported_bytes, 0
         if self._unsent:
             self._multiplexer.schedule(self)
         else:
             frame.eof, frame.close = self._is_eof_written, self.ended.is_set()
-        return size
+        return len(data) + (0 if head is None else head.ByteSize())
 
     def cut(self) -> None:
         """End the stream because its tunnel has ended."""
         self.is_cut = True
         self._end()
+
+    def _take_unsent(self, limit_bytes: int) -> tuple[bytes, bool]:
+        """Take the whole writes that fit, or else a part of the first; also return which it is."""
+        if self._unsent and len(first := self._unsent[0]) > limit_bytes:
+            self._unsent[0] = first[limit_bytes:]
+            return first[:limit_bytes], True
+        writes = []
+        while self._unsent and len(self._unsent[0]) <= limit_bytes:
+            writes.append(self._unsent.popleft())
+            limit_bytes -= len(writes[-1])
+        return b"".join(writes), False
 
     def _schedule(self) -> None:
         if not self.ended.is_set():
@@ -184,6 +198,8 @@ class Multiplexer:
         self._ids = count(1)
         self._streams: dict[int, TunnelStream] = {}
         self._scheduled: dict[TunnelStream, None] = {}  # an ordered set
+        self._pacer = Pacer()
+        self._unsent_acks = 0
         self._changed = Notifier()
 
     def __len__(self) -> int:
@@ -204,6 +220,10 @@ class Multiplexer:
             async for packet in packets:
                 for frame in packet.frames:
                     self._deliver(frame)
+                if packet.wants_ack or packet.acks:
+                    self._unsent_acks += packet.wants_ack
+                    self._pacer.on_acks(packet.acks, time.monotonic())
+                    self._changed.notify()
         finally:
             self.close()
 
@@ -213,9 +233,9 @@ class Multiplexer:
         idle_timeout_s: close the tunnel when it has had no stream for this long.
         """
         while not self.is_closed:
-            if self._scheduled:
+            if self._unsent_acks or (self._scheduled and self._pacer.available_bytes > 0):
                 yield self._build_packet()
-            elif self._streams:
+            elif self._streams or self._scheduled:
                 await self._changed.wait()
             else:
                 with suppress(TimeoutError):
@@ -256,11 +276,15 @@ class Multiplexer:
             stream.apply_frame(frame)
 
     def _build_packet(self) -> Packet:
-        packet, size = Packet(), 0
-        while self._scheduled and size < _PACKET_BYTES:
-            stream = next(iter(self._scheduled))
+        packet = Packet(acks=self._unsent_acks)
+        self._unsent_acks = 0
+        limit_bytes, size_bytes = min(self._pacer.available_bytes, _PACKET_BYTES), 0
+        for stream in list(self._scheduled):
+            if size_bytes >= limit_bytes:
+                break
             del self._scheduled[stream]
-            size += stream.fill_frame(packet.frames.add())
+            size_bytes += stream.fill_frame(packet.frames.add(), limit_bytes)
+        packet.wants_ack = self._pacer.on_send(size_bytes, time.monotonic())
         return packet
 
 

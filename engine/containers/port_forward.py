@@ -20,7 +20,7 @@ from engine.core.containers.container_state import NotRunning
 from process.tasks import race, wait_first
 
 _MAX_PORT = 65535
-_READ_BYTES = 512 << 10
+_READ_BYTES = 500_000  # two frames of this size fit into a packet of a tunnel
 
 
 async def port_forward(

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from protos.skep.v1 import control_pb2 as protos_dot_skep_dot_v1_dot_control__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bprotos/skep/v1/tunnel.proto\x12\x07skep.v1\x1a\x1cprotos/skep/v1/control.proto\"4\n\x10OrderDialRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\"\x13\n\x11OrderDialResponse\"(\n\x06Packet\x12\x1e\n\x06\x66rames\x18\x01 \x03(\x0b\x32\x0e.skep.v1.Frame\"\xaa\x01\n\x05\x46rame\x12\x11\n\tstream_id\x18\x01 \x01(\x04\x12%\n\x07request\x18\x02 \x01(\x0b\x32\x14.skep.v1.RequestHead\x12\'\n\x08response\x18\x03 \x01(\x0b\x32\x15.skep.v1.ResponseHead\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\x12\x14\n\x0c\x63redit_bytes\x18\x05 \x01(\r\x12\x0b\n\x03\x65of\x18\x06 \x01(\x08\x12\r\n\x05\x63lose\x18\x07 \x01(\x08\"\x93\x01\n\x0bRequestHead\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\r\n\x05query\x18\x03 \x01(\x0c\x12 \n\x07headers\x18\x04 \x03(\x0b\x32\x0f.skep.v1.Header\x12\x11\n\tprincipal\x18\x05 \x01(\t\x12\x0c\n\x04\x62ody\x18\x06 \x01(\x0c\x12\x14\n\x0c\x62ody_follows\x18\x07 \x01(\x08\"@\n\x0cResponseHead\x12\x0e\n\x06status\x18\x01 \x01(\r\x12 \n\x07headers\x18\x02 \x03(\x0b\x32\x0f.skep.v1.Header2}\n\x06Tunnel\x12\x42\n\tOrderDial\x12\x19.skep.v1.OrderDialRequest\x1a\x1a.skep.v1.OrderDialResponse\x12/\n\x07\x43onnect\x12\x0f.skep.v1.Packet\x1a\x0f.skep.v1.Packet(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bprotos/skep/v1/tunnel.proto\x12\x07skep.v1\x1a\x1cprotos/skep/v1/control.proto\"4\n\x10OrderDialRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\"\x13\n\x11OrderDialResponse\"I\n\x06Packet\x12\x1e\n\x06\x66rames\x18\x01 \x03(\x0b\x32\x0e.skep.v1.Frame\x12\x11\n\twants_ack\x18\x02 \x01(\x08\x12\x0c\n\x04\x61\x63ks\x18\x03 \x01(\r\"\xbe\x01\n\x05\x46rame\x12\x11\n\tstream_id\x18\x01 \x01(\x04\x12%\n\x07request\x18\x02 \x01(\x0b\x32\x14.skep.v1.RequestHead\x12\'\n\x08response\x18\x03 \x01(\x0b\x32\x15.skep.v1.ResponseHead\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\x12\x14\n\x0c\x63redit_bytes\x18\x05 \x01(\r\x12\x0b\n\x03\x65of\x18\x06 \x01(\x08\x12\r\n\x05\x63lose\x18\x07 \x01(\x08\x12\x12\n\nis_partial\x18\x08 \x01(\x08\"\x93\x01\n\x0bRequestHead\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\r\n\x05query\x18\x03 \x01(\x0c\x12 \n\x07headers\x18\x04 \x03(\x0b\x32\x0f.skep.v1.Header\x12\x11\n\tprincipal\x18\x05 \x01(\t\x12\x0c\n\x04\x62ody\x18\x06 \x01(\x0c\x12\x14\n\x0c\x62ody_follows\x18\x07 \x01(\x08\"@\n\x0cResponseHead\x12\x0e\n\x06status\x18\x01 \x01(\r\x12 \n\x07headers\x18\x02 \x03(\x0b\x32\x0f.skep.v1.Header2}\n\x06Tunnel\x12\x42\n\tOrderDial\x12\x19.skep.v1.OrderDialRequest\x1a\x1a.skep.v1.OrderDialResponse\x12/\n\x07\x43onnect\x12\x0f.skep.v1.Packet\x1a\x0f.skep.v1.Packet(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,13 +37,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ORDERDIALRESPONSE']._serialized_start=124
   _globals['_ORDERDIALRESPONSE']._serialized_end=143
   _globals['_PACKET']._serialized_start=145
-  _globals['_PACKET']._serialized_end=185
-  _globals['_FRAME']._serialized_start=188
-  _globals['_FRAME']._serialized_end=358
-  _globals['_REQUESTHEAD']._serialized_start=361
-  _globals['_REQUESTHEAD']._serialized_end=508
-  _globals['_RESPONSEHEAD']._serialized_start=510
-  _globals['_RESPONSEHEAD']._serialized_end=574
-  _globals['_TUNNEL']._serialized_start=576
-  _globals['_TUNNEL']._serialized_end=701
+  _globals['_PACKET']._serialized_end=218
+  _globals['_FRAME']._serialized_start=221
+  _globals['_FRAME']._serialized_end=411
+  _globals['_REQUESTHEAD']._serialized_start=414
+  _globals['_REQUESTHEAD']._serialized_end=561
+  _globals['_RESPONSEHEAD']._serialized_start=563
+  _globals['_RESPONSEHEAD']._serialized_end=627
+  _globals['_TUNNEL']._serialized_start=629
+  _globals['_TUNNEL']._serialized_end=754
 # @@protoc_insertion_point(module_scope)

@@ -20,13 +20,17 @@ class OrderDialResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class Packet(_message.Message):
-    __slots__ = ("frames",)
+    __slots__ = ("frames", "wants_ack", "acks")
     FRAMES_FIELD_NUMBER: _ClassVar[int]
+    WANTS_ACK_FIELD_NUMBER: _ClassVar[int]
+    ACKS_FIELD_NUMBER: _ClassVar[int]
     frames: _containers.RepeatedCompositeFieldContainer[Frame]
-    def __init__(self, frames: _Optional[_Iterable[_Union[Frame, _Mapping]]] = ...) -> None: ...
+    wants_ack: bool
+    acks: int
+    def __init__(self, frames: _Optional[_Iterable[_Union[Frame, _Mapping]]] = ..., wants_ack: _Optional[bool] = ..., acks: _Optional[int] = ...) -> None: ...
 
 class Frame(_message.Message):
-    __slots__ = ("stream_id", "request", "response", "data", "credit_bytes", "eof", "close")
+    __slots__ = ("stream_id", "request", "response", "data", "credit_bytes", "eof", "close", "is_partial")
     STREAM_ID_FIELD_NUMBER: _ClassVar[int]
     REQUEST_FIELD_NUMBER: _ClassVar[int]
     RESPONSE_FIELD_NUMBER: _ClassVar[int]
@@ -34,6 +38,7 @@ class Frame(_message.Message):
     CREDIT_BYTES_FIELD_NUMBER: _ClassVar[int]
     EOF_FIELD_NUMBER: _ClassVar[int]
     CLOSE_FIELD_NUMBER: _ClassVar[int]
+    IS_PARTIAL_FIELD_NUMBER: _ClassVar[int]
     stream_id: int
     request: RequestHead
     response: ResponseHead
@@ -41,7 +46,8 @@ class Frame(_message.Message):
     credit_bytes: int
     eof: bool
     close: bool
-    def __init__(self, stream_id: _Optional[int] = ..., request: _Optional[_Union[RequestHead, _Mapping]] = ..., response: _Optional[_Union[ResponseHead, _Mapping]] = ..., data: _Optional[bytes] = ..., credit_bytes: _Optional[int] = ..., eof: _Optional[bool] = ..., close: _Optional[bool] = ...) -> None: ...
+    is_partial: bool
+    def __init__(self, stream_id: _Optional[int] = ..., request: _Optional[_Union[RequestHead, _Mapping]] = ..., response: _Optional[_Union[ResponseHead, _Mapping]] = ..., data: _Optional[bytes] = ..., credit_bytes: _Optional[int] = ..., eof: _Optional[bool] = ..., close: _Optional[bool] = ..., is_partial: _Optional[bool] = ...) -> None: ...
 
 class RequestHead(_message.Message):
     __slots__ = ("method", "path", "query", "headers", "principal", "body", "body_follows")

@@ -102,6 +102,15 @@ async def test_unread_stream_blocks_only_its_own_writer(tunnel: Tunnel) -> None:
         await blocked
 
 
+async def test_write_that_takes_several_packets_arrives_whole(tunnel: Tunnel) -> None:
+    """Otherwise an error frame could land in the middle of a frame of output."""
+    near, far = await tunnel.open()
+
+    await far.write(bytes(500_000))
+
+    assert len(await near.read()) == 500_000
+
+
 async def test_close_without_eof_fails_the_reader_after_the_data(tunnel: Tunnel) -> None:
     near, far = await tunnel.open()
     await far.write(b"part")
