@@ -11,7 +11,8 @@ from msgspec.structs import replace
 from api.errors import InvalidArgument
 from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.containers import Mount
-from api.types.nodes import DrainRequest, DrainStatus
+from api.types.nodes import DrainRequest, DrainStatus, NodeDescription
+from api.types.resources import ResourceObject, ResourceRequirements
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import UNHEALTHY, Placement, TaskState
 from manager.cluster.nodes.inspect import inspect_node
@@ -333,6 +334,23 @@ def test_blocked_update_says_so_until_it_stops_first(
     assert error.endswith(warning)
     assert cluster.service().update_status.Message == "update completed"
     assert [task.spec.ContainerSpec.Image for task in cluster.running()] == ["b"] * 3
+
+
+@pytest.mark.parametrize(("memory_mb", "is_blocked"), [(600, True), (400, False), (2000, False)])
+def test_update_is_blocked_if_only_the_old_reservation_is_in_the_way(
+    cluster: Operator, memory_mb: int, is_blocked: bool
+) -> None:
+    def reserve(size_mb: int) -> ServiceSpec:
+        resources = ResourceRequirements(Reservations=ResourceObject(MemoryBytes=size_mb << 20))
+        return spec(replicas(1), update=START_FIRST, Resources=resources)
+
+    description = NodeDescription(Resources=ResourceObject(MemoryBytes=1000 << 20))
+    cluster.call(cluster.leader.change_node("w1", lambda n: replace(n, description=description)))
+    cluster.create(reserve(500))
+
+    warnings = cluster.update(reserve(memory_mb))
+
+    assert ("holds its reserved resources" in str(warnings)) is is_blocked
 
 
 def test_one_free_node_suffices_for_a_start_first_update(cluster: Operator) -> None:

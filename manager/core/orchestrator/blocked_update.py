@@ -28,7 +28,10 @@ def explain_blocked_update(view: View | Transaction, service: Service) -> str:
     needs one node with room for a new task. A global service needs room on each of its nodes.
     """
     status = service.update_status
-    is_rollback = status is not None and status.State == UpdateState.ROLLBACK_STARTED
+    state = UpdateState.UPDATING if status is None else status.State
+    if state in (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED):  # also after an aborted rollout
+        return ""
+    is_rollback = state == UpdateState.ROLLBACK_STARTED
     is_start_first = update_policy(service.spec, is_rollback=is_rollback).is_start_first
     if not is_start_first or service.job is not None or active_rollout(view, service.id):
         return ""
@@ -50,8 +53,7 @@ def explain_blocked_update(view: View | Transaction, service: Service) -> str:
             cause = conflict if pipeline.has_capacity(info) else ""
     if not cause:
         return ""
-    flag = "--rollback-order" if is_rollback else "--update-order"
-    remedy = f"use {flag} stop-first" + ("" if is_global else ", or add a node")
+    remedy = "use --update-order stop-first" + ("" if is_global else ", or add a node")
     return f"start-first cannot start a new task while the old task {cause}: {remedy}"
 
 

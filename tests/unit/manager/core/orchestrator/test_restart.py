@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from api.types.tasks import RestartPolicy, TaskState
 from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.restart import STOP_TIMEOUT_NS
@@ -173,3 +175,16 @@ def test_replacement_waits_for_the_old_task_until_the_stop_timeout() -> None:
     world.orchestrate()
 
     assert (S.READY, S.RUNNING) == (waiting, world.tasks[new.id].desired_state)
+
+
+def test_replacement_waits_for_the_whole_stop_delay_of_the_old_task() -> None:
+    world = World(replace(spec(replicas(1)), Labels={"skep.stop-delay": "5m"}))
+    world.settle()
+    (old,) = world.running()
+    world.set_node(old.node_id, availability="drain")
+    world.orchestrate()
+    world.schedule()
+
+    world.pass_time(299)
+
+    assert world.orchestrate() == []
