@@ -112,4 +112,5 @@ def _describe_missing(names: tuple[str, ...]) -> str:
     if not names:
         return ""
     others = f" and {len(names) - 1} more" if len(names) > 1 else ""
-    return f"no gateway counts the requests of node {names[0]}{others}: see skep gateway status"
+    remedy = "upgrade an older node, or see skep gateway status"
+    return f"no gateway counts the requests of node {names[0]}{others} ({remedy})"

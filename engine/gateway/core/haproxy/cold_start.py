@@ -12,7 +12,7 @@ from api.types.gateway import COLD_START_TIMEOUT_S
 
 FILE: Final = "cold_start.lua"
 SOURCE: Final = f"""\
-local POLL_MS = 100
+local MIN_POLL_MS = 50
 local HALF_BUFFER = 16384
 
 -- HAProxy logs an alert for each action that still waits after its client has left.
@@ -28,7 +28,8 @@ core.register_action("wait_for_task", {{"http-req"}}, function(txn)
         txn:unset_var("txn.plan")
     elseif (txn.f:nbsrv(http) == 0 or txn.f:nbsrv(grpc) == 0) and not has_left(txn.req)
         and core.now().sec < txn:get_var("txn.start") // 1000000 + {COLD_START_TIMEOUT_S} then
-        act.wake_time(POLL_MS)
+        -- The more requests wait, the less often each polls.
+        act.wake_time(MIN_POLL_MS + txn.f:sc1_conn_cur())
         return act.YIELD
     end
     return act.CONTINUE

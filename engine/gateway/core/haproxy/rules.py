@@ -41,9 +41,8 @@ _PLAIN_TEXT: Final = "content-type text/plain"
 _COUNT_REQUEST: Final = (
     "http-request track-sc1 var(txn.plan),field(4,~),set-var(txn.key) table requests"
 )
-_MUST_WAIT: Final = (
-    "{ var(txn.plan),field(5,~) -m str wait } { var(txn.plan),field(2,~),nbsrv eq 0 }"
-)
+MAX_WAITING_REQUESTS: Final = 1000
+"""The limit for each service, so that one that cannot start leaves connections for the others."""
 
 
 def render_route_port_rules() -> str:
@@ -166,7 +165,7 @@ http-request track-sc0 {_field(PlanField.SEQUENCE)} table sequences if {is_weigh
 http-request set-var(txn.plan) {_field(PlanField.CANARY)} \
     if {{ sc0_inc_gpc0,mul({_GOLDEN_STEP}),{_MASK32},sub(txn.limit) lt 0 }}
 {_COUNT_REQUEST} if {{ sc0_tracked }}
-http-request lua.wait_for_task if {{ sc0_tracked }} {_MUST_WAIT}
+{_render_wait_rule()} {{ sc0_tracked }}
 http-request allow if {{ sc0_tracked }}
 """
 
@@ -208,10 +207,18 @@ http-request set-var(txn.draw) var(txn.place),{_MASK32},mul({_GOLDEN_STEP}),add(
 http-request set-var(txn.plan) {_field(PlanField.CANARY)} if {{ var(txn.draw),sub(txn.limit) lt 0 }}
 http-request set-var(txn.plan) var(txn.chosen)
 {_COUNT_REQUEST}
-http-request lua.wait_for_task if {_MUST_WAIT}
+{_render_wait_rule()}
 http-after-response add-header set-cookie '%[var(txn.cookie)]; Path=/; HttpOnly; SameSite=Lax' \
     if {_is_set("txn.cookie")}
 """
+
+
+def _render_wait_rule() -> str:
+    """Return the rule that delays a counted request until its backend has a task."""
+    return (
+        "http-request lua.wait_for_task if { var(txn.plan),field(5,~) -m str wait } "
+        f"{{ var(txn.plan),field(2,~),nbsrv eq 0 }} {{ sc1_conn_cur le {MAX_WAITING_REQUESTS} }}"
+    )
 
 
 def _render_field_lookup(position: int, variable: str) -> str:

@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from api.types.gateway import HostRule, RequestField, ServiceRequests, Split
+from engine.gateway.core.haproxy import rules
 from engine.gateway.core.haproxy.config import LOG
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
 from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, raw_request, until
@@ -101,3 +102,18 @@ async def test_client_that_leaves_stops_waiting_and_is_not_logged(harness: Gatew
 
     await wait_for_totals(harness, 1, 0)
     assert (harness.directory / LOG).read_text() == log
+
+
+async def test_requests_beyond_the_limit_do_not_wait(
+    harness: GatewayHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rules, "MAX_WAITING_REQUESTS", 2)
+    await harness.restart_daemon()
+    await harness.serve(**AT_ZERO)
+    waiting = asyncio.gather(harness.get(), harness.get())
+    await wait_for_totals(harness, 2, 2)
+
+    assert await harness.get() == "503"
+
+    await harness.serve("a", **AT_ZERO)
+    assert await waiting == ["a", "a"]
