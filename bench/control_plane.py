@@ -67,8 +67,8 @@ def spec(name: str, replicas: int) -> dict[str, object]:
 
 
 @contextmanager
-def cluster(agents: int) -> Iterator[tuple[ManagerProcess, IO[bytes]]]:
-    """Yield a manager and the agents' progress output, once all agents have registered."""
+def cluster(agents: int) -> Iterator[tuple[ManagerProcess, IO[bytes], int]]:
+    """Yield a manager, and the agents' progress output and pid, once all have registered."""
     with tempfile.TemporaryDirectory(prefix="skep-bench-") as directory:
         manager = ManagerProcess(Path(directory) / "m1")
         manager.init()
@@ -81,7 +81,7 @@ def cluster(agents: int) -> Iterator[tuple[ManagerProcess, IO[bytes]]]:
         try:
             assert simulated.stdout is not None, "it is a pipe"
             assert simulated.stdout.readline() == b"registered\n"
-            yield manager, simulated.stdout
+            yield manager, simulated.stdout, simulated.pid
         except BaseException:
             print(manager.log()[-4000:], file=sys.stderr)
             raise
@@ -151,7 +151,7 @@ def main() -> int:
     parser.add_argument("--services", type=int, default=20)
     options = parser.parse_args()
     report = Report()
-    with cluster(options.agents) as (manager, progress):
+    with cluster(options.agents) as (manager, progress, _):
         run(report, manager, progress, options.services, options.tasks)
     return int(report.missed > 0)
 

@@ -5,13 +5,14 @@ assignment's task ID and desired state, and report tasks in batches. The heartbe
 tasks carry constant samples.
 
 `python -m bench.simulated_agents ADDRESS TOKEN COUNT` prints a line when all are registered, and
-runs until its standard input closes.
+runs until its standard input closes. SIGUSR1 switches the samples off, and SIGUSR2 on again.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
+import signal
 import sys
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
@@ -60,6 +61,7 @@ class _TaskSummary(msgspec.Struct, frozen=True, gc=False):
     DesiredState: TaskState = TaskState.RUNNING
 
 
+_is_usage_paused = asyncio.Event()
 _task_decoder = msgspec.msgpack.Decoder(_TaskSummary)
 
 
@@ -141,7 +143,8 @@ class SimulatedAgent:
     async def _send_heartbeats(self, session_id: str, period_s: float) -> None:
         while True:
             await asyncio.sleep(period_s * random.uniform(0.8, 1))
-            request = wire.HeartbeatRequest(session_id=session_id, usage=self._usage)
+            usage = None if _is_usage_paused.is_set() else self._usage
+            request = wire.HeartbeatRequest(session_id=session_id, usage=usage)
             response = await self._stub.Heartbeat(request)
             period_s = response.period_ms / 1000
 
@@ -199,6 +202,8 @@ async def main(address: str, token: str, count: int) -> None:
     """Register all agents, and print progress until standard input closes."""
     join_slots = asyncio.Semaphore(_MAX_CONCURRENT_JOINS)
     counts = Counts()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, _is_usage_paused.set)
+    asyncio.get_running_loop().add_signal_handler(signal.SIGUSR2, _is_usage_paused.clear)
     agents = [
         SimulatedAgent(number, address, credentials, join_slots, counts)
         for number, credentials in enumerate(await _join(address, token, count))

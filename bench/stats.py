@@ -1,19 +1,22 @@
 """`python -m bench.stats`: measure what statistics cost the leader, or with --node an agent.
 
-The leader's CPU time is measured twice, over real gRPC sessions of simulated agents: with plain
-heartbeats and no tasks, and with running tasks whose samples the heartbeats carry. The difference
-counts as the cost of statistics. Prints each result with its target, and exits with 1 if a target
-is missed.
+The leader serves real gRPC sessions of simulated agents, whose heartbeats carry samples in every
+second period of five seconds. The cost is the difference in the leader's CPU time, plus that of the
+sums of services, which it computes in all periods. Prints each result with its target, and exits
+with 1 if a target is missed.
 """
 
 from __future__ import annotations
 
 import argparse
 import asyncio
+import os
+import signal
 import statistics
 import sys
 import time
 import tracemalloc
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import IO
 
@@ -31,9 +34,11 @@ from protos.usage import to_wire
 from tests.integration.managers.process import ManagerProcess
 from tests.integration.node.images import busybox_archive
 
-_MEASURE_S = 10.0
-_SETTLE_S = 5.5
+_PERIOD_S = 5.0
+_ROUNDS = 3
+_MAX_POLLS = 60
 _SERVICES = 20
+_SERVICES_PATH = "/cluster/stats/services"
 _NODE_TASKS = 100
 _QUERIES = {
     "the 50 busiest tasks": "/cluster/stats/tasks?sort=cpu&limit=50",
@@ -42,13 +47,12 @@ _QUERIES = {
 }
 
 
-def measure_cpu_percent(manager: ManagerProcess) -> float:
-    """Return the share of a core that a manager uses, once every agent has sent a heartbeat."""
-    assert manager.process is not None
-    time.sleep(_SETTLE_S)
-    before_s = cpu_s(manager.process.pid)
-    time.sleep(_MEASURE_S)
-    return (cpu_s(manager.process.pid) - before_s) / _MEASURE_S * 100
+def measure_cpu_percent(pid: int, work: Callable[[], object], repeats: int = 1) -> float:
+    """Return a process's CPU time during `work`, as a share of one period."""
+    before_s = cpu_s(pid)
+    for _ in range(repeats):
+        work()
+    return (cpu_s(pid) - before_s) / repeats / _PERIOD_S * 100
 
 
 def measure_query(report: Report, manager: ManagerProcess, name: str, path: str) -> None:
@@ -67,21 +71,35 @@ def measure_query(report: Report, manager: ManagerProcess, name: str, path: str)
     report.add("  longest wait of another request", max(waits_s) * 1e3, "ms", 100, least=False)
 
 
-def measure_leader(
-    report: Report, manager: ManagerProcess, progress: IO[bytes], tasks: int
-) -> None:
-    """Report the leader's CPU time without and with statistics, and the cost of queries."""
-    without = measure_cpu_percent(manager)
+def start_tasks(manager: ManagerProcess, progress: IO[bytes], tasks: int) -> None:
+    """Create services, and wait until all their tasks have samples."""
     for number in range(_SERVICES):
         manager.request("POST", "/services/create", spec(f"web{number}", tasks // _SERVICES))
     while int(progress.readline().split()[0]) < tasks:
         pass
-    with_stats = measure_cpu_percent(manager)
-    services = manager.get("/cluster/stats/services")["Items"]
-    assert sum(service["SampledTasks"] for service in services) == tasks, services
-    report.add_info("leader with plain heartbeats", without, "% of a core")
-    report.add_info("leader with statistics", with_stats, "% of a core")
-    report.add("cost of statistics", with_stats - without, "% of core", 10, least=False)
+    for _ in range(_MAX_POLLS):
+        time.sleep(1)
+        if sum(item["SampledTasks"] for item in manager.get(_SERVICES_PATH)["Items"]) == tasks:
+            return
+    raise AssertionError("some tasks have no samples")
+
+
+def measure_leader(report: Report, manager: ManagerProcess, agents_pid: int) -> None:
+    """Report the leader's CPU time without and with samples, and the cost of queries."""
+    assert manager.process is not None
+    pid = manager.process.pid
+    percents: dict[int, list[float]] = {signal.SIGUSR1: [], signal.SIGUSR2: []}
+    for _ in range(_ROUNDS):
+        for switch, results in percents.items():
+            os.kill(agents_pid, switch)
+            results.append(measure_cpu_percent(pid, lambda: time.sleep(_PERIOD_S)))
+    without, with_samples = map(statistics.mean, percents.values())
+    # A list of services computes the same sums as the leader does once in each period.
+    sums = measure_cpu_percent(pid, lambda: manager.get(_SERVICES_PATH), repeats=5)
+    report.add_info("leader, heartbeats without samples", without, "% of core")
+    report.add_info("leader, heartbeats with samples", with_samples, "% of core")
+    report.add_info("sums of services, included in both", sums, "% of core")
+    report.add("cost of statistics", with_samples - without + sums, "% of core", 10, least=False)
     for name, path in _QUERIES.items():
         measure_query(report, manager, name, path)
 
@@ -152,8 +170,9 @@ def main() -> int:
     if options.node:
         measure_node(report)
         return int(report.missed > 0)
-    with cluster(options.agents) as (manager, progress):
-        measure_leader(report, manager, progress, options.tasks)
+    with cluster(options.agents) as (manager, progress, agents_pid):
+        start_tasks(manager, progress, options.tasks)
+        measure_leader(report, manager, agents_pid)
     task_bytes = measure_series_bytes(TASK_STEP_S, 2000)
     report.add("an hour of a task", task_bytes, "bytes", 400, least=False)
     report.add_info("an hour of a node or service", measure_series_bytes(STEP_S, 200), "bytes")

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
+from typing import Any
 
 from api.types.usage import UsageSample
+from manager.core.store.query import Rows
 from manager.stats.core.series import RETENTION_S, SeriesTable
 from manager.stats.core.store import StatsStore
 from manager.stats.scan import iter_batches, sum_tasks
@@ -50,7 +51,7 @@ class StatsLoop:
             if node_id not in self._store.view().nodes:
                 del stats.problems[node_id]
 
-    async def _prune_table(self, table: SeriesTable, existing: Container[str]) -> None:
+    async def _prune_table(self, table: SeriesTable, existing: Rows[Any]) -> None:
         oldest_s = self._clock.now_s() - RETENTION_S
         async for object_ids in iter_batches(table.list_ids()):
             for object_id in object_ids:

@@ -115,10 +115,14 @@ def render_history(
     return UsageHistory(
         Start=view.to_api_time(start_s),
         StepSeconds=table.step_s,
-        NanoCPUs=[usage and usage.NanoCPUs for usage in usages],
-        MemoryBytes=[usage and usage.MemoryBytes for usage in usages],
-        ReceiveBytesPerSecond=[usage and usage.ReceiveBytesPerSecond for usage in usages],
-        TransmitBytesPerSecond=[usage and usage.TransmitBytesPerSecond for usage in usages],
+        NanoCPUs=[None if usage is None else usage.NanoCPUs for usage in usages],
+        MemoryBytes=[None if usage is None else usage.MemoryBytes for usage in usages],
+        ReceiveBytesPerSecond=[
+            None if usage is None else usage.ReceiveBytesPerSecond for usage in usages
+        ],
+        TransmitBytesPerSecond=[
+            None if usage is None else usage.TransmitBytesPerSecond for usage in usages
+        ],
     )
 
 
