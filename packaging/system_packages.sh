@@ -83,7 +83,7 @@ if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
     fi
     # Tests start their own sshd on loopback; the machine must not get an open port.
     if [[ " ${missing[*]} " = *" openssh-server "* ]]; then
-        systemctl disable -q ssh.service ssh.socket 2>/dev/null || true
+        systemctl disable -q --now ssh.service ssh.socket 2>/dev/null || true
     fi
     exit 0
 fi

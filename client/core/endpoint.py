@@ -71,6 +71,8 @@ def parse_endpoint(address: str, tls: TlsFiles | None = None) -> Endpoint:
         raise invalid
     path = url.path.rstrip("/")
     if scheme == "ssh" and host:
+        # urlsplit lowers the name, but the patterns of ssh's configuration are case-sensitive.
+        host = url.netloc.rpartition("@")[2].lstrip("[")[: len(host)]
         return Endpoint("ssh", host, port, path, user)
     if scheme == "tcp" and not user and not rest.startswith("/"):
         return Endpoint("tcp", host or "localhost", port or _DEFAULT_TCP_PORT, path, tls=tls)
