@@ -83,22 +83,29 @@ class _RolloutWatch:
     def _poll_service(self, progress: Progress, no_rollout_error: SkepError) -> ExitCode | None:
         """Poll a service that was created or updated without a rollout.
 
-        Returns None until all its tasks run. Raises `no_rollout_error` unless it is replicated.
+        Returns None until all its tasks run. Raises `no_rollout_error` for a job.
         """
         service = self._api.get(self._path, Service)
-        mode = service.Spec.Mode.Replicated
-        if mode is None:
+        filters = {"service": [service.ID], "desired-state": ["running"]}
+        if service.Spec.Mode.Replicated is not None:
+            wanted = service.Spec.Mode.Replicated.Replicas or 0
+        elif service.Spec.Mode.Global is not None:
+            # A new service has no tasks yet, which must not count as success.
+            wanted = len({task.NodeID for task in self._list_tasks(filters)}) or 1
+        else:
             raise no_rollout_error
-        filters = {"service": [service.ID], "desired-state": ["running"], "_up-to-date": ["true"]}
-        tasks = self._api.get("/tasks", list[Task], query={"filters": filters})
+        tasks = self._list_tasks({**filters, "_up-to-date": ["true"]})
         running = sum(task.Status.State is TaskState.RUNNING for task in tasks)
         update = service.UpdateStatus or UpdateStatus()
-        summary = f"{running} of {mode.Replicas} tasks are up to date"
+        summary = f"{running} of {wanted} tasks are up to date"
         message = "; ".join(filter(None, ("no rollout", update.Message, summary)))
         progress.report({"Service": service.Spec.Name, "Message": message}, message)
         if update.State == UpdateState.PAUSED:
             return ExitCode.HALTED
         if update.State in (UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED):
             return ExitCode.FAILED
-        is_done = update.State not in _IN_PROGRESS_STATES and running >= (mode.Replicas or 0)
+        is_done = update.State not in _IN_PROGRESS_STATES and running >= wanted
         return ExitCode.OK if is_done else None
+
+    def _list_tasks(self, filters: dict[str, list[str]]) -> list[Task]:
+        return self._api.get("/tasks", list[Task], query={"filters": filters})

@@ -64,7 +64,7 @@ class InitConfig(msgspec.Struct, frozen=True, kw_only=True):
 def parse_options(arguments: Sequence[str]) -> ManagerOptions:
     """Return the options of a command line. Exits the process if it is invalid."""
     parser = argparse.ArgumentParser(
-        prog="manager",
+        prog="skep manager",
         description="Run a swarm manager: the replicated cluster state, its API and gRPC.",
     )
     parser.add_argument(

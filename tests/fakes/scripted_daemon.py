@@ -57,6 +57,10 @@ def serve_script() -> Iterator[ScriptedDaemon]:
             self.end_headers()
             self.wfile.write(body)
 
+        def do_HEAD(self) -> None:
+            self.send_response_only(200)
+            self.end_headers()
+
         do_POST = do_GET  # noqa: N815 - the library's name
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:

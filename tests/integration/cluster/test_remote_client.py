@@ -15,7 +15,12 @@ import pytest
 
 from tests.certificates import make_certificates
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
-from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
+from tests.integration.cluster.services import (
+    create_service,
+    load_busybox,
+    running_tasks,
+    wait_for_tasks,
+)
 from tests.integration.cluster.sshd import SSHD, serve_ssh
 from tests.integration.cluster.swarm import create_swarm, leader_of
 from tests.manual import shell
@@ -23,7 +28,10 @@ from tests.manual.pages import example
 
 pytestmark = pytest.mark.skipif(SSHD is None, reason="needs sshd")
 TLS_ADDRESS = "tcp://127.0.0.1:2376"
-CANARY = ("--label=skep.rollout.strategy=canary", "--label=skep.rollout.steps=50:pause,100")
+CANARY = [
+    f"--label=skep.rollout.{label}"
+    for label in ("strategy=canary", "steps=50:pause,100", "bake=0s")
+]
 
 
 @dataclass
@@ -90,6 +98,30 @@ def test_ci_job_promotes_a_canary_over_tls(laptop: Laptop) -> None:
     assert "HOSTNAME   LAG" in listing
 
 
+def test_rollback_of_a_global_service_can_be_awaited(laptop: Laptop) -> None:
+    manager = laptop.swarm[1]
+    create_service(
+        manager,
+        "agent",
+        "--mode=global",
+        "--update-parallelism=0",
+        "--update-monitor=1ms",
+        "busybox",
+        "sleep",
+        "1d",
+    )
+    wait_for_tasks(manager, "agent", 3)
+    manager.docker("service", "update", "-d", "--env-add", "VERSION=2", "agent")
+    laptop.run("skep rollout status --watch agent")
+
+    output = laptop.run("skep service rollback agent --to 1 --watch")
+
+    assert output.endswith("3 of 3 tasks are up to date\n")
+    assert not any(
+        task["Spec"]["ContainerSpec"].get("Env") for task in running_tasks(manager, "agent")
+    )
+
+
 def test_docker_plugin_follows_dockers_flags(laptop: Laptop) -> None:
     start_canary(laptop, "plugin")
     laptop.run(example("cli.md", "plugin"))
@@ -97,6 +129,7 @@ def test_docker_plugin_follows_dockers_flags(laptop: Laptop) -> None:
 
     laptop.run("docker --context prod-tls rollout status --until-paused plugin")
 
+    assert "promote-full" in laptop.run("docker __complete rollout prom")
     assert "plugin" in laptop.run(f"docker -H {TLS_ADDRESS} {tls} rollout ls -q").split()
     assert "does not exist" in laptop.run("DOCKER_CONTEXT=gone skep rollout abort plugin", 1)
     laptop.run("docker rollout abort plugin; docker rollout status --watch plugin", exit_code=1)

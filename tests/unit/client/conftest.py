@@ -12,13 +12,14 @@ from tests.fakes.scripted_daemon import ScriptedDaemon, serve_script
 
 
 @pytest.fixture(autouse=True)
-def docker_config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def docker_config(
+    tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
+) -> Path:
     """Return an empty directory that DOCKER_CONFIG names, and unset Docker's other variables."""
     for name in list(os.environ):
         if name.startswith("DOCKER_") or name == "NO_COLOR":
             monkeypatch.delenv(name)
-    directory = tmp_path / "docker"
-    directory.mkdir()
+    directory = tmp_path_factory.mktemp("docker")
     monkeypatch.setenv("DOCKER_CONFIG", str(directory))
     return directory
 

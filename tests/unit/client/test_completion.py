@@ -79,7 +79,7 @@ def test_candidates(line: str, expected: str, capsys: pytest.CaptureFixture[str]
 def test_tab_completes_in_the_shell(
     shell: str, setup: str, scripted_daemon: ScriptedDaemon
 ) -> None:
-    if not shutil.which(shell.split()[0]):
+    if not shutil.which(shell.partition(" ")[0]):
         pytest.skip(f"needs {shell}")
     terminal = Terminal(["env", "PS1=prompt>", *shell.split(), "-i"], columns=200)
     terminal.wait_for("prompt>")
