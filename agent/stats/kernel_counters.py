@@ -106,9 +106,7 @@ def _find_cgroup_files(process: TaskProcess) -> dict[str, str]:
     """Return the paths of a container's counters by name. Errors: OSError, ValueError."""
     paths = parse_counter_paths(_read_text(f"/proc/{process.pid}/cgroup"), process.container_id)
     names = parse.CGROUP_V2_FILES if "memory.current" in paths else parse.CGROUP_V1_FILES
-    if not all(name in paths for name in names):
-        raise ValueError("the container has no CPU or memory cgroup")
-    return {name: str(paths[name]) for name in names}
+    return {name: str(paths[name]) for name in names if name in paths and paths[name].exists()}
 
 
 def _read_text(path: str) -> str:

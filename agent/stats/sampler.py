@@ -58,7 +58,7 @@ class UsageSampler:
     async def _take_reading(self) -> None:
         try:
             self._latest = await self._read()
-        except (OSError, ValueError) as error:
+        except Exception as error:
             if not self._is_failing:
                 log.warning("stats.unreadable", error=str(error))
             self._is_failing = True

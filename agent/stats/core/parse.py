@@ -1,6 +1,6 @@
 """Parse the cgroup and procfs files that usage is computed from.
 
-Every function raises ValueError for text in another format, such as that of a missing file: "".
+The functions raise ValueError for text in another format.
 """
 
 from __future__ import annotations
@@ -20,16 +20,21 @@ _INTERNAL_PREFIXES = ("veth", "br-", "skep", "docker", "vx", "dm-")
 def parse_cgroup(files: Mapping[str, str]) -> tuple[float, int]:
     """Return the CPU seconds and the working set, from the files of cgroup v1 or v2 by name.
 
-    As in `docker stats`, the working set is the memory usage without inactive file pages.
+    As in `docker stats`, the working set is the memory usage without inactive file pages, and 0 if
+    the kernel has no memory controller.
     """
-    if "memory.current" in files:
-        cpu_s = _find_value(files["cpu.stat"], "usage_usec") / 1e6
-        usage = int(files["memory.current"])
-        inactive = _find_value(files["memory.stat"], "inactive_file")
-    else:
+    if "cpuacct.usage" in files:
         cpu_s = int(files["cpuacct.usage"]) / 1e9
-        usage = int(files["memory.usage_in_bytes"])
-        inactive = _find_value(files["memory.stat"], "total_inactive_file")
+        usage_file, inactive_key = "memory.usage_in_bytes", "total_inactive_file"
+    else:
+        cpu_s = _find_value(files.get("cpu.stat", ""), "usage_usec") / 1e6
+        usage_file, inactive_key = "memory.current", "inactive_file"
+    if usage_file not in files:
+        return cpu_s, 0
+    usage, inactive = (
+        int(files[usage_file]),
+        _find_value(files.get("memory.stat", ""), inactive_key),
+    )
     return cpu_s, usage - inactive if inactive < usage else usage
 
 

@@ -1,7 +1,7 @@
 """Write statistics in Prometheus' text format.
 
 prometheus_client escapes the labels again for every sample, in one call. For 20,000 tasks, that
-would block the event loop for more than a second.
+would block the event loop for most of a second.
 """
 
 from __future__ import annotations

@@ -33,6 +33,10 @@ def test_cgroup_v2_working_set_excludes_inactive_files() -> None:
     assert parse.parse_cgroup(V2_FILES) == (2.5, 700)
 
 
+def test_cpu_is_read_without_a_memory_controller() -> None:
+    assert parse.parse_cgroup({"cpu.stat": V2_FILES["cpu.stat"]}) == (2.5, 0)
+
+
 def test_working_set_is_never_negative() -> None:
     assert parse.parse_cgroup({**V2_FILES, "memory.current": "200\n"}) == (2.5, 200)
 
