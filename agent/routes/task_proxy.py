@@ -48,6 +48,8 @@ class TaskProxy:
     def _is_local(self, path: str, ref: str) -> bool:
         if path.startswith("/exec/"):
             return self._containers.live.find_exec(ref) is not None
+        if self._containers.live.recent_exits.find(ref) is not None:
+            return True
         try:
             self._containers.store.resolve(ref)
         except (NoSuchContainer, AmbiguousPrefix) as error:

@@ -9,9 +9,10 @@ from http import HTTPStatus
 
 import msgspec
 from starlette.requests import Request
+from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.access.operation import Operation
+from api.access.operation import Operation, Transfer
 from api.access.table import find_operation
 from api.errors import Conflict, NoSuchContainer, NoSuchExec, SkepError, Unavailable
 from api.http.bodies import JsonResponse, while_connected
@@ -49,61 +50,58 @@ class TunnelForwarder:
             await self._app(scope, receive, send)
             return
         operation, ref = match
-        request = Request(scope, receive)
-        if scope["path"].startswith("/exec/"):
-            await self._forward_exec(request, send, operation, ref)
-            return
-        task = self._find_container(ref)
-        path = f"/containers/{get_container_id(task)}/{scope['path'].rpartition('/')[2]}"
-        if operation.name == "ContainerInspect" and is_task_reference(task, ref):
-            await self._inspect_task(request, send, task, path)
+        request, path = Request(scope, receive), scope["path"]
+        if path.startswith("/exec/"):
+            task = self._find_exec(operation, ref)
         else:
-            await self._forward(request, send, task, path, on_broken=lambda: None)
+            task = self._find_container(ref)
+            path = f"/containers/{get_container_id(task)}/{path.rpartition('/')[2]}"
+        head = await build_request_head(request, path)
+        if operation.name == "ContainerInspect" and is_task_reference(task, ref):
+            response = await self._inspect_task(request, task, head)
+            await response(scope, receive, send)
+            return
+
+        def on_broken() -> None:
+            if operation.name == "ExecStart":
+                self._interrupted_execs.append(ref)
+
+        with closing(await self._open(request, task, head)) as stream:
+            relay = Relay(request, stream, self._get_node_name(task))
+            response = await relay.build_response(
+                await relay.read_response_head(body_follows=head.body_follows),
+                on_broken,
+                may_hijack=operation.transfer is Transfer.HIJACK,
+            )
+            await response(scope, receive, send)
 
     def _find_container(self, ref: str) -> Task:
         task = self._finder.find(self._get_view(), ref)
         if task is None:
             raise NoSuchContainer(ref)
         if not get_container_id(task):
-            reason = task.status.Err or task.status.Message
-            state = task.status.State.name.lower()
-            raise NoSuchContainer(f"{ref}: its task is {state} and has no container ({reason})")
+            state, reason = task.status.State.name.lower(), task.status.Err or "it has no container"
+            raise NoSuchContainer(f"{ref}: its task is {state}: {reason}")
         return task
 
-    async def _forward_exec(
-        self, request: Request, send: Send, operation: Operation, exec_id: str
-    ) -> None:
+    def _find_exec(self, operation: Operation, exec_id: str) -> Task:
         if operation.name == "ExecInspect" and exec_id in self._interrupted_execs:
             raise ExecInterrupted
         task = self._finder.find(self._get_view(), get_exec_container_prefix(exec_id))
         if task is None:
             raise NoSuchExec(exec_id)
-        path = request.scope["path"]
-        await self._forward(
-            request, send, task, path, on_broken=lambda: self._interrupted_execs.append(exec_id)
-        )
+        return task
 
-    async def _forward(
-        self, request: Request, send: Send, task: Task, path: str, on_broken: Callable[[], None]
-    ) -> None:
-        head = await build_request_head(request, path)
-        with closing(await self._open(request, task, head)) as stream:
-            relay = Relay(request, stream, self._get_node_name(task), on_broken)
-            response_head = await relay.read_response_head(body_follows=head.body_follows)
-            response = await relay.build_response(response_head)
-            await response(request.scope, request.receive, send)
-
-    async def _inspect_task(self, request: Request, send: Send, task: Task, path: str) -> None:
-        """Respond with the fields of both the container and the task.
+    async def _inspect_task(self, request: Request, task: Task, head: RequestHead) -> Response:
+        """Return a response with the fields of both the container and the task.
 
         `docker inspect TASK_ID` asks for a container first, and only after a 404 for a task.
         Scripts expect the task's fields from it, even if the node is down. `docker exec TASK_ID`
         sends the same request, and needs the container.
         """
-        head = await build_request_head(request, path)
         try:
             with closing(await self._open(request, task, head)) as stream:
-                relay = Relay(request, stream, self._get_node_name(task), on_broken=lambda: None)
+                relay = Relay(request, stream, self._get_node_name(task))
                 status = (await relay.read_response_head(body_follows=False)).status
                 body = await relay.read_response_body()
         except (Unavailable, Conflict) as error:
@@ -112,7 +110,7 @@ class TunnelForwarder:
         if status == HTTPStatus.OK:
             for name, value in msgspec.to_builtins(to_api(task, self._get_view())).items():
                 fields.setdefault(name, value)
-        await JsonResponse(fields, status)(request.scope, request.receive, send)
+        return JsonResponse(fields, status)
 
     async def _open(self, request: Request, task: Task, head: RequestHead) -> TunnelStream:
         """Open a stream to a task's node. Errors: Unavailable, Conflict."""

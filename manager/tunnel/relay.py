@@ -15,7 +15,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 
 from api.access.principal import encode_principal
-from api.errors import SkepError, Unavailable
+from api.errors import Internal, Unavailable
 from api.frames import Stream, pack_frame
 from api.http.bodies import StreamResponse, read_body, while_connected
 from api.http.hijack import Duplex, UpgradeResponse
@@ -60,18 +60,12 @@ async def build_request_head(request: Request, path: str) -> RequestHead:
 
 
 class Relay:
-    """One request on its way to a node.
+    """One request on its way to a node."""
 
-    on_broken: called when a hijacked connection is cut, before the client notices it.
-    """
-
-    def __init__(
-        self, request: Request, stream: TunnelStream, node_name: str, on_broken: Callable[[], None]
-    ) -> None:
+    def __init__(self, request: Request, stream: TunnelStream, node_name: str) -> None:
         self._request = request
         self._stream = stream
         self._node_name = node_name
-        self._on_broken = on_broken
 
     async def read_response_head(self, *, body_follows: bool) -> ResponseHead:
         """Send the request's body, and return the response's head. Errors: ConnectionLost."""
@@ -84,32 +78,41 @@ class Relay:
             await cancel(*uploads)
 
     async def read_response_body(self) -> bytes:
-        """Return the complete body of a short response. Errors: ConnectionLost, SkepError."""
+        """Return the complete body of a short response. Errors: ConnectionLost, Internal."""
         body = bytearray()
         async for chunk in self._iter_body(is_multiplexed=False):
             body += chunk
             if len(body) > _BUFFERED_RESPONSE_LIMIT_BYTES:
-                raise SkepError(f"the response of node {self._node_name} is too large")
+                raise Internal(f"the response of node {self._node_name} is too large")
         return bytes(body)
 
-    async def build_response(self, head: ResponseHead) -> Response:
-        """Return the response for the client. Errors: ConnectionLost."""
+    async def build_response(
+        self, head: ResponseHead, on_broken: Callable[[], None], *, may_hijack: bool
+    ) -> Response:
+        """Return the response for the client.
+
+        on_broken: called if a hijacked connection is cut, before the client notices it.
+        Errors:    ConnectionLost, Internal.
+        """
         received = {header.name: header.value for header in head.headers}
         headers = {name: value for name, value in received.items() if name in _RESPONSE_HEADERS}
         is_multiplexed = headers.get("content-type") == MULTIPLEXED
-        if head.status == HTTPStatus.SWITCHING_PROTOCOLS:
-            return self._build_upgrade(is_multiplexed=is_multiplexed)
+        if head.status == HTTPStatus.SWITCHING_PROTOCOLS and may_hijack:
+            return self._build_upgrade(on_broken, is_multiplexed=is_multiplexed)
+        # A node must not take over the client's connection, or redirect the client.
+        if head.status // 100 not in {2, 4, 5}:
+            raise Internal(f"node {self._node_name} responded with the status {head.status}")
         if "content-length" in received or head.status == HTTPStatus.NO_CONTENT:
             return Response(await self.read_response_body(), head.status, headers)
         chunks = self._iter_body(is_multiplexed=is_multiplexed)
         return StreamResponse(chunks, status=head.status, headers=headers)
 
-    def _build_upgrade(self, *, is_multiplexed: bool) -> Response:
+    def _build_upgrade(self, on_broken: Callable[[], None], *, is_multiplexed: bool) -> Response:
         async def serve(client: Duplex) -> None:
             try:
                 await splice(client, self._stream)
             except StreamBroken:
-                self._on_broken()
+                on_broken()
                 terminal_line = f"\r\n{ConnectionLost(self._node_name).message}\r\n".encode()
                 await client.write(self._build_error_frame() if is_multiplexed else terminal_line)
 

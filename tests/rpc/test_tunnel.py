@@ -75,8 +75,9 @@ async def fail_in_the_middle(ref: str) -> StreamResponse:
     return StreamResponse(chunks())
 
 
-@engine.post("/exec/{exec_id}/start")
-async def echo(exec_id: str) -> UpgradeResponse:
+@engine.get("/containers/{ref}/top")
+@engine.post("/exec/{ref}/start")
+async def echo(ref: str) -> UpgradeResponse:
     async def copy(client: Duplex) -> None:
         while data := await client.read():
             await client.write(data)
@@ -195,6 +196,17 @@ async def test_node_refuses_other_operations(
     with closing(await harness.tunnels.open("w1", RequestHead(method=method, path=path))) as stream:
         assert (await stream.read_response()).status == status
         assert b"page not found" not in await stream.read()
+
+
+async def test_node_cannot_hijack_the_connection_of_another_operation(harness: Harness) -> None:
+    await harness.start_node()
+
+    reply = await harness.client.request("GET", f"/containers/{CONTAINER}/top")
+
+    assert (reply.status, reply.json()) == (
+        500,
+        {"message": "node fresh responded with the status 101"},
+    )
 
 
 async def test_worker_cannot_order_a_tunnel(harness: Harness) -> None:

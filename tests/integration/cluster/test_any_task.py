@@ -217,6 +217,15 @@ def test_local_container_wins(follower: Host) -> None:
         follower.docker("rm", local_id)
 
 
+def test_local_container_that_was_just_auto_removed_still_gives_its_exit_code(
+    follower: Host,
+) -> None:
+    local_id = follower.docker("run", "-d", "--rm", "busybox", "sh", "-c", "exit 3").stdout.strip()
+    wait_until(lambda: not follower.docker("ps", "-aq").stdout, "the removal")
+
+    assert follower.docker("wait", local_id).stdout == "3\n"
+
+
 def test_refused_upgrade_reaches_nothing_more(follower: Host, task: dict[str, Any]) -> None:
     upgrade = "Host: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
     with socket.socket(socket.AF_UNIX) as client:
@@ -238,11 +247,11 @@ def test_forwarded_connection_that_is_unread_reset_or_refused_stalls_no_other(
 ) -> None:
     with start_port_forward(follower, "web", ":81", "0:82", ":83") as port_forward:
         counter, endless, closed = read_local_ports(port_forward, 83)
-        with connect(endless) as unread, connect(endless) as reset, connect(closed) as refused:
+        with connect(endless) as unread, connect(endless) as reset:
             assert unread.recv(1) == reset.recv(1) == b"\0"
             reset.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             reset.close()
-            with pytest.raises(ConnectionResetError):
+            with pytest.raises(ConnectionResetError), connect(closed) as refused:
                 refused.recv(1)
 
             with connect(counter) as connection:
