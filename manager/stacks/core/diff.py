@@ -39,7 +39,20 @@ def keep_equivalent_tasks(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
     The orchestrator compares them literally, and would replace the tasks.
     """
     kept = replace(new, TaskTemplate=old.TaskTemplate, EndpointSpec=old.EndpointSpec)
-    return new if diff_specs(kept, new) else kept
+    return new if diff_specs(_sort_unordered(kept), _sort_unordered(new)) else kept
+
+
+def _sort_unordered(spec: ServiceSpec) -> ServiceSpec:
+    """Sort the lists whose order means nothing, and varies with the run or release of `docker`."""
+    template, endpoint = spec.TaskTemplate, spec.EndpointSpec
+    if container := template.ContainerSpec:
+        secrets, configs = sorted(container.Secrets, key=repr), sorted(container.Configs, key=repr)
+        container = replace(container, Secrets=secrets, Configs=configs)
+    return replace(
+        spec,
+        TaskTemplate=replace(template, ContainerSpec=container),
+        EndpointSpec=endpoint and replace(endpoint, Ports=sorted(endpoint.Ports, key=repr)),
+    )
 
 
 def is_same_release(first: ServiceSpec, second: ServiceSpec) -> bool:
