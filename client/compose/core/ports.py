@@ -16,6 +16,7 @@ from client.compose.core.values import Section, Value
 _PROTOCOLS: Final = ("tcp", "udp", "sctp")
 _RANGE: Final = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?")
 _MAX_PORT: Final = 65535
+_MAX_LISTED_PORTS: Final = 50  # the label of the addresses has a limited length
 _UNASSIGNED: Final = range(1)  # port 0: the managers choose
 
 
@@ -121,11 +122,15 @@ def convert_ports(ports: Sequence[Section]) -> list[PortConfig]:
 
 def list_publish_addresses(ports: Sequence[Section]) -> list[str]:
     """Return the entries of the label that limits ports to addresses."""
-    unlimited = {identify_port(port) for port in ports if not port.get("host_ip")}
-    entries = []
+    addresses: dict[tuple[int, int, str], set[str]] = {}
     for port in ports:
-        published, target, protocol = identity = identify_port(port)
-        if identity not in unlimited:
-            address = f"[{port['host_ip']}]" if ":" in port["host_ip"] else port["host_ip"]
-            entries.append(f"{address}:{published or target}/{protocol}")
-    return list(dict.fromkeys(entries))
+        addresses.setdefault(identify_port(port), set()).add(port.get("host_ip", ""))
+    if len(addresses) > _MAX_LISTED_PORTS and len(set(map(frozenset, addresses.values()))) == 1:
+        shared = next(iter(addresses.values()))
+        return [] if "" in shared else sorted(shared)
+    return [
+        f"{f'[{address}]' if ':' in address else address}:{published or target}/{protocol}"
+        for (published, target, protocol), own in addresses.items()
+        if "" not in own
+        for address in sorted(own)
+    ]

@@ -15,6 +15,7 @@ from client.compose.core.support import compose_only, ignored, ignored_by_docker
 from client.compose.core.values import Value
 
 _RESTART: Final = re.compile(r"|no|always|unless-stopped|on-failure(?::[0-9]{0,9})?")
+_VALUES_PER_SERVICE: Final = 40  # even the smallest service becomes a whole spec
 _NO_DEVICES: Final = "a service cannot use the node's devices"
 _NO_FIXED_ADDRESS: Final = "the managers assign the addresses of tasks"
 _NO_HOOKS: Final = "a service has no hooks"
@@ -290,6 +291,12 @@ _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
     "volumes_from": refused("mount the same named volume in both services"),
 }
 
-read_service: Final = r.section_of(
+_read_service_keys: Final = r.section_of(
     _STACK_KEYS | {key: compose_only(read) for key, read in _COMPOSE_KEYS.items()}
 )
+
+
+def read_service(value: Value) -> Any:
+    """Read a service into a section."""
+    value.report.spend(value.location, _VALUES_PER_SERVICE)
+    return _read_service_keys(value)

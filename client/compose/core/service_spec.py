@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from api import publish_address
 from api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig
 from api.types.nodes import Platform
 from api.types.objects import Driver
@@ -32,8 +33,6 @@ from client.compose.core.namespace import DEFAULT_NETWORK, PREDEFINED_NETWORKS, 
 from client.compose.core.ports import convert_ports, list_publish_addresses
 from client.compose.core.report import Report
 from client.compose.core.values import Section
-
-PUBLISH_ADDRESS_LABEL = "skep.publish.address"
 
 
 def convert_service(
@@ -82,7 +81,7 @@ def _convert_labels(
         dependencies.LABEL: dependencies.list_label_entries(
             conditions, labels.get(dependencies.LABEL, "")
         ),
-        PUBLISH_ADDRESS_LABEL: list_publish_addresses(service.get("ports", ())),
+        publish_address.LABEL: list_publish_addresses(service.get("ports", ())),
     }
     for label, entries in additions.items():
         if entries:

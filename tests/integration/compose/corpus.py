@@ -41,9 +41,9 @@ def list_files(case: Path) -> list[str]:
     return [str(path) for path in sorted(case.rglob("*.yml"), key=lambda path: path.name)]
 
 
-def run_docker(socket: Path, config: Path, *args: str, cwd: Path | None = None) -> str:
+def run_docker(host: str, config: Path, *args: str, cwd: Path | None = None) -> str:
     """Run the docker command with only the variables of SHELL, and return its output."""
-    own = {"PATH": os.environ["PATH"], "DOCKER_HOST": f"unix://{socket}", "DOCKER_CONFIG": config}
+    own = {"PATH": os.environ["PATH"], "DOCKER_HOST": host, "DOCKER_CONFIG": config}
     result = subprocess.run(
         ["docker", *args], env=SHELL | own, cwd=cwd, capture_output=True, text=True, check=False
     )
@@ -51,7 +51,7 @@ def run_docker(socket: Path, config: Path, *args: str, cwd: Path | None = None) 
     return result.stdout
 
 
-def deploy_with_docker(socket: Path, files: list[str], name: str) -> None:
+def deploy_with_docker(host: str, config: Path, files: list[str], name: str) -> None:
     """Run `docker stack deploy`, without asking a registry."""
     flags = [f"--compose-file={file}" for file in files]
-    run_docker(socket, socket.parent, "stack", "deploy", "--resolve-image=never", *flags, name)
+    run_docker(host, config, "stack", "deploy", "--resolve-image=never", *flags, name)

@@ -44,7 +44,7 @@ def _list_fields(spec: StackSpec) -> dict[str, Any]:
 @pytest.mark.parametrize("case", STACK_CASES, ids=lambda case: case.name)
 def test_specs_equal_the_requests_of_docker_stack_deploy(case: Path, tmp_path: Path) -> None:
     with record(tmp_path / "s") as recorder:
-        deploy_with_docker(tmp_path / "s", list_files(case), "shop")
+        deploy_with_docker(f"unix://{tmp_path}/s", tmp_path, list_files(case), "shop")
     requests = {kind: recorder.created[kind.lower()] for kind in _KINDS}
     for service in requests["Services"]:
         container = service["TaskTemplate"]["ContainerSpec"]
@@ -65,7 +65,8 @@ def test_project_equals_its_output_of_docker_compose_config(
     case: Path, config: Path, tmp_path: Path
 ) -> None:
     """The output is one file in long forms, without variables, profiles or references."""
-    resolved = yaml.safe_load(run_docker(tmp_path / "none", config, "compose", "config", cwd=case))
+    output = run_docker(f"unix://{tmp_path}/unused", config, "compose", "config", cwd=case)
+    resolved = yaml.safe_load(output)
     for service in resolved["services"].values():
         service.pop("profiles", None)
         for secret in service.get("secrets", ()):
