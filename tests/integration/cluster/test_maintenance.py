@@ -195,7 +195,7 @@ def test_ports_answer_only_on_their_addresses(cluster, manager):
 @pytest.mark.soak
 def test_older_nodes_keep_limited_ports_closed_and_drain_as_before(tmp_path):
     with hosts_on_a_lan(3, UpgradableHost) as hosts:
-        manager, old_manager, old_worker = hosts
+        old_manager, manager, old_worker = hosts
         old_manager.program = old_worker.program = unpack_release(SECOND_RELEASE, "0.2.0", tmp_path)
         create_swarm(hosts, managers=2, heartbeat="5s")
         load_busybox(hosts)

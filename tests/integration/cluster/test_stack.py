@@ -149,7 +149,7 @@ def test_drained_node_is_emptied_and_only_labelled_services_rebalance(
     manager = stack[0]
     manager.docker("node", "update", "--availability", "drain", "host2")
     wait_for_slots(stack[:2], SLOTS - Counter(["shop_monitor"]))
-    assert not slots([stack[2]])
+    wait_until(lambda: not slots([stack[2]]), "the old tasks to stop after their replacements run")
     manager.docker(
         "service", "update", "-d", "--label-add", "skep.rebalance=auto", "shop_vote"
     )  # fmt: skip
