@@ -3,7 +3,8 @@
     python -m bench.drain [--alone]
 
 Both swarms get the same services and `docker node update --availability drain`. dockerd has no HTTP
-gateway, so it serves the second service through its routing mesh too.
+gateway, so it serves the second service through its routing mesh too. That mesh needs IPVS: without
+the kernel module `ip_vs`, only Skep is measured.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import sys
 import time
 from contextlib import ExitStack
 from http.client import HTTPException
+from pathlib import Path
 
 from bench.swarm_measure import HEADER, Case, Metric, measure
 from bench.swarms import Swarm, swarms
@@ -23,6 +25,7 @@ from tests.integration.node.node import wait_until
 
 _RATE = 200
 _LIMIT_S = 60.0
+_IPVS = Path("/proc/net/ip_vs")
 _SERVICES = {"mesh": 8080, "gateway": 8081}
 
 
@@ -74,7 +77,8 @@ def main() -> int:
     """Print the results; return 1 if a request failed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--alone", action="store_true", help="do not compare with dockerd")
-    with swarms(3, alone=parser.parse_args().alone) as contenders:
+    is_alone = parser.parse_args().alone or not _IPVS.exists()
+    with swarms(3, alone=is_alone) as contenders:
         for swarm in contenders:
             load_web(swarm.hosts, {"1": {}})
         results = measure(Case("drain", _METRICS, drain_node, 1, nodes=3), contenders)
