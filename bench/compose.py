@@ -36,6 +36,12 @@ _SERVICE = """\
 """
 
 
+def build_compose_file() -> str:
+    """Return a compose file of 100 services, whose images have the tag $TAG."""
+    services = "".join(_SERVICE.format(number=n, port=8000 + n) for n in range(_SERVICES))
+    return f"services:\n{services}networks: {{back: }}\nvolumes: {{data: }}\n"
+
+
 def _time_reading_ms(path: Path) -> float:
     start_s = time.process_time()
     load_stack([str(path)], "shop", {})
@@ -54,10 +60,9 @@ def main() -> int:
     commands = {"skep stack config -q": (sys.executable, "-m", "client", "stack", "config", "-q")}
     if shutil.which("docker"):
         commands["docker stack config"] = ("docker", "stack", "config")
-    services = "".join(_SERVICE.format(number=n, port=8000 + n) for n in range(_SERVICES))
     with tempfile.TemporaryDirectory(prefix="stack") as directory:
         path = Path(directory, "compose.yaml")
-        path.write_text(f"services:\n{services}networks: {{back: }}\nvolumes: {{data: }}\n")
+        path.write_text(build_compose_file())
         reading_ms = min(_time_reading_ms(path) for _ in range(_RUNS))
         print(f"{'reading':24}{reading_ms:6.0f} ms  (limit {_LIMIT_MS} ms)")
         for name, command in commands.items():

@@ -8,7 +8,6 @@ from typing import Final
 
 import structlog
 
-from api.types.services import ServiceSpec
 from api.types.stacks import NAMESPACE_LABEL
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -68,10 +67,10 @@ class StackLoop:
         match event.object:
             case StackRevision(stack=stack):
                 self._queue.add(stack)
-            case Task(service_labels=labels) | Service(spec=ServiceSpec(Labels=labels)):
+            case Task(service_labels=labels):
                 if self._active_stacks and labels.get(NAMESPACE_LABEL) in self._active_stacks:
                     self._queue.add(labels[NAMESPACE_LABEL])
-            case Node():
+            case Node() | Service():
                 for stack in self._active_stacks:
                     self._queue.add(stack)
 

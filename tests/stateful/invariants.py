@@ -5,6 +5,7 @@ from __future__ import annotations
 from math import ceil
 
 from api.types.tasks import TaskSpec, TaskState
+from manager.cluster.secrets import SECRET
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -54,7 +55,7 @@ def check_references_exist(cluster: Cluster) -> None:
         templates += filter(None, [stable_template(view, service)])
         for template in templates:
             for name, content_id in content_ids(template).items():
-                rows = view.rows(CONTENTS[name].table)
+                rows = view.rows(CONTENTS.get(name, SECRET).table)
                 assert content_id in rows, f"{service.spec.Name} needs a removed version of {name}"
                 assert rows.find(name=name), f"{service.spec.Name} uses {name}, which was removed"
             for attachment in template.Networks:

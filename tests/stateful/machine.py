@@ -46,7 +46,8 @@ from manager.core.revisions import revisions_of
 from manager.core.rollout.machine import RolloutCommand
 from manager.drain.operations import drain_node
 from manager.gateway.core.admission import HostTaken
-from tests.stateful import autoscale, claims, gateway, invariants
+from manager.stacks.deploy import DeployInProgress, StackRefused
+from tests.stateful import autoscale, claims, gateway, invariants, stacks
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.specs import (
     CONTENTS,
@@ -67,7 +68,7 @@ _QUIET_S = 20
 kinds = st.sampled_from([*KINDS])
 nodes = st.sampled_from(NODES)
 # Services are drawn by position, so that the printed steps of a failing example can be run again.
-picks = st.integers(0, _MAX_SERVICES - 1)
+picks = st.integers(0, _MAX_SERVICES + 1)
 # The time after an operation: long enough to settle, within a task's start, or none.
 pauses = st.sampled_from([8, 0.3, 0])
 hosts = st.sampled_from(["shop.test", "blog.test", "", None])
@@ -91,6 +92,7 @@ class ClusterMachine(RuleBasedStateMachine):
         self.earlier_runs: set[str] = set()
         self.data_nodes: dict[str, str] = {}
         self.autoscaled: dict[str, Service] = {}
+        self.stack = stacks.StackModel(self.cluster)
         self.numbers = count(1)
         self.requests: Counter[tuple] = Counter()
 
@@ -113,7 +115,9 @@ class ClusterMachine(RuleBasedStateMachine):
 
     def pick(self, position: int) -> Service:
         services = self.cluster.services
-        return services[position % len(services)]
+        service = services[position % len(services)]
+        self.stack.allow_change(service)
+        return service
 
     def update(self, service: Service, spec: ServiceSpec, *refusals: type[SkepError]) -> None:
         version = service.meta.version_index
@@ -261,6 +265,30 @@ class ClusterMachine(RuleBasedStateMachine):
             spec = replace(service.spec, Mode=replicas(1), TaskTemplate=template)
             self.update(service, autoscale.with_autoscaling(spec))
 
+    # Stacks
+
+    @rule(
+        kind=st.sampled_from(["plain", "auto-rollback", "canary", "global", "global-canary"]),
+        second=st.sampled_from(["api", "queue"]),
+        crashing=st.sampled_from(["", "", "web", "api", "queue"]),
+        pause_s=pauses,
+    )
+    def deploy_stack(self, kind: str, second: str, crashing: str, pause_s: float) -> None:
+        self.create_missing_references()
+        release = stacks.build_release(self.cluster, kind, second, next(self.numbers), crashing)
+        self._start_stack_change(self.stack.deploy(release), pause_s)
+
+    @precondition(lambda self: len(self.cluster.view.stack_revisions))
+    @rule(pause_s=pauses)
+    def roll_back_stack(self, pause_s: float) -> None:
+        self._start_stack_change(self.stack.roll_back(), pause_s)
+
+    def _start_stack_change(self, operation: Coroutine[Any, Any, None], pause_s: float) -> None:
+        if self.attempt(operation, StackRefused, DeployInProgress, NotFound):
+            for service in self.stack.services:
+                self.min_values.pop(service.id, None)
+        self.cluster.wait(pause_s)
+
     # The gateway
 
     @has_services
@@ -399,11 +427,13 @@ class ClusterMachine(RuleBasedStateMachine):
         assert [service.spec.Name for service in cluster.view.services if service.is_removed] == []
         gateway.check_hosts_served(cluster)
         autoscale.check_load_is_met(cluster)
+        self.stack.check_at_rest()
         for service in cluster.services:
             invariants.check_converged(cluster, service)
             if service.job is None and invariants.rollout_of(cluster.view, service) is None:
                 values = content_values(cluster.view, service.spec.TaskTemplate)
-                self.min_values[service.id] = values
+                if not self.stack.may_roll_back(service):
+                    self.min_values[service.id] = values
 
     def _continue_paused(self, finishes_rollouts: bool) -> None:
         """Act as the user that a paused update or rollout waits for."""
@@ -432,6 +462,7 @@ class ClusterMachine(RuleBasedStateMachine):
         claims.check_slots_stay_with_their_data(self.cluster, self.data_nodes)
         invariants.check_drains(self.cluster)
         autoscale.check_counts(self.cluster, self.autoscaled)
+        self.stack.check_ends_whole()
         self._check_rotations_last()
         self._check_jobs_stay_completed()
 

@@ -107,6 +107,6 @@ def content_ids(template: TaskSpec) -> dict[str, str]:
 def content_values(view: View, template: TaskSpec) -> dict[str, int]:
     """Return the values of a template's secrets and configs; a rotation makes a value larger."""
     return {
-        name: int(view.rows(CONTENTS[name].table).require(content_id).spec.Data)
+        name: int(view.rows(CONTENTS.get(name, SECRET).table).require(content_id).spec.Data)
         for name, content_id in content_ids(template).items()
     }

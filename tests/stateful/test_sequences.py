@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from manager.core.rollout.machine import RolloutCommand
 from tests.stateful.machine import ClusterMachine
 
 
@@ -27,5 +28,21 @@ def test_new_leader_aborts_a_version_that_fails_every_request() -> None:
         state.send_requests(0, fails=True)
 
         assert [rollout.state for rollout in state.cluster.view.rollouts] == ["aborted"]
+    finally:
+        state.teardown()
+
+
+def test_stack_whose_canary_is_aborted_under_a_new_leader_ends_whole() -> None:
+    state = ClusterMachine()
+    try:
+        state.deploy_stack("canary", "api", crashing="", pause_s=8)
+        state.deploy_stack("canary", "queue", crashing="", pause_s=8)
+        state.rotate("password", pause_s=0.3)
+        state.replace_leader(is_restart=True, pause_s=0)
+        state.steer(0, RolloutCommand.ABORT, pause_s=0)
+        state.converge(finishes_rollouts=False)
+
+        states = [revision.state for revision in state.cluster.view.stack_revisions]
+        assert states == ["deployed", "rolled_back"]
     finally:
         state.teardown()

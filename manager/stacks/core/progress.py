@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from api.types.services import UpdateState
-from api.types.stacks import DeployState, ServiceState
+from api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
 from api.types.tasks import TaskState
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.dispatcher.network_members import is_target
@@ -91,7 +91,11 @@ def _assess_service(
 ) -> ServiceProgress:
     progress = ServiceProgress(watched.id, watched.name, ServiceState.READY)
     service = view.services.get(watched.id)
-    if service is None or service.is_removed:
+    if (
+        service is None
+        or service.is_removed
+        or service.spec.Labels.get(NAMESPACE_LABEL) != revision.stack
+    ):
         return replace(
             progress, state=ServiceState.SUPERSEDED, message="another command removed it"
         )

@@ -261,6 +261,11 @@ class TestCanary:
         shop.wait(30)
         assert shop.images["api"] == ["fix", "fix"]
 
+    def test_service_that_leaves_the_stack_supersedes_the_deploy(self, shop: Shop) -> None:
+        shop.update("api", replace(shop.get("api").spec, Labels={}))
+
+        assert shop.settle() is S.SUPERSEDED
+
     def test_removed_stack_leaves_no_record(self, shop: Shop) -> None:
         for name in ("shop_api", "shop_web"):
             shop.call(remove_service(shop.env, name))

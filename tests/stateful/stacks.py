@@ -1,0 +1,129 @@
+"""Deploys and rollbacks of one stack, and the model of their results."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from api.access.principal import SYSTEM
+from api.types.cluster_networks import NetworkAttachmentConfig
+from api.types.secrets import FileTarget, SecretReference, SecretSpec
+from api.types.services import ServiceSpec
+from api.types.stacks import (
+    NAMESPACE_LABEL,
+    DeployState,
+    StackDeployRequest,
+    StackRollbackRequest,
+    StackSpec,
+)
+from manager.core.objects.service import Service
+from manager.core.objects.stack import StackRevision
+from manager.stacks.deploy import deploy_stack, roll_back_stack
+from tests.stateful import invariants
+from tests.stateful.cluster import Cluster
+from tests.stateful.specs import KINDS, content_values, with_container
+
+_STACK, _KEY = "shop", "shop_key"
+
+Release = dict[str, tuple[str, int | None]]
+"""The image of each service, and the value of its key."""
+
+
+def build_release(
+    cluster: Cluster, kind: str, second: str, number: int, crashing: str
+) -> StackSpec:
+    """Return a stack with new images and a new key. The tasks of `crashing` will fail."""
+    cluster.crashing_images.add(f"{crashing}:{number}")
+    secrets = [SecretReference(SecretName=n, File=FileTarget(Name=n)) for n in (_KEY, "password")]
+
+    def build_service(name: str, spec: ServiceSpec) -> ServiceSpec:
+        spec = with_container(spec, Image=f"{name}:{number}", Secrets=secrets)
+        template = replace(spec.TaskTemplate, Networks=[NetworkAttachmentConfig(Target="front")])
+        mode = "global" if spec.Mode.Global else "replicated"  # a service keeps its mode
+        return replace(spec, Name=f"{_STACK}_{name}_{mode}", TaskTemplate=template)
+
+    return StackSpec(
+        Name=_STACK,
+        Services=[build_service("web", KINDS[kind]), build_service(second, KINDS["plain"])],
+        Secrets=[SecretSpec(Name=_KEY, Data=b"%d" % number)],
+    )
+
+
+@dataclass
+class _Expectation:
+    number: int
+    before: Release
+    after: Release
+
+
+class StackModel:
+    """The two states in which the deploy in progress may end."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._expected: _Expectation | None = None
+
+    @property
+    def services(self) -> list[Service]:
+        return [s for s in self._cluster.services if s.spec.Labels.get(NAMESPACE_LABEL) == _STACK]
+
+    @property
+    def _latest(self) -> StackRevision | None:
+        return max(self._cluster.view.stack_revisions, key=lambda r: r.number, default=None)
+
+    async def deploy(self, spec: StackSpec) -> None:
+        before, key = self._read_release(), int(spec.Secrets[0].Data)
+        request = StackDeployRequest(Spec=spec, Prune=True, Deadline=60 * 10**9)
+        response = await deploy_stack(self._cluster.env, request, SYSTEM)
+        after = {s.Name: (invariants.image_of(s.TaskTemplate), key) for s in spec.Services}
+        self._expected = _Expectation(response.Revision, before, after)
+
+    async def roll_back(self) -> None:
+        before = self._read_release()
+        request = StackRollbackRequest(Deadline=60 * 10**9)
+        response = await roll_back_stack(self._cluster.env, _STACK, request, SYSTEM)
+        if not response.IsAborted and not response.IsUnchanged:
+            pruned = {change.Name for change in response.Changes if change.Action == "remove"}
+            after = {name: v for name, v in self._read_release().items() if name not in pruned}
+            self._expected = _Expectation(response.Revision, before, after)
+
+    def allow_change(self, service: Service) -> None:
+        """Expect nothing of the deploy in progress if a user may change one of its services."""
+        if service.spec.Name.startswith(_STACK):
+            self._expected = None
+
+    def may_roll_back(self, service: Service) -> bool:
+        """Return whether a deploy in progress may still return a service to an older spec."""
+        latest = self._latest
+        return service in self.services and latest is not None and not latest.state.is_final
+
+    def check_ends_whole(self) -> None:
+        """Check that a deploy which has just ended has changed everything or nothing."""
+        latest, expected = self._latest, self._expected
+        if expected is None or latest is None or not latest.state.is_final:
+            return
+        self._expected = None
+        assert latest.number == expected.number
+        assert latest.state is not DeployState.SUPERSEDED, latest.reason
+        is_deployed = latest.state is DeployState.DEPLOYED
+        assert self._read_release() == (expected.after if is_deployed else expected.before)
+
+    def check_at_rest(self) -> None:
+        """Check that the deploy has ended or is paused, and that revisions have their keys."""
+        latest, view = self._latest, self._cluster.view
+        assert latest is None or latest.state.is_final or latest.state is DeployState.PAUSED
+        for revision in view.stack_revisions:
+            assert all(content.id in view.secrets for content in revision.snapshot.contents)
+
+    def _read_release(self) -> Release:
+        """Return the stack's release; for a service in a rollout, that of its stable side."""
+        view = self._cluster.view
+        templates = {
+            s.spec.Name: invariants.stable_template(view, s) or s.spec.TaskTemplate
+            for s in self.services
+        }
+        return {
+            name: (invariants.image_of(template), content_values(view, template).get(_KEY))
+            for name, template in templates.items()
+        }
