@@ -3,19 +3,13 @@
 from __future__ import annotations
 
 import json
-import socketserver
-import tempfile
-import threading
 from collections.abc import Sequence
-from http.server import BaseHTTPRequestHandler
 
 import pytest
 
 from client import waiting
-from client.main import main
+from tests.unit.client.commands.scripted_daemon import ScriptedResponse, run_scripted
 
-ScriptedResponse = tuple[int, object] | None
-"""A status and a body; None closes the connection, as a daemon does that stops."""
 NO_ROLLOUT = (404, {"message": "service web has no rollout"})
 
 
@@ -36,28 +30,7 @@ def service(update_state: str, task_state: str) -> list[ScriptedResponse]:
 
 
 def watch(responses: Sequence[ScriptedResponse], *flags: str) -> int:
-    """Run the command against these answers, of which it must use all; the last one repeats."""
-    remaining = list(responses)
-
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            answer = remaining.pop(0) if remaining else responses[-1]
-            if answer is not None:
-                self.send_response_only(answer[0])
-                self.end_headers()
-                self.wfile.write(json.dumps(answer[1]).encode())
-
-    with (
-        tempfile.TemporaryDirectory() as directory,
-        socketserver.UnixStreamServer(f"{directory}/s", Handler) as server,
-    ):
-        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
-        try:
-            code = main(["rollout", "status", "-w", "-H", f"unix://{directory}/s", *flags, "web"])
-        finally:
-            server.shutdown()
-    assert remaining == []
-    return code
+    return run_scripted(responses, "rollout", "status", "-w", *flags, "web")
 
 
 @pytest.fixture(autouse=True)

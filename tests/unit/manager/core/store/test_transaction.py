@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 
 import pytest
 from msgspec.structs import replace
@@ -36,6 +37,21 @@ def test_writes_are_read_back_by_id_and_by_every_index() -> None:
     for keys in ({"service": "s1"}, {"node": "n1"}, {"slot": "s1.3"}):
         assert ["t1"] == [t.id for t in tx.tasks.by(**keys)]
     assert [] == tx.tasks.by(service="s1", node="n2")
+
+
+def test_savepoint_undoes_only_the_writes_of_a_block_that_raises() -> None:
+    tx = _transaction("old")
+    tx.services.create(service("before", "before"))
+    with tx.savepoint():
+        tx.services.remove("old")
+    with suppress(ServiceExists), tx.savepoint():
+        tx.services.remove("before")
+        tx.services.create(service("first", "twin"))
+        tx.services.create(service("second", "twin"))
+
+    assert [item.id for item in tx.services] == ["before"]
+    tx.undo()
+    assert [item.id for item in tx.services] == ["old"]
 
 
 def test_name_conflicts_are_case_insensitive() -> None:

@@ -1,0 +1,67 @@
+"""The exit codes and messages of the waits of `skep stack`, against a scripted daemon."""
+
+from __future__ import annotations
+
+import pytest
+
+from client import waiting
+from tests.unit.client.commands.scripted_daemon import ScriptedResponse, run_scripted
+
+NOT_FOUND = (404, {"message": "stack shop not found"})
+
+
+def status(state: str, service_state: str | None = None, reason: str = "") -> ScriptedResponse:
+    revision = {
+        "Number": 2, "State": state, "Reason": reason, "Summary": "", "Author": "",
+        "CreatedAt": "", "EndedAt": None, "Errors": [],
+    }  # fmt: skip
+    web = {"Name": "web", "Image": "", "RunningTasks": 0, "DesiredTasks": 1, "State": service_state}
+    return 200, {"Name": "shop", "Revision": revision, "Services": [web]}
+
+
+@pytest.fixture(autouse=True)
+def _poll_without_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting, "_POLL_S", 0)
+
+
+@pytest.mark.parametrize(
+    ("responses", "flag", "exit_code"),
+    [
+        ([status("paused", "paused"), status("deployed")], "--watch", 0),
+        ([status("deploying"), status("paused", "paused")], "--until-paused", 0),
+        ([status("paused", "halted")], "--until-paused", 3),
+        ([status("deploying"), None, (503, {}), status("deployed")], "--watch", 0),
+        ([status("rolling_back"), status("rolled_back")], "--watch", 1),
+        ([status("rollback_failed")], "--watch", 1),
+        ([status("superseded")], "--watch", 1),
+        ([status("deploying"), NOT_FOUND], "--watch", 1),
+        ([NOT_FOUND], "--watch", 5),
+        ([status("deploying")], "--timeout=10ms", 4),
+    ],
+)
+def test_wait_ends_with_the_result(responses: list, flag: str, exit_code: int) -> None:
+    assert run_scripted(responses, "stack", "status", flag, "shop") == exit_code
+
+
+def test_quiet_wait_prints_only_the_failure_and_escapes_it(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    responses = [status("deploying", "starting"), status("rolled_back", reason="\x1b[2J")]
+
+    run_scripted(responses, "stack", "status", "-wq", "shop")
+
+    assert tuple(capsys.readouterr()) == (
+        "",
+        "Revision 2 of stack shop has failed, and the stack was rolled back: \\x1b[2J\n",
+    )
+
+
+def test_rollback_of_a_deploy_in_progress_succeeds_once_that_is_rolled_back() -> None:
+    responses = [(200, []), (200, {"Revision": 2, "IsAborted": True}), status("rolled_back")]
+
+    assert run_scripted(responses, "stack", "rollback", "shop") == 0
+
+
+@pytest.mark.parametrize(("responses", "exit_code"), [([(200, []), None], 5), ([(503, {})], 1)])
+def test_outcome_is_unknown_only_once_the_request_was_sent(responses: list, exit_code: int) -> None:
+    assert run_scripted(responses, "stack", "rollback", "shop") == exit_code
