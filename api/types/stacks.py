@@ -175,7 +175,10 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
 
 
 class StackServiceStatus(Struct, frozen=True, kw_only=True):
-    """A service of a stack. State is null unless a deploy in progress has changed the service."""
+    """A service of a stack. State is null unless a deploy in progress has changed the service.
+
+    A job has no DesiredTasks beyond those that run, so that it does not look like an outage.
+    """
 
     Name: str
     Image: str

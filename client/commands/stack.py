@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
 
-from api.errors import Unsupported
 from api.types.stacks import StackHistoryEntry, StackStatus
 from client.command import Command
 from client.commands.service import format_time
 from client.commands.stack_format import format_result, format_service_state
 from client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
-from client.connection.api_client import ErrorResponse, api_path, connect
+from client.connection.api_client import api_path, connect
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_listing, print_object
 from client.output.table import format_table
@@ -23,20 +21,8 @@ def add_stack_argument(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("stack", metavar="STACK", help="name of the stack")
 
 
-@contextmanager
-def explain_missing_route() -> Iterator[None]:
-    """Explain the response of a daemon that has no routes for stacks. Errors: Unsupported."""
-    try:
-        yield
-    except ErrorResponse as error:
-        if error.message != "page not found":
-            raise
-        raise Unsupported("this command needs Skep 0.3 or newer on the managers") from error
-
-
 def _list_stacks(args: argparse.Namespace) -> int:
-    with explain_missing_route():
-        stacks = connect(args).get("/stacks", list[StackStatus])
+    stacks = connect(args).get("/stacks", list[StackStatus])
     headings = ("NAME", "SERVICES", "TASKS", "REVISION", "STATE", "CREATED", "BY")
     print_listing(args, stacks, headings, _format_stack)
     return ExitCode.OK
@@ -65,9 +51,8 @@ def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _show_history(args: argparse.Namespace) -> int:
-    with explain_missing_route():
-        path = api_path("stacks", args.stack, "revisions")
-        revisions = connect(args).get(path, list[StackHistoryEntry])
+    path = api_path("stacks", args.stack, "revisions")
+    revisions = connect(args).get(path, list[StackHistoryEntry])
     headings = ("REVISION", "STATE", "CREATED", "BY", "DESCRIPTION")
     print_listing(args, revisions, headings, _format_revision)
     return ExitCode.OK
@@ -84,8 +69,7 @@ def _show_status(args: argparse.Namespace) -> int:
     api = connect(args)
     if args.watch or args.until_paused or args.timeout is not None:
         return watch_deploy(api, args, args.stack)
-    with explain_missing_route():
-        status = api.get(api_path("stacks", args.stack), StackStatus)
+    status = api.get(api_path("stacks", args.stack), StackStatus)
     state = "none" if status.Revision is None else status.Revision.State
     print_object(args, status, [state] if args.quiet else _format_status(status))
     return ExitCode.OK

@@ -16,7 +16,7 @@ from api.types.stacks import (
     StackRollbackRequest,
 )
 from client.command import Command, UsageError
-from client.commands.stack import add_stack_argument, explain_missing_route
+from client.commands.stack import add_stack_argument
 from client.commands.stack_files import add_file_arguments, load_from_arguments
 from client.commands.stack_format import format_changes, format_plan
 from client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
@@ -91,8 +91,7 @@ def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:
 def _plan(args: argparse.Namespace) -> int:
     api = connect(args)
     request = _build_request(api, args)
-    with explain_missing_route():
-        plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
+    plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
     for warning in plan.Warnings:
         print_warning(warning)
     print_object(args, plan, [plan.ID] if args.quiet else format_plan(plan))
@@ -138,8 +137,7 @@ def _roll_back(args: argparse.Namespace) -> int:
 
 def _start(api: ApiClient, args: argparse.Namespace, stack: str, verb: str, body: object) -> int:
     """Start a deploy or a rollback, show its changes, and wait for its result."""
-    with explain_missing_route():
-        _check_reachable(api, stack)
+    _check_reachable(api, stack)
     try:
         response = api.post(api_path("stacks", stack, verb), StackDeployResponse, body=body)
     except SkepError as error:

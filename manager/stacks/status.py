@@ -91,7 +91,7 @@ def _describe_service(
         Name=service.spec.Name,
         Image="" if container is None else container.Image,
         RunningTasks=counts.RunningTasks,
-        DesiredTasks=counts.DesiredTasks,
+        DesiredTasks=counts.DesiredTasks if service.job is None else counts.RunningTasks,
         State=None if progress is None else progress.state,
         Message="" if progress is None else progress.message,
     )

@@ -89,7 +89,9 @@ def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
     """
     check_hosts(tx, spec, service_id)
     ports = [] if spec.EndpointSpec is None else spec.EndpointSpec.Ports
-    ports = [*ports, *health_ports(spec)]
+    service = tx.services.get(service_id)
+    held = [] if service is None else service.endpoint.Ports  # these were checked before
+    ports = [port for port in (*ports, *health_ports(spec)) if port not in held]
     ingress_ports = {
         _port_key(port) for port in ports if port.PublishedPort and not _is_host_mode(port)
     }

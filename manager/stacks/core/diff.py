@@ -24,8 +24,8 @@ def diff_specs(old: ServiceSpec, new: ServiceSpec) -> list[FieldChange]:
 
 def diff_values(old: object, new: object, path: str = "") -> list[FieldChange]:
     """Return the fields in which two values differ. An empty field equals an absent one."""
-    before = dict(_flatten(path, msgspec.to_builtins(old)))
-    after = dict(_flatten(path, msgspec.to_builtins(new)))
+    old, new = _drop_equal_fields(msgspec.to_builtins(old), msgspec.to_builtins(new))
+    before, after = dict(_flatten(path, old)), dict(_flatten(path, new))
     return [
         FieldChange(key, before.get(key), after.get(key))
         for key in sorted(before.keys() | after.keys())
@@ -62,6 +62,16 @@ def is_same_release(first: ServiceSpec, second: ServiceSpec) -> bool:
         return replace(without_versions(spec.TaskTemplate), ForceUpdate=0), spec.EndpointSpec
 
     return select(first) == select(second)
+
+
+def _drop_equal_fields(old: Any, new: Any) -> tuple[Any, Any]:
+    """Return two JSON values without their equal fields, which are most and slow to flatten."""
+    if old == new:
+        return None, None
+    if not (old and new and isinstance(old, dict) and isinstance(new, dict)):
+        return old, new
+    pairs = {key: _drop_equal_fields(old.get(key), new.get(key)) for key in old.keys() | new.keys()}
+    return {k: pair[0] for k, pair in pairs.items()}, {k: pair[1] for k, pair in pairs.items()}
 
 
 def _flatten(path: str, value: Any) -> Iterator[tuple[str, str]]:

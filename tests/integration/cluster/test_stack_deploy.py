@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -85,12 +84,13 @@ def follower(swarm: Cluster) -> Host:
 
 @pytest.fixture
 def local_registry(follower: Host, tmp_path: Path) -> Iterator[None]:
-    """Run a registry on the follower's loopback address."""
+    """Run a registry, which needs a login, on the follower's loopback address."""
     if registry.BINARY is None:
         pytest.skip("needs docker-registry")
     storage = {"filesystem": {"rootdirectory": str(tmp_path)}}
     config = tmp_path / "config.yml"
-    config.write_text(json.dumps({"version": 0.1, "storage": storage, "http": {"addr": REGISTRY}}))
+    auth = registry.htpasswd_auth(tmp_path, "ci", "hush")
+    config.write_text(f"version: 0.1\nstorage: {storage}\nhttp: {{addr: '{REGISTRY}'}}\n{auth}")
     namespace = f"--net=/run/netns/{follower.network.namespace(follower.number)}"
     command = ["nsenter", namespace, registry.BINARY, "serve", str(config)]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
@@ -159,15 +159,18 @@ def test_manual_and_a_broken_release_whose_leader_dies(swarm: Cluster, follower:
 @pytest.mark.usefixtures("local_registry")
 def test_stack_of_docker_is_taken_over_and_images_are_pinned_alike(follower: Host) -> None:
     push = f"docker tag blog:$V {REGISTRY}/blog; docker push -q {REGISTRY}/blog"
-    plan = "skep stack plan --detailed-exitcode -c idle.yml idle"
-    shell.run(follower, f"V=1; {push}; docker stack deploy -d -c idle.yml idle")
+    arguments = "--with-registry-auth -c idle.yml idle"
+    plan = f"skep stack plan --detailed-exitcode {arguments}"
+    shell.run(follower, f"echo hush | docker login -u ci --password-stdin {REGISTRY}")
+    shell.run(follower, f"V=1; {push}; docker stack deploy -d {arguments}")
 
     assert shell.run(follower, plan) == "Stack idle has no changes.\n"
 
     shell.run(follower, f"V=2; {push}; {plan} --resolve-image changed")
+    assert "gets no new digest" in shell.run(follower, plan.replace("--with-registry-auth", ""))
     output = shell.run(follower, plan, exit_code=7)
     assert f"    Image: {REGISTRY}/blog:latest@sha256:" in output
-    shell.run(follower, "skep stack deploy --detach=false -c idle.yml idle")
+    shell.run(follower, f"skep stack deploy --detach=false {arguments}")
     history = shell.run(follower, "skep stack history idle --format '{{.State}}: {{.Summary}}'")
     assert history == "deployed: updated idle_app\ndeployed: changed by other commands\n"
     follower.docker("stack", "rm", "idle")

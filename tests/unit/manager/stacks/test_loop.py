@@ -317,6 +317,16 @@ def test_autoscaled_count_outlasts_plans_deploys_and_rollbacks(shop: Shop) -> No
     assert shop.images == {"web": ["v1"] * 4}
 
 
+def test_registry_credentials_stay_until_replaced_and_return_with_a_rollback(shop: Shop) -> None:
+    shop.deploy(stack(service("web")), RegistryAuth={"shop_web": "first"})
+    shop.deploy(stack(service("web", "v2")))
+    assert shop.get("web").registry_auth == "first"
+
+    shop.deploy(stack(service("web", BROKEN)), RegistryAuth={"shop_web": "second"})
+
+    assert shop.get("web").registry_auth == "first"
+
+
 def test_history_is_bounded_and_keeps_the_secrets_of_its_revisions(shop: Shop) -> None:
     for number in range(1, 13):
         shop.deploy(stack(service("web", mode=replicas(0), secrets=KEY), key=b"%d" % number))
