@@ -70,14 +70,10 @@ def _build_request(api: ApiClient, args: argparse.Namespace) -> StackDeployReque
     from client.commands.stack_images import get_image, pin_images  # noqa: PLC0415 - slow to import
 
     stack = load_from_arguments(args)
-    images = {service.Name: get_image(service) for service in stack.Services}
-    private = set(filter(None, images.values())) if args.with_registry_auth else set()
-    auth = {image: find_registry_auth(args, image) for image in sorted(private)}
-    return StackDeployRequest(
-        Spec=pin_images(api, stack, args.resolve_image, auth),
-        Prune=args.prune,
-        RegistryAuth={name: auth[image] for name, image in images.items() if auth.get(image)},
-    )
+    images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
+    auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
+    pinned = pin_images(api, stack, args.resolve_image, auth)
+    return StackDeployRequest(Spec=pinned, Prune=args.prune, RegistryAuth=auth)
 
 
 def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:

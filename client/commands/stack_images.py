@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -44,7 +45,7 @@ def get_image(service: ServiceSpec) -> str:
 
 
 def pin_images(
-    api: ApiClient, stack: StackSpec, policy: str, auth_by_image: dict[str, str]
+    api: ApiClient, stack: StackSpec, policy: str, auth_by_service: dict[str, str]
 ) -> StackSpec:
     """Return the stack with digests and platforms from the registries.
 
@@ -56,10 +57,12 @@ def pin_images(
         return stack
     unchanged = _list_unchanged(api, stack) if policy == "changed" else set()
     wanted = {s.Name: get_image(s) for s in stack.Services if s.Name not in unchanged}
-    images = sorted(set(filter(None, wanted.values())))
+    auth_by_image = {
+        image: auth_by_service.get(name, "") for name, image in wanted.items() if image
+    }
     with ThreadPoolExecutor(_PARALLEL_LOOKUPS) as pool:
-        results = pool.map(lambda image: _look_up(api, image, auth_by_image.get(image, "")), images)
-        remotes = dict(zip(images, results, strict=True))
+        results = pool.map(partial(_look_up, api), auth_by_image, auth_by_image.values())
+        remotes = dict(zip(auth_by_image, results, strict=True))
     for image, remote in remotes.items():
         if isinstance(remote, str):
             print_warning(f"image {image} gets no new digest, so nodes may differ: {remote}")
