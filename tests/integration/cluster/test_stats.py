@@ -117,6 +117,8 @@ def test_task_traffic_is_counted_in_both_directions(follower: Host) -> None:
 
 
 def test_node_usage_covers_the_machine(swarm: Cluster, follower: Host) -> None:
+    wait_for_node_reasons(follower, ["", "", ""])
+
     worker = list_stats(follower, "nodes")[swarm[2].hostname]
 
     assert worker["Usage"]["NanoCPUs"] > 0
@@ -139,6 +141,7 @@ def test_manual_examples_list_nodes_services_and_tasks(swarm: Cluster, follower:
 def test_promtool_accepts_metrics_and_alerts(
     swarm: Cluster, follower: Host, tmp_path: Path
 ) -> None:
+    wait_for_usage(follower, "cache")
     curl = "curl -fsS --compressed --unix-socket /run/skep.sock"
     metrics = shell.run(follower, f"{curl} http://localhost/cluster/stats/metrics")
     rules = tmp_path / "rules.yml"
