@@ -50,8 +50,10 @@ def main() -> int:
             "/cluster/rollouts": [make_rollout()],
             "/services/web/rollout": make_rollout(),
             "/services": [],
+            "/v1.44/services": [],
         }
         environment = {"PATH": os.environ["PATH"], "DOCKER_HOST": daemon.url, "HOME": config}
+        environment["DOCKER_API_VERSION"] = "1.44"
         rounds = [
             [_measure_ms(command, environment) for command in commands.values()]
             for _ in range(_ROUNDS)

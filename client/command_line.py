@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
+from functools import partial
 from typing import NoReturn
 
 from client.command import Command, UsageError
@@ -21,7 +22,9 @@ class CommandParser(argparse.ArgumentParser):
     """The parser of one command."""
 
     def __init__(self, entry: Entry, command: Command) -> None:
-        super().__init__(prog=f"skep {entry.name}", add_help=False)
+        # With a width, argparse does not import shutil to measure the terminal.
+        formatter = partial(argparse.HelpFormatter, width=100)
+        super().__init__(prog=f"skep {entry.name}", add_help=False, formatter_class=formatter)
         self.command = command
         self.set_defaults(prog=self.prog)
         if command.add_arguments is not None:

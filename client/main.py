@@ -13,7 +13,6 @@ from api.errors import SkepError
 from client.command import UsageError
 from client.command_line import CommandParser, find_command
 from client.command_table import ROOT, Entry, load_command
-from client.connection.api_client import close_connections
 from client.exit_codes import ExitCode
 from client.output.terminal import print_error
 
@@ -38,8 +37,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
         # Python flushes the output again when it exits, and would report the error.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return ExitCode.BROKEN_PIPE
-    finally:
-        close_connections()
     return exit_code
 
 

@@ -9,7 +9,6 @@ from client.command import Command
 from client.commands.rollout_format import format_metrics, format_result, format_summary
 from client.commands.rollout_watch import (
     NO_LEADER_MESSAGE,
-    WAIT_HELP,
     add_wait_flags,
     is_waiting,
     watch_rollout,
@@ -46,6 +45,9 @@ def _format_row(rollout: RolloutStatus) -> tuple[str, ...]:
 def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
     add_service_argument(parser)
     add_wait_flags(parser)
+    parser.add_argument(
+        "--until-paused", action="store_true", help="watch, and also succeed at a planned pause"
+    )
     add_format_flags(
         parser,
         quiet_help="print only the state; with --watch, print no progress",
@@ -57,7 +59,7 @@ def _show_status(args: argparse.Namespace) -> int:
     api = connect(args)
     if args.json:
         args.format = "json"
-    if is_waiting(args):
+    if is_waiting(args) or args.until_paused:
         return watch_rollout(api, args)
     status = api.get(api_path("services", args.service, "rollout"), RolloutStatus)
     if status.IsStale:
@@ -101,7 +103,9 @@ LS = Command(
 )
 STATUS = Command(
     description="Show the state of a service's rollout, the traffic of its old and new tasks, and "
-    f"the results of its checks.\n\n{WAIT_HELP}",
+    "the results of its checks.\n\n"
+    "Exit codes of --watch: 0: completed; 1: aborted or replaced; 3: paused by a failure or by "
+    "missing data; 4: timed out; 5: no such service, or no response from the daemon.",
     examples=("skep rollout status web", "skep rollout status web --until-paused --timeout 10m"),
     add_arguments=_add_status_arguments,
     run=_show_status,

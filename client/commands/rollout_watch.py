@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Mapping
+from functools import partial
 
 from api.errors import SkepError, Unavailable
 from api.types.rollouts import RolloutStatus
@@ -14,31 +16,39 @@ from client.exit_codes import ExitCode
 from client.output.progress import Progress
 from client.waiting import add_timeout_flag, wait
 
-WAIT_HELP = (
-    "Exit codes of --watch: 0: completed; 1: aborted or replaced; 3: paused by a failure or by "
-    "missing data; 4: timed out; 5: no such service, or no response from the daemon."
-)
 NO_LEADER_MESSAGE = "the swarm does not have a leader"
 _IN_PROGRESS_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
+_UPDATE_FAILURES: Mapping[str, ExitCode] = {
+    UpdateState.PAUSED: ExitCode.HALTED,
+    UpdateState.ROLLBACK_PAUSED: ExitCode.FAILED,
+    UpdateState.ROLLBACK_COMPLETED: ExitCode.FAILED,
+}
+_ROLLBACK_FAILURES: Mapping[str, ExitCode] = {
+    UpdateState.PAUSED: ExitCode.HALTED,
+    UpdateState.ROLLBACK_PAUSED: ExitCode.HALTED,
+}
 
 
 def add_wait_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags that start a watch."""
     parser.add_argument("-w", "--watch", action="store_true", help="wait until the update ends")
-    parser.add_argument(
-        "--until-paused", action="store_true", help="watch, and also succeed at a planned pause"
-    )
     add_timeout_flag(parser, "watch for at most this long, such as 90s or 5m")
 
 
 def is_waiting(args: argparse.Namespace) -> bool:
     """Return whether the flags ask for a watch."""
-    return bool(args.watch or args.until_paused or args.timeout is not None)
+    return bool(args.watch or args.timeout is not None)
 
 
 def watch_rollout(api: ApiClient, args: argparse.Namespace) -> ExitCode:
     """Show the progress of the update of `args.service`, and return its result."""
     return wait(args, _RolloutWatch(api, args).poll, on_timeout="the update continues")
+
+
+def watch_rollback(api: ApiClient, args: argparse.Namespace) -> ExitCode:
+    """Show the progress of a rollback that the user has requested, and return its result."""
+    poll = partial(_poll_rollback, api, api_path("services", args.service))
+    return wait(args, poll, on_timeout="the rollback continues")
 
 
 class _RolloutWatch:
@@ -47,7 +57,7 @@ class _RolloutWatch:
     def __init__(self, api: ApiClient, args: argparse.Namespace) -> None:
         self._api = api
         self._path = api_path("services", args.service)
-        self._is_formatted = bool(getattr(args, "format", ""))
+        self._is_formatted = bool(args.format)
         self._until_paused = args.until_paused
         self._revision: int | None = None
 
@@ -57,11 +67,12 @@ class _RolloutWatch:
         except ErrorResponse as error:
             if error.http_status != 404 or self._revision is not None:
                 raise
-            return self._poll_service(progress, error)
+            return _poll_service(self._api, self._path, progress, error)
         if status.IsStale:
             raise Unavailable(NO_LEADER_MESSAGE)
         if self._revision is None and status.IsOutdated:
-            return self._poll_service(progress, SkepError("the last update started no rollout"))
+            job_error = SkepError("the last update started no rollout")
+            return _poll_service(self._api, self._path, progress, job_error)
         self._revision = self._revision or status.NewRevision
         if status.NewRevision != self._revision:
             progress.warn(f"an update to revision {status.NewRevision} replaced the rollout")
@@ -80,32 +91,40 @@ class _RolloutWatch:
             return ExitCode.OK
         return ExitCode.FAILED if status.State == "aborted" else None
 
-    def _poll_service(self, progress: Progress, no_rollout_error: SkepError) -> ExitCode | None:
-        """Poll a service that was created or updated without a rollout.
 
-        Returns None until all its tasks run. Raises `no_rollout_error` for a job.
-        """
-        service = self._api.get(self._path, Service)
-        filters = {"service": [service.ID], "desired-state": ["running"]}
-        if service.Spec.Mode.Replicated is not None:
-            wanted = service.Spec.Mode.Replicated.Replicas or 0
-        elif service.Spec.Mode.Global is not None:
-            # A new service has no tasks yet, which must not count as success.
-            wanted = len({task.NodeID for task in self._list_tasks(filters)}) or 1
-        else:
-            raise no_rollout_error
-        tasks = self._list_tasks({**filters, "_up-to-date": ["true"]})
-        running = sum(task.Status.State is TaskState.RUNNING for task in tasks)
-        update = service.UpdateStatus or UpdateStatus()
-        summary = f"{running} of {wanted} tasks are up to date"
-        message = "; ".join(filter(None, ("no rollout", update.Message, summary)))
-        progress.report({"Service": service.Spec.Name, "Message": message}, message)
-        if update.State == UpdateState.PAUSED:
-            return ExitCode.HALTED
-        if update.State in (UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED):
-            return ExitCode.FAILED
-        is_done = update.State not in _IN_PROGRESS_STATES and running >= wanted
-        return ExitCode.OK if is_done else None
+def _poll_rollback(api: ApiClient, path: str, progress: Progress) -> ExitCode | None:
+    job_error = SkepError("the rollback of a job cannot be watched: see `docker service ps`")
+    return _poll_service(api, path, progress, job_error, _ROLLBACK_FAILURES)
 
-    def _list_tasks(self, filters: dict[str, list[str]]) -> list[Task]:
-        return self._api.get("/tasks", list[Task], query={"filters": filters})
+
+def _poll_service(
+    api: ApiClient,
+    path: str,
+    progress: Progress,
+    job_error: SkepError,
+    failures: Mapping[str, ExitCode] = _UPDATE_FAILURES,
+) -> ExitCode | None:
+    """Poll a service that changed without a rollout; return None until all its tasks run."""
+    service = api.get(path, Service)
+    filters = {"service": [service.ID], "desired-state": ["running"]}
+    if service.Spec.Mode.Replicated is not None:
+        wanted = service.Spec.Mode.Replicated.Replicas or 0
+    elif service.Spec.Mode.Global is not None:
+        # A new service has no tasks yet, which must not count as success.
+        wanted = len({task.NodeID for task in _list_tasks(api, filters)}) or 1
+    else:
+        raise job_error
+    tasks = _list_tasks(api, {**filters, "_up-to-date": ["true"]})
+    running = sum(task.Status.State is TaskState.RUNNING for task in tasks)
+    update = service.UpdateStatus or UpdateStatus()
+    summary = f"{running} of {wanted} tasks are up to date"
+    message = "; ".join(filter(None, ("no rollout", update.Message, summary)))
+    progress.report({"Service": service.Spec.Name, "Message": message}, message)
+    if update.State in failures:
+        return failures[update.State]
+    is_done = update.State not in _IN_PROGRESS_STATES and running >= wanted
+    return ExitCode.OK if is_done else None
+
+
+def _list_tasks(api: ApiClient, filters: Mapping[str, list[str]]) -> list[Task]:
+    return api.get("/tasks", list[Task], query={"filters": filters})

@@ -11,7 +11,7 @@ from itertools import pairwise
 from api.types.revisions import ServiceRevision
 from api.types.services import ServiceUpdateResponse
 from client.command import Command
-from client.commands.rollout_watch import WAIT_HELP, add_wait_flags, is_waiting, watch_rollout
+from client.commands.rollout_watch import add_wait_flags, is_waiting, watch_rollback
 from client.connection.api_client import ApiClient, api_path, connect
 from client.core.spec_changes import describe_changes
 from client.exit_codes import ExitCode
@@ -88,7 +88,7 @@ def _roll_back(args: argparse.Namespace) -> int:
     for warning in api.post(path, ServiceUpdateResponse).Warnings or ():
         print_warning(warning)
     print_lines([f"{args.service} goes back to revision {args.to}."])
-    return watch_rollout(api, args) if is_waiting(args) else ExitCode.OK
+    return watch_rollback(api, args) if is_waiting(args) else ExitCode.OK
 
 
 HISTORY = Command(
@@ -100,7 +100,9 @@ HISTORY = Command(
 )
 ROLLBACK = Command(
     description="Update a service to the spec of an earlier revision. `docker service rollback` "
-    f"can return only to the previous one.\n\n{WAIT_HELP}",
+    "can return only to the previous one.\n\n"
+    "Exit codes of --watch: 0: completed; 3: paused by a failure; 4: timed out; 5: no such "
+    "service, or no response from the daemon.",
     examples=("skep service rollback web --to 3", "skep service rollback web --to 3 --timeout 5m"),
     add_arguments=_add_rollback_arguments,
     run=_roll_back,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import atexit
 import threading
 import time
 import weakref
@@ -206,7 +207,8 @@ def connect(args: argparse.Namespace) -> ApiClient:
     return ApiClient(resolve_endpoint(args))
 
 
-def close_connections() -> None:
+@atexit.register
+def _close_connections() -> None:
     """Close the idle connections of all clients, so that no ssh process outlives the command."""
     for client in list(_clients):
         client.close()

@@ -106,6 +106,8 @@ def test_rollback_of_a_global_service_can_be_awaited(laptop: Laptop) -> None:
         "--mode=global",
         "--update-parallelism=0",
         "--update-monitor=1ms",
+        "--rollback-parallelism=0",
+        "--rollback-monitor=1ms",
         "busybox",
         "sleep",
         "1d",
