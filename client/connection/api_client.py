@@ -18,7 +18,7 @@ import msgspec
 
 from api.errors import InvalidArgument, SkepError, Unavailable
 from client.connection.resolve import resolve_endpoint
-from client.connection.stream import DaemonStream
+from client.connection.stream import DaemonStream, suggest_tls_setting
 from client.connection.transport import RelayNotFound
 from client.core.endpoint import Endpoint
 
@@ -173,13 +173,7 @@ class ApiClient:
         try:
             response.begin()
         except HTTPException as error:
-            advice = ""
-            if self.endpoint.scheme == "tcp":
-                advice = (
-                    ". It may need a client certificate from its authority"
-                    if self.endpoint.tls
-                    else ". If it uses TLS, add --tlsverify"
-                )
+            advice = suggest_tls_setting(self.endpoint)
             raise Unavailable(f"{self.endpoint} sent no response{advice}") from error
         return response
 

@@ -74,6 +74,8 @@ class DaemonStream:
                 ) from error
             if isinstance(error, FileNotFoundError) and self._endpoint.path == DEFAULT_SOCKET:
                 message += ". Start the daemon, or choose a node with `docker context use` or -H"
+            if isinstance(error, ConnectionResetError) and not self._has_received:
+                message += suggest_tls_setting(self._endpoint)
             raise Unavailable(message) from error
 
 
@@ -88,6 +90,15 @@ class _RawReader(io.RawIOBase):
         data = self._stream.recv(len(buffer))
         buffer[: len(data)] = data
         return len(data)
+
+
+def suggest_tls_setting(endpoint: Endpoint) -> str:
+    """Return a sentence to append to the error of a server that closes without a response."""
+    if endpoint.scheme != "tcp":
+        return ""
+    if endpoint.tls is None:
+        return ". If it uses TLS, add --tlsverify"
+    return ". It may need a client certificate from its authority"
 
 
 def _open_transport(endpoint: Endpoint, ssh_relay: str, timeout_s: float) -> Transport:

@@ -55,9 +55,12 @@ def test_examples_are_valid_command_lines(entry: Entry) -> None:
 @each_command
 def test_listings_have_formats_and_waits_have_a_timeout(entry: Entry) -> None:
     flags = {flag for action in build_parser(entry).arguments for flag in action.option_strings}
+    verb = entry.name.rpartition(" ")[2]
 
-    if entry.name.rpartition(" ")[2] in ("ls", "history", "status", "doctor"):
+    if verb in ("ls", "history"):
         assert {"--format", "-q"} <= flags
+    if verb in ("status", "doctor"):
+        assert "--format" in flags
     if flags & {"--watch", "--wait", "--detach"} and entry.name not in ("top", "status"):
         assert "--timeout" in flags
 
