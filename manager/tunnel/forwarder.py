@@ -15,7 +15,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from api.access.operation import Operation, Transfer
 from api.access.table import find_operation
 from api.errors import Conflict, NoSuchContainer, NoSuchExec, SkepError, Unavailable
-from api.http.bodies import JsonResponse, while_connected
+from api.http.bodies import EncodedJsonResponse, JsonResponse, while_connected
 from api.ids import get_exec_container_prefix
 from api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
 from api.types.nodes import NodeState
@@ -106,11 +106,15 @@ class TunnelForwarder:
                 body = await relay.read_response_body()
         except (Unavailable, Conflict) as error:
             raise NoSuchContainer(f"{task.id}: {error.message}") from error
+        if status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
+            return EncodedJsonResponse(body, status)
+        if status != HTTPStatus.OK:
+            raise NoSuchContainer(task.id)
+        # Go ignores the case of keys, and takes the last: the Docker CLI sees the task's `ID`.
         fields = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
-        if status == HTTPStatus.OK:
-            for name, value in msgspec.to_builtins(to_api(task, self._get_view())).items():
-                fields.setdefault(name, value)
-        return JsonResponse(fields, status)
+        for name, value in msgspec.to_builtins(to_api(task, self._get_view())).items():
+            fields.setdefault(name, value)
+        return JsonResponse(fields)
 
     async def _open(self, request: Request, task: Task, head: RequestHead) -> TunnelStream:
         """Open a stream to a task's node. Errors: Unavailable, Conflict."""

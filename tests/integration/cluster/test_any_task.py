@@ -220,7 +220,8 @@ def test_local_container_wins(follower: Host) -> None:
 def test_local_container_that_was_just_auto_removed_still_gives_its_exit_code(
     follower: Host,
 ) -> None:
-    local_id = follower.docker("run", "-d", "--rm", "busybox", "sh", "-c", "exit 3").stdout.strip()
+    local_id = follower.docker("create", "--rm", "busybox", "sh", "-c", "exit 3").stdout.strip()
+    follower.docker("start", local_id)  # unlike `run`, this does not await the removal
     wait_until(lambda: not follower.docker("ps", "-aq").stdout, "the removal")
 
     assert follower.docker("wait", local_id).stdout == "3\n"
