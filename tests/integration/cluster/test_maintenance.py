@@ -168,10 +168,9 @@ def test_ports_answer_only_on_their_addresses(cluster, manager):
         "-p8086:80", "web:1",
     )  # fmt: skip
 
-    wait_until_routed(host_netns(other), LOOPBACK, 8081, "1")
     for host in cluster:
         wait_for_port(host, LOOPBACK, 8080)
-        wait_for_port(host, LOOPBACK, 8081)
+        wait_until_routed(host_netns(host), LOOPBACK, 8081, "1")
         wait_for_port(other, host.address, 8082)
         wait_for_port(other, host.address, 8086)
     wait_for_port(node, LOOPBACK, 8083)
