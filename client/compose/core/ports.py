@@ -16,6 +16,7 @@ from client.compose.core.values import Section, Value
 _PROTOCOLS: Final = ("tcp", "udp", "sctp")
 _RANGE: Final = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?")
 _MAX_PORT: Final = 65535
+_VALUES_PER_PORT: Final = 5
 _MAX_LISTED_PORTS: Final = 50  # the label of the addresses has a limited length
 _UNASSIGNED: Final = range(1)  # port 0: the managers choose
 
@@ -66,7 +67,7 @@ def _read_short_form(value: Value) -> list[Section]:
 
 def _expand_ranges(port: Section, value: Value) -> list[Section]:
     targets, published = port.get("target", _UNASSIGNED), port.get("published", _UNASSIGNED)
-    value.report.spend(value.location, 2 * max(len(targets), len(published)))
+    value.report.spend(value.location, _VALUES_PER_PORT * max(len(targets), len(published)))
     if len(targets) == len(published):
         pairs = list(zip(targets, published, strict=True))
     elif len(targets) == 1 or published == _UNASSIGNED:
