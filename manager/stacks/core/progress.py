@@ -147,15 +147,12 @@ def _assess_tasks(
     wanted = count_wanted_tasks(view, service)
     if not wanted:
         return progress
-    tasks = [
-        task
-        for slot in group_slots(view, service, now_ns).values()
-        if not any(is_outdated(view, service, task) for task in slot)
-        for task in slot[-1:]
-    ]
+    slots = group_slots(view, service, now_ns).values()
+    tasks = [task for slot in slots for task in slot if not is_outdated(view, service, task)]
+    replaced = [slot[-1] for slot in slots if not any(is_outdated(view, service, t) for t in slot)]
     failures = [t for t in _list_failures(view, revision, service) if _is_current(view, service, t)]
     policy = update_policy(service.spec, is_rollback=revision.state is DeployState.ROLLING_BACK)
-    started = [task for task in tasks if _has_succeeded(view, task, revision, now_ns)]
+    started = [task for task in replaced if _has_succeeded(view, task, revision, now_ns)]
     monitored_ns = [t.running_ns + policy.monitor_ns for t in started if not t.ended_ns]
     is_monitored = max(monitored_ns, default=0) > now_ns
     if len(started) >= wanted and not is_monitored and not is_updating(service):

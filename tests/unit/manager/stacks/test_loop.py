@@ -12,6 +12,7 @@ from api.types.secrets import SecretSpec
 from api.types.services import UpdateConfig
 from api.types.stacks import DeployState, ServiceState
 from api.types.tasks import RestartPolicy
+from manager.cluster.nodes.update import update_node
 from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object, remove_object
@@ -124,6 +125,21 @@ def test_task_that_loses_its_last_node_rolls_the_stack_back(shop: Shop) -> None:
 
     assert shop.settle() is S.ROLLED_BACK
     assert "no suitable node" in shop.revision.Reason
+
+
+def test_start_first_task_that_finds_no_node_rolls_the_stack_back(shop: Shop) -> None:
+    update = UpdateConfig(Parallelism=1, Order="start-first")
+    shop.deploy(stack(service("web", update=update)))
+    shop.start(stack(service("web", "v2", update=update)))
+    shop.wait(0.1)
+    for node_id in NODES:
+        node = shop.view.nodes.require(node_id)
+        paused = replace(node.spec, Availability="pause")
+        shop.call(update_node(shop.env, node_id, node.meta.version_index, paused))
+
+    shop.wait(40)
+
+    assert shop.revision.Reason.startswith("service shop_web: no suitable node")
 
 
 def test_deadline_rolls_back_a_deploy_without_progress(shop: Shop) -> None:
