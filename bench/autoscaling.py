@@ -9,14 +9,14 @@ import signal
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from math import ceil
 
 import structlog
 
 from bench.network_cluster import WEB, BenchCluster, bench_cluster
 from bench.store import Report
-from tests.integration.cluster.gateway import get
+from tests.integration.cluster.gateway import Connection, get
 from tests.integration.cluster.services import running_tasks
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.node.node import wait_until
@@ -49,7 +49,7 @@ def measure_requests(cluster: BenchCluster, report: Report) -> None:
     cluster.create("web", "--replicas=0", f"-p{_REQUESTS_PORT}:80", "--label=skep.http.port=80",
                    *labels, WEB)  # fmt: skip
     client = cluster.external_namespace(), cluster.hosts[1].address, _REQUESTS_PORT
-    wait_until(lambda: _is_measured(cluster, "web"), "the gateways", 60)
+    wait_until(lambda: _accepts_connections(Connection(*client)), "the gateway", 60)
     started_s = time.monotonic()
     status = get(*client).status
     report.add_info("first request at zero", time.monotonic() - started_s, "s")
@@ -93,9 +93,15 @@ def _label_flags(**labels: str) -> list[str]:
     return [f"--label=skep.autoscale.{key}={text}" for key, text in {"max": "12", **labels}.items()]
 
 
+def _accepts_connections(connection: Connection) -> bool:
+    with closing(connection), suppress(OSError):
+        connection.connect()
+    return bool(connection.opened)
+
+
 def _is_measured(cluster: BenchCluster, name: str) -> bool:
     metrics = cluster.manager.get(f"/services/{name}/autoscaler")["Metrics"]
-    return any(m["Total"] is not None and not m["Error"] for m in metrics)
+    return any(metric["Total"] is not None for metric in metrics)
 
 
 def _time_growth(cluster: BenchCluster, name: str, count: int) -> float:

@@ -108,7 +108,7 @@ class AutoscaleLoop:
             self._due_s = self._clock.now_s() + PERIOD_S
         view = self._store.view()
         get_gateways = cache(partial(find_gateways, view, self._reports.latest))
-        changes = []
+        changes: list[Callable[[Transaction], None]] = []
         for service_id, state in self._services.items():
             meter = state.requests if state.waits_for_request else None
             if is_due or (meter is not None and meter.may_have_requests()):

@@ -12,6 +12,7 @@ from msgspec import Struct
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
+from manager.autoscale.core.count import is_scaled_automatically
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -141,6 +142,9 @@ def meets_condition(
     if service is None:
         return False
     tasks = view.tasks.by(service=service.id)
+    if is_scaled_automatically(service.spec) and not _count_desired_tasks(service, tasks):
+        # It starts on demand, which may come only from the tasks that depend on it.
+        return condition is not Condition.COMPLETE
     match condition:
         case Condition.STARTED:
             return any(task.running_ns for task in tasks)

@@ -10,7 +10,7 @@ from api.ids import new_object_id
 from api.types.services import ServiceSpec
 from api.types.stacks import FieldChange
 from api.types.tasks import Placement
-from manager.autoscale.core.count import keep_count
+from manager.autoscale.core.count import is_scaled_automatically, keep_count
 from manager.cluster.services.create import add_service
 from manager.cluster.services.references import resolve_networks
 from manager.cluster.services.update import (
@@ -64,7 +64,9 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     updated = replace(with_new_spec(service, spec, tx.now_ns), registry_auth=registry_auth)
     warnings = store_update(tx, service, updated, changeset.author, changeset.monitor)
     rollout = active_rollout(tx, service.id)
-    if rollout is not None and spec.Mode.Replicated and not spec.Mode.Replicated.Replicas:
+    is_empty = spec.Mode.Replicated is not None and not spec.Mode.Replicated.Replicas
+    # The autoscaler gives a rollout its first task.
+    if rollout is not None and is_empty and not is_scaled_automatically(spec):
         store_rollout(tx, replace(rollout, state=RolloutState.COMPLETED, reason="no replicas"))
         rollout, warnings = None, []  # they are about the rollout
     changeset.warn("service", spec.Name, warnings)

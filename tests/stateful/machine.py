@@ -137,13 +137,18 @@ class ClusterMachine(RuleBasedStateMachine):
         first=st.sampled_from(["canary", "blue-green", "auto-rollback", "global-canary"]),
         second=kinds,
         host=hosts,
+        backlog=st.sampled_from([None, None, 40, 0]),
     )
-    def deploy(self, first: str, second: str, host: str | None = None) -> None:
+    def deploy(
+        self, first: str, second: str, host: str | None = None, backlog: int | None = None
+    ) -> None:
         """Start in the middle of an update, where most features meet."""
         self.create_missing_references()
         self.create(first, pause_s=2)
         if host is not None:
             self.set_route(0, host, pause_s=0)
+        if backlog is not None:
+            self.deploy_autoscaled(0, backlog, pause_s=0)
         self.update_image(0, crashes=False, pause_s=0)
         self.create(second, pause_s=2)
 

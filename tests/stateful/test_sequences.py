@@ -46,3 +46,15 @@ def test_stack_whose_canary_is_aborted_under_a_new_leader_ends_whole() -> None:
         assert states == ["deployed", "rolled_back"]
     finally:
         state.teardown()
+
+
+def test_autoscaled_count_outlasts_a_deploy_a_leader_change_and_an_abort() -> None:
+    state = ClusterMachine()
+    try:
+        state.deploy("canary", "job", backlog=40)
+        state.deploy_autoscaled(0, backlog=40, pause_s=8)
+        state.replace_leader(is_restart=True, pause_s=0)
+        state.roll_back(0, pause_s=0)
+        assert state.pick(0).spec.Mode.Replicated.Replicas == 4
+    finally:
+        state.teardown()

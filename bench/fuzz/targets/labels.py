@@ -40,6 +40,7 @@ TARGETS = (
             Shape(b"skep.schedule=", b"9", suffix=b" * * * *"),
             Shape(b"skep.schedule=0 0 */31 * ", b"1#5,", suffix=b"2#5"),
             Shape(b"skep.schedule=@daily\nskep.schedule.timezone=", b"a/"),
+            Shape(b"skep.autoscale.max=9\nskep.autoscale.memory=1", b" ", suffix=b"g"),
             Shape(b"skep.depends_on=", b"a,"),
             Shape(b"skep.depends_on=a", b" ", suffix=b"b"),
             Shape(b"skep.rollout.strategy=canary\nskep.rollout.steps=", b"1:1s,"),

@@ -75,7 +75,7 @@ def resolve_count(
     Errors:  InvalidSpec, if the client scales the service beyond its bounds.
     """
     policy, kept = get_policy(spec), keep_count(service, spec)
-    requested = sent.Mode.Replicated and sent.Mode.Replicated.Replicas
+    requested = _get_sent_count(sent)
     if policy is None or requested is None or requested == get_replicas(read):
         return kept, []
     if not _is_edited_copy(sent):
@@ -96,10 +96,14 @@ def resolve_count(
 
 def describe_ignored_count(sent: ServiceSpec, stored: ServiceSpec) -> list[str]:
     """Return a warning if a service is stored with another count than its client has sent."""
-    requested, count = sent.Mode.Replicated and sent.Mode.Replicated.Replicas, get_replicas(stored)
+    requested, count = _get_sent_count(sent), get_replicas(stored)
     if requested in (None, count):
         return []
     return [f"service {stored.Name} is autoscaled, and has {count} replicas instead of {requested}"]
+
+
+def _get_sent_count(sent: ServiceSpec) -> int | None:
+    return None if sent.Mode.Replicated is None else sent.Mode.Replicated.Replicas
 
 
 def _is_edited_copy(sent: ServiceSpec) -> bool:

@@ -5,10 +5,12 @@ from msgspec.structs import replace
 
 from api.types.secrets import SecretSpec
 from api.types.services import UpdateConfig
+from api.types.tasks import TaskState
 from manager.autoscale.core.events import to_scaling_event
 from manager.autoscale.status import NotAutoscaled, list_autoscalers
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
+from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.rollout import control_rollout
 from manager.core.rollout.machine import RolloutCommand
@@ -278,3 +280,16 @@ def test_status_of_a_service_without_the_labels_says_how_to_set_them(sim):
 
     with pytest.raises(NotAutoscaled, match=r"set the label skep\.autoscale\.max"):
         _ = sim.status
+
+
+def test_service_at_zero_does_not_block_the_services_that_depend_on_it(sim):
+    set_backlog(sim, 0)
+    sim.deploy(stack_spec({**QUERY, "min": 0, "max": 3}, replicas=0))
+    client = replace(stack_spec({}, {"skep.depends_on": "web:healthy"}), Name="worker")
+
+    client_id = sim.cluster.call(create_service(sim.cluster.env, client)).ID
+    sim.run(5)
+
+    assert [task.status.State for task in sim.cluster.view.tasks.by(service=client_id)] == [
+        TaskState.RUNNING
+    ]
