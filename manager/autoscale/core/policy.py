@@ -117,7 +117,7 @@ def label_error(key: str, reason: str) -> InvalidSpec:
     return InvalidSpec(f"label {PREFIX}{key}: {reason}")
 
 
-def _parse_label(key: str, text: str) -> object:
+def _parse_label(key: str, text: str) -> Any:
     if len(text) > _MAX_LABEL_LENGTH:
         raise label_error(key, f"it has {len(text)} characters; the limit is {_MAX_LABEL_LENGTH}")
     _, parse, expected = _FIELDS[key]

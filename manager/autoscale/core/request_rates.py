@@ -36,7 +36,7 @@ class _NodeTotal(NamedTuple):
 class _Increase(NamedTuple):
     start_s: float
     end_s: float
-    count: int
+    requests: int
 
 
 def find_gateways(view: View, reports: Mapping[str, GatewayReport]) -> Gateways:
@@ -103,9 +103,9 @@ class RequestMeter:
 def _count_between(increase: _Increase, start_s: float, end_s: float) -> float:
     duration_s = increase.end_s - increase.start_s
     if not duration_s:
-        return increase.count if increase.end_s <= end_s else 0
+        return increase.requests if increase.end_s <= end_s else 0
     overlap_s = min(increase.end_s, end_s) - max(increase.start_s, start_s)
-    return increase.count * max(overlap_s, 0) / duration_s
+    return increase.requests * max(overlap_s, 0) / duration_s
 
 
 def _describe_missing(names: tuple[str, ...]) -> str:

@@ -21,7 +21,7 @@ class TaskTarget(Struct, frozen=True):
 
 def iter_task_targets(policy: AutoscalePolicy, task: TaskSpec) -> Iterator[TaskTarget]:
     """Yield the policy's targets for CPU and memory."""
-    reservations = task.Resources and task.Resources.Reservations
+    reservations = None if task.Resources is None else task.Resources.Reservations
     for metric, target in ((Metric.CPU, policy.cpu), (Metric.MEMORY, policy.memory)):
         if target is not None:
             unit = _get_amount(reservations, metric) if target.is_relative else 1
@@ -30,7 +30,7 @@ def iter_task_targets(policy: AutoscalePolicy, task: TaskSpec) -> Iterator[TaskT
 
 def get_limit(task: TaskSpec, metric: Metric) -> float:
     """Return a task's limit in cores or bytes; 0 if it has none."""
-    return _get_amount(task.Resources and task.Resources.Limits, metric)
+    return _get_amount(None if task.Resources is None else task.Resources.Limits, metric)
 
 
 def _get_amount(resources: Limit | ResourceObject | None, metric: Metric) -> float:
