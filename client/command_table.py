@@ -88,6 +88,11 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("node drain", "client.commands.node:DRAIN", "move the tasks of nodes away, and wait"),
         Entry("node activate", "client.commands.node:ACTIVATE", "let nodes get tasks again"),
 
+        Entry("claim", "", "manage the nodes and volumes of stateful services"),
+        Entry("claim ls", "client.commands.claim:LS", "list the slots with their nodes and volumes"),
+        Entry("claim move", "client.commands.claim:MOVE", "bind a slot to another node"),
+        Entry("claim release", "client.commands.claim:RELEASE", "let a slot start without its data"),
+
         Entry("cluster", "", "show the managers, and back up their state"),
         Entry("cluster status", "client.commands.cluster:STATUS", "show the managers' Raft roles and replication progress"),
         Entry("cluster label", "client.commands.cluster:LABEL", "set labels of the cluster, such as skep.rebalance=auto"),

@@ -39,6 +39,7 @@ from manager.lifecycle.process import ReadyNotice, run_process
 from manager.ports.issuer import Issuer
 from manager.routes import (
     autoscalers,
+    claims,
     cluster,
     gateway,
     health,
@@ -84,6 +85,7 @@ from process.malloc import limit_malloc_arenas
 
 ROUTES = (
     autoscalers,
+    claims,
     cluster,
     secrets_and_configs,
     gateway,

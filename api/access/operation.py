@@ -23,6 +23,7 @@ Action = Literal[
 
 Resource = Literal[
     "build",
+    "claim",
     "cluster",
     "config",
     "container",

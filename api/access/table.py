@@ -56,6 +56,10 @@ SKEP_OPERATIONS: Final = (
     Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER),
     Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER),
 
+    Operation("ClaimList", "GET /cluster/claims", "list", "claim", MANAGER),
+    Operation("ClaimMove", "POST /cluster/claims/{name}/move", "update", "claim", LEADER),
+    Operation("ClaimRelease", "DELETE /cluster/claims/{name}", "delete", "claim", LEADER),
+
     Operation("AutoscalerList", "GET /cluster/autoscalers", "list", "service", LEADER),
     Operation("AutoscalerInspect", "GET /services/{id}/autoscaler", "inspect", "service", LEADER),
 

@@ -3,7 +3,7 @@
     core/labels.py     reads the label; core/admission.py checks the spec
     core/binding.py    creates and completes claims, in the transactions that change their tasks
     core/placement.py  pins a pending task to its claim's node, and explains a wait
-    operations.py      lists, moves and releases claims; routes.py serves them
+    operations.py      lists, moves and releases claims
 
 Invariants:
 - A claim is written in the transaction that first assigns its slot to a node, so no task can write

@@ -11,8 +11,11 @@ from manager.claims.core.binding import has_container
 from manager.claims.core.labels import is_stateful
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
+from manager.core.dispatcher.network_members import is_member
 from manager.core.objects.claim import Claim, claim_id
 from manager.core.objects.task import Task
+from manager.core.orchestrator.actions import SetDesiredState
+from manager.core.orchestrator.apply_actions import apply_action
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
@@ -53,7 +56,7 @@ async def move_claim(env: ClusterEnv, name: str, node_ref: str) -> None:
     """
 
     def change(tx: Transaction) -> None:
-        claim, node = _require_idle_claim(tx, name), resolve(NODES, tx.nodes, node_ref)
+        claim, node = _vacate_slot(tx, name), resolve(NODES, tx.nodes, node_ref)
         tx.claims.update(replace(claim, node_id=node.id, hostname=node.description.Hostname))
 
     await env.store.update(change)
@@ -64,7 +67,7 @@ async def release_claim(env: ClusterEnv, name: str) -> None:
 
     Errors:  NoSuchClaim, ClaimInUse.
     """
-    await env.store.update(lambda tx: tx.claims.remove(_require_idle_claim(tx, name).id))
+    await env.store.update(lambda tx: tx.claims.remove(_vacate_slot(tx, name).id))
 
 
 def render_claim(view: View, claim: Claim) -> ClaimStatus:
@@ -101,20 +104,20 @@ def _describe_slot(view: View, claim: Claim) -> tuple[ClaimState, str]:
     return ClaimState.WAITING, next(errors, "its task is not running yet")
 
 
-def _require_idle_claim(tx: Transaction, name: str) -> Claim:
-    """Return a claim whose slot has no container on a connected node."""
+def _vacate_slot(tx: Transaction, name: str) -> Claim:
+    """Shut down the tasks that a claim has placed, and return the claim.
+
+    Otherwise a task on a down node would continue there later, without its claim.
+    """
     service_name, _, slot = name.rpartition(".")
     is_slot = slot.isdecimal() and len(slot) <= _MAX_SLOT_DIGITS
     claim = tx.claims.get(claim_id(service_name, int(slot))) if is_slot else None
     if claim is None:
         raise NoSuchClaim(name)
-    if any(
-        has_container(task)
-        and task.status.State <= TaskState.RUNNING
-        and is_up(tx.nodes.get(task.node_id))
-        for task in _list_tasks(tx, claim)
-    ):
-        raise ClaimInUse(claim)
+    for task in filter(is_member, _list_tasks(tx, claim)):
+        if has_container(task) and is_up(tx.nodes.get(task.node_id)):
+            raise ClaimInUse(claim)
+        apply_action(tx, SetDesiredState(task.id, TaskState.SHUTDOWN))
     return claim
 
 

@@ -93,7 +93,9 @@ FEATURES: Final = (
     Feature(name="autoscaling policies", schema=3, label="skep.autoscale"),
     Feature(name="stack plans and deploys", schema=3, routes=("/stacks/*",)),
     Feature(name="delayed stops", schema=3, label="skep.stop-delay"),
-    Feature(name="stateful services", schema=3, label="skep.stateful"),
+    Feature(
+        name="stateful services", schema=3, label="skep.stateful", routes=("/cluster/claims/*",)
+    ),
     Feature(name="drains with a deadline", schema=3, routes=("/nodes/*/drain",)),
     Feature(name="drain orders", schema=3, label="skep.drain.order"),
     Feature(name="disruption budgets", schema=3, label="skep.max-unavailable"),

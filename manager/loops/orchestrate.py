@@ -16,6 +16,7 @@ from api.types.services import UpdateState
 from api.types.tasks import TaskState
 from manager.core.dependencies import LABEL as DEPENDS_ON_LABEL
 from manager.core.dispatcher.network_members import is_target
+from manager.core.objects.claim import Claim
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -27,7 +28,7 @@ from manager.core.orchestrator.view import is_temporarily_down
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action as StoreAction
 from manager.core.store.query import View
-from manager.core.store.tables import CLUSTERS, NODES, SERVICES, TASKS, slot_key
+from manager.core.store.tables import CLAIMS, CLUSTERS, NODES, SERVICES, TASKS, slot_key
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.drain.core.lifecycle import is_moving_tasks
@@ -82,6 +83,7 @@ class OrchestrateLoop:
             WatchFilter(TASKS),
             WatchFilter(NODES),
             WatchFilter(CLUSTERS),
+            WatchFilter(CLAIMS),
         )
         await run_controller(self, self._store, self._clock, *filters)
 
@@ -103,15 +105,12 @@ class OrchestrateLoop:
             case Service() as service:
                 self._on_service_event(service)
             case Task() as task:
-                if self._dependents and _may_unblock_dependents(event.old, task):
-                    for service_id in self._dependents:
-                        self._queue.add(service_id)
-                if task.service_id in self._dependents or (
-                    task.service_id and self._is_relevant(event.action, event.old, task)
-                ):
-                    self._queue.add(task.service_id)
+                self._on_task_event(event, task)
             case Node() as node:
                 self._on_node_event(event.action, event.old, node)
+            case Claim() as claim:  # moving or releasing it may have emptied its slot
+                for service in self._store.view().services.by(name=claim.service_name):
+                    self._queue.add(service.id)
             case Cluster() as cluster:
                 policy = default_rebalance_policy(cluster)
                 if event.old is None or default_rebalance_policy(event.old) != policy:
@@ -262,6 +261,15 @@ class OrchestrateLoop:
             self._dependents.discard(service.id)
         for service_id in (service.id, *self._dependents):
             self._queue.add(service_id)
+
+    def _on_task_event(self, event: StoreEvent, task: Task) -> None:
+        if self._dependents and _may_unblock_dependents(event.old, task):
+            for service_id in self._dependents:
+                self._queue.add(service_id)
+        if task.service_id in self._dependents or (
+            task.service_id and self._is_relevant(event.action, event.old, task)
+        ):
+            self._queue.add(task.service_id)
 
     def _on_node_event(self, action: StoreAction, old: Node | None, node: Node) -> None:
         if action is StoreAction.REMOVE:

@@ -20,6 +20,7 @@ from api.errors import SkepError
 from api.types.claims import CLAIMED_VOLUMES_LABEL
 from api.types.tasks import TaskState
 from manager.claims.core.labels import is_stateful_task, list_slot_volumes
+from manager.core.dispatcher.network_members import is_member
 from manager.core.objects.claim import Claim, claim_id
 from manager.core.objects.task import Task
 from manager.core.store.additions import KINDS
@@ -81,17 +82,13 @@ def record_status(tx: Transaction, old: Task, task: Task) -> None:
         bound = _with_volumes(claim, task)
         if bound != claim:
             tx.claims.update(bound)
-    elif not claim.volumes and not any(map(_is_on_node, _list_slot_tasks(tx, task))):
+    elif not claim.volumes and not any(map(is_member, _list_slot_tasks(tx, task))):
         tx.claims.remove(claim.id)
 
 
 def _uses_claims(tx: Transaction, task: Task) -> bool:
     # An older leader may have stored the label before all managers could read claims.
     return is_stateful_task(task) and tx.schema >= KINDS[CLAIMS.kind]
-
-
-def _is_on_node(task: Task) -> bool:
-    return TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
 
 
 def _list_slot_tasks(tx: Transaction, task: Task) -> list[Task]:

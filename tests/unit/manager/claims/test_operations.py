@@ -116,6 +116,19 @@ def test_released_slot_starts_on_another_node_with_a_new_volume(machine, cluster
     assert get_task(cluster, 1).service_labels[CLAIMED_VOLUMES_LABEL] == ""
 
 
+def test_task_on_a_down_node_does_not_outlive_its_claim(machine, cluster) -> None:
+    old = get_task(cluster, 1)
+    for node_id in NODES:
+        cluster.cut_off(node_id, loses_power=False)
+    cluster.wait(30)
+
+    cluster.call(release_claim(cluster.env, "db.1"))
+    machine.converge(finishes_rollouts=True)
+
+    assert get_task(cluster, 1).id != old.id
+    assert list_claims(cluster.env)[0].NodeID == get_task(cluster, 1).node_id
+
+
 def test_claim_of_a_running_task_is_neither_moved_nor_released(cluster) -> None:
     with pytest.raises(ClaimInUse):
         cluster.call(release_claim(cluster.env, "db.1"))
