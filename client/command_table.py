@@ -71,6 +71,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("config rotate", "client.commands.rotate:CONFIG", "create a new version, and update the services that use it"),
     ),
     "Observe and debug": (
+        Entry("events", "client.commands.events:EVENTS", "print the events of objects, tasks and containers on all nodes"),
         Entry("top", "client.commands.top:TOP", "show the CPU, memory and network usage of nodes, services and tasks"),
 
         Entry("gateway", "", "show HTTP routes and their certificates"),

@@ -32,6 +32,7 @@ from manager.adapters.raft_transport import GrpcRaftTransport
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
 from manager.consensus.consensus import Consensus
+from manager.events.env import EventsEnv
 from manager.gateway.acme_session import connect_acme
 from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
@@ -41,6 +42,7 @@ from manager.routes import (
     autoscalers,
     claims,
     cluster,
+    events,
     gateway,
     health,
     logs,
@@ -87,6 +89,7 @@ ROUTES = (
     autoscalers,
     claims,
     cluster,
+    events,
     secrets_and_configs,
     gateway,
     health,
@@ -254,6 +257,9 @@ def _create_app(
     app.add_forwarder(lambda inner: TunnelForwarder(inner, tunnels, cluster_env.store.view))
     app.state.cluster_env = cluster_env
     app.state.manager_env = manager_env
+    app.state.events_env = EventsEnv(
+        manager_env.store, manager_env.leadership.read_barrier, tunnels.open, manager_env.clock
+    )
     for routes in ROUTES:
         app.include_router(routes.router)
     app.prepare()

@@ -49,7 +49,7 @@ class TunnelServer:
         Errors:  Forbidden, NoSuchContainer, ExecInterrupted.
         """
         match = find_operation(request.method, split_version(request.path)[1])
-        if match is None or not match[0].is_tunnelled:
+        if match is None or not match[0].is_served_in_tunnels:
             raise Forbidden(f"{request.method} {request.path} cannot be sent to another node")
         name, target = match[0].name, match[1]
         # `docker attach` forwards signals with this operation; `docker kill` alone stays local.

@@ -49,6 +49,8 @@ class Server(Flag):
     """The daemon that receives the request."""
     TASK_NODE = auto()
     """The node of the task that the request names, to which a manager sends it in a tunnel."""
+    EVERY_NODE = auto()
+    """Each node, to which a manager sends its own request in a tunnel."""
     MANAGER = auto()
     """The manager that receives the request, once its state is current (a read barrier)."""
     MANAGER_LOCAL = auto()
@@ -113,3 +115,8 @@ class Operation(Struct, frozen=True):
     def is_tunnelled(self) -> bool:
         """Whether a manager may send the operation to a task's node."""
         return Server.TASK_NODE in self.server
+
+    @property
+    def is_served_in_tunnels(self) -> bool:
+        """Whether a node accepts the operation from a manager."""
+        return self.is_tunnelled or Server.EVERY_NODE in self.server

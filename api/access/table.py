@@ -15,6 +15,7 @@ from api.access.route_index import RouteIndex
 
 DAEMON: Final = Server.DAEMON
 ANY_NODE: Final = Server.DAEMON | Server.TASK_NODE
+EVERY_NODE: Final = Server.DAEMON | Server.EVERY_NODE
 MANAGER: Final = Server.MANAGER
 MANAGER_LOCAL: Final = Server.MANAGER_LOCAL
 LEADER: Final = Server.LEADER
@@ -36,6 +37,8 @@ SKEP_OPERATIONS: Final = (
 
     Operation("ClusterStatus", "GET /cluster/status", "inspect", "cluster", MANAGER_LOCAL),
     Operation("ClusterEvents", "GET /cluster/events", "watch", "cluster", MANAGER_LOCAL, STREAM),
+    Operation("ClusterEventStream", "GET /cluster/event-stream", "watch", "cluster", MANAGER, STREAM),
+    Operation("ContainerEventBatches", "GET /skep/events", "watch", "system", EVERY_NODE, STREAM),
     Operation("ClusterBackup", "GET /cluster/backup", "reveal", "cluster", MANAGER_LOCAL, STREAM),
     Operation("ClusterRestore", "POST /cluster/restore", "create", "cluster", DAEMON),
 

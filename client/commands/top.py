@@ -23,6 +23,7 @@ from client.command import Command, UsageError
 from client.commands.top_format import format_stats
 from client.connection.api_client import ApiClient, connect
 from client.exit_codes import ExitCode
+from client.filters import add_filter_flag, group_filters
 from client.output.formats import add_format_flags, format_items
 from client.output.progress import Progress
 from client.output.terminal import is_terminal, print_lines, print_warning
@@ -44,14 +45,8 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "service", nargs="?", metavar="SERVICE", help="only this service, or its tasks"
     )
-    parser.add_argument(
-        "-f",
-        "--filter",
-        type=_parse_filter,
-        action="append",
-        default=[],
-        metavar="KEY=VALUE",
-        help="id, name or label; for services and tasks also stack; for tasks also node",
+    add_filter_flag(
+        parser, "id, name or label; for services and tasks also stack; for tasks also node"
     )
     parser.add_argument(
         "--sort",
@@ -77,13 +72,6 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--offset", type=int, default=0, metavar="N", help="skip the first N rows")
     parser.add_argument("-w", "--watch", action="store_true", help="refresh every five seconds")
     add_format_flags(parser, quiet_help="print only ids")
-
-
-def _parse_filter(text: str) -> tuple[str, str]:
-    key, equals, value = text.partition("=")
-    if not key or not equals:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a filter: write KEY=VALUE")
-    return key, value
 
 
 def _parse_history(text: str) -> int:
@@ -157,11 +145,9 @@ def _fetch_output(api: ApiClient, args: argparse.Namespace) -> tuple[list[str], 
 
 
 def _build_query(args: argparse.Namespace) -> dict[str, Any]:
-    filters: dict[str, list[str]] = {} if args.service is None else {"service": [args.service]}
-    for key, value in args.filter:
-        filters.setdefault(key, []).append(value)
+    by_service = [] if args.service is None else [("service", args.service)]
     return {
-        "filters": filters,
+        "filters": group_filters([*by_service, *args.filter]),
         "sort": args.sort,
         "history": args.since,
         "limit": args.limit,

@@ -69,6 +69,8 @@ class EventBus:
         self._subscriptions: dict[EventSubscription, None] = {}
         self._max_backlog = backlog
         self._last_ns = 0
+        self.history_start_ns = clock.now_ns() - 1
+        """The history has every event that is later than this time."""
 
     @property
     def listener_count(self) -> int:
@@ -78,6 +80,11 @@ class EventBus:
     def now_ns(self) -> int:
         """Return the current time of the clock that timestamps events."""
         return self._clock.now_ns()
+
+    def checkpoint(self) -> int:
+        """Return a time that no past event exceeds, and that every future event will exceed."""
+        self._last_ns = max(self._clock.now_ns(), self._last_ns)
+        return self._last_ns
 
     def publish(
         self,
@@ -101,6 +108,8 @@ class EventBus:
             time=self._last_ns // _SECOND_NS,
             timeNano=self._last_ns,
         )
+        if self._history and len(self._history) == self._history.maxlen:
+            self.history_start_ns = self._history[0].timeNano
         self._history.append(message)
         for subscription in [
             candidate for candidate in self._subscriptions if not candidate.offer(message)

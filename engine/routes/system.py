@@ -5,8 +5,11 @@ from __future__ import annotations
 from fastapi import APIRouter, Request, Response
 
 from api.http.bodies import BufferedResponse, JsonResponse, StreamResponse
+from api.http.openapi import describe
 from api.http.query import Query
+from api.types.cluster_events import ContainerEventBatch
 from api.versions import get_api_version
+from engine.events.batches import stream_batches
 from engine.events.stream import EventQuery, EventStream
 from engine.routes.buildx import is_from_buildx
 from engine.routes.envs import System
@@ -74,6 +77,25 @@ async def get_events(request: Request, env: System, query: Query) -> StreamRespo
         hide_image_create=get_api_version(request) < _IMAGE_CREATE_SINCE,
     )
     return StreamResponse(EventStream(env.events, env.clock, event_query), media_type)
+
+
+@router.get(
+    "/skep/events",
+    openapi_extra=describe(
+        ContainerEventBatch,
+        media_type="application/x-ndjson",
+        query={
+            "after": (int, "Send the events after this time, in nanoseconds since the epoch."),
+            "execs": (bool, "Include the events of execs."),
+        },
+    ),
+)
+async def get_event_batches(env: System, query: Query) -> StreamResponse:
+    """Stream this node's container events, from which managers build the cluster's stream."""
+    batches = stream_batches(
+        env.events, env.clock, query.integer("after"), include_execs=query.boolean("execs")
+    )
+    return StreamResponse(batches, "application/x-ndjson")
 
 
 @router.get("/system/df")

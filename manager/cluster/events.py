@@ -28,6 +28,7 @@ from manager.core.store.tables import (
 from manager.core.store.watch import WatchFilter
 from manager.stacks.core.events import to_stack_event
 
+EVENT_TABLES = (NODES, SERVICES, ROLLOUTS, NETWORKS, SECRETS, CONFIGS, STACK_REVISIONS)
 # Minimum interval between two writes to the client; events within it are batched.
 _BATCH_DELAY_S = 0.02
 
@@ -38,8 +39,7 @@ async def stream_events(env: ManagerEnv) -> AsyncIterator[bytes]:
     An empty first line signals that this manager has caught up with the cluster: from then
     on, no event is missed. The first event after an idle period is sent immediately.
     """
-    tables = (NODES, SERVICES, ROLLOUTS, NETWORKS, SECRETS, CONFIGS, STACK_REVISIONS)
-    filters: list[WatchFilter[Any]] = [WatchFilter(table) for table in tables]
+    filters: list[WatchFilter[Any]] = [WatchFilter(table) for table in EVENT_TABLES]
     with suppress(LaggedBehind), env.store.watch(*filters) as changes:
         started_ns = env.clock.now_ns()
         await _catch_up(env)
@@ -70,7 +70,8 @@ def _encode(env: ManagerEnv, events: list[StoreEvent]) -> bytes:
 
 def _to_api_events(env: ManagerEnv, event: StoreEvent) -> list[ObjectEvent | None]:
     if event.kind == ROLLOUTS.kind:
-        return [to_rollout_event(env.store.view(), event)]
+        service = env.store.view().services.get(event.object.id)
+        return [] if service is None else [to_rollout_event(service, event)]
     if event.kind == STACK_REVISIONS.kind:
         return [to_stack_event(event)]
     return [to_object_event(event), to_scaling_event(event)]

@@ -10,6 +10,7 @@ from fastapi import Depends, Request
 
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
+from manager.events.env import EventsEnv
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes.local_call import serve_local
 
@@ -23,6 +24,7 @@ def _create_dependency(name: str) -> Callable[[Request], Awaitable[Any]]:
 
 
 Cluster = Annotated[ClusterEnv, Depends(_create_dependency("cluster_env"))]
+Events = Annotated[EventsEnv, Depends(_create_dependency("events_env"))]
 Manager = Annotated[ManagerEnv, Depends(_create_dependency("manager_env"))]
 
 

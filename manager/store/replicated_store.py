@@ -97,6 +97,11 @@ class ReplicatedStore:
         """
         return StoreWatch(self._watchers, filters, since, limit)
 
+    @property
+    def history_start(self) -> int:
+        """The lowest version that `watch` accepts as `since`."""
+        return self._watchers.history_start
+
     def states_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
         """Return an object's states from `version` until now; [] if the history is too short."""
         current = self.view().rows(table).get(object_id)

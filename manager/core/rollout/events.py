@@ -4,19 +4,18 @@ from __future__ import annotations
 
 from manager.core.object_events import ObjectEvent
 from manager.core.objects.rollout import Rollout, RolloutState
+from manager.core.objects.service import Service
 from manager.core.rollout.reasons import is_halted
 from manager.core.store.apply import StoreEvent
-from manager.core.store.query import View
 
 
-def to_rollout_event(view: View, event: StoreEvent) -> ObjectEvent | None:
+def to_rollout_event(service: Service, event: StoreEvent) -> ObjectEvent | None:
     """Return the event for a change of a rollout; None if its state and step are unchanged.
 
     The event has the type `service`, so that subscribers to service events receive it.
     """
     rollout, old = event.object, event.old
-    service = view.services.get(rollout.id)
-    if service is None or (old is not None and not has_progressed(old, rollout)):
+    if old is not None and not has_progressed(old, rollout):
         return None
     attributes = {
         "name": service.spec.Name,

@@ -25,6 +25,7 @@ class StoreEvent(Struct, frozen=True, kw_only=True, gc=False):
     object: Any
     old: Any
     version: int
+    time_ns: int = 0
 
 
 class ApplyResult(Struct, frozen=True):
@@ -52,21 +53,21 @@ def apply(state: StoreState, command: Command, index: int, reader: FieldReader) 
         table = draft.table(codec.table)
         old = _apply_change(table, codec, change, command, index, reader)
         old_objects.setdefault((change.kind, change.id), old)
-    return freeze(draft, old_objects, index)
+    return freeze(draft, old_objects, index, command.time_ns)
 
 
 OldObjects: TypeAlias = dict[tuple[str, str], StoredObject | None]
 """Previous values of changed objects, by kind and id."""
 
 
-def freeze(draft: StoreDraft, old_objects: OldObjects, index: int) -> ApplyResult:
+def freeze(draft: StoreDraft, old_objects: OldObjects, index: int, time_ns: int) -> ApplyResult:
     """Return the draft as a state at `index`, and an event for each changed object."""
     events = tuple(
         event
         for (kind, object_id), old in old_objects.items()
         if (
             event := _build_event(
-                kind, old, draft.table(get_codec(kind).table).get(object_id), index
+                kind, old, draft.table(get_codec(kind).table).get(object_id), index, time_ns
             )
         )
     )
@@ -99,11 +100,15 @@ def _apply_change(
 
 
 def _build_event(
-    kind: str, old: StoredObject | None, new: StoredObject | None, version: int
+    kind: str, old: StoredObject | None, new: StoredObject | None, version: int, time_ns: int
 ) -> StoreEvent | None:
     if new is not None:
         action = Action.CREATE if old is None else Action.UPDATE
-        return StoreEvent(kind=kind, action=action, object=new, old=old, version=version)
+        return StoreEvent(
+            kind=kind, action=action, object=new, old=old, version=version, time_ns=time_ns
+        )
     if old is None:
         return None
-    return StoreEvent(kind=kind, action=Action.REMOVE, object=old, old=old, version=version)
+    return StoreEvent(
+        kind=kind, action=Action.REMOVE, object=old, old=old, version=version, time_ns=time_ns
+    )

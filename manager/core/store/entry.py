@@ -52,6 +52,7 @@ class EntryBuilder:
         self._draft = StoreDraft(state)
         self._transaction = Transaction(self._draft, now_ns)
         self._writer = CommandWriter(state.sequence + 1, now_ns, state.schema)
+        self._now_ns = now_ns
         self._limits = limits
         self._reader = reader
         self._old_objects: OldObjects = {}
@@ -100,7 +101,7 @@ class EntryBuilder:
         draft, pending_version = self._draft, self._transaction.pending_version
         if state is not draft.base or index != pending_version or data != self._data:
             return None
-        return freeze(draft, self._old_objects, index)
+        return freeze(draft, self._old_objects, index, self._now_ns)
 
     def _write(self) -> OldObjects:
         """Encode the writes of the last change; return the previous objects."""

@@ -145,6 +145,11 @@ class Watchers:
         self._by_key: dict[RoutingKey, dict[Mailbox, None]] = {}
         self._index_refcounts: dict[str, dict[str, int]] = {}
 
+    @property
+    def history_start(self) -> int:
+        """The version after which the history has every event."""
+        return self._oldest_version
+
     def add(
         self,
         filters: Sequence[WatchFilter[Any]],

@@ -22,11 +22,11 @@ async def test_every_state_and_step_publishes_one_event() -> None:
             store_events = [*await anext(changes)]
             while more := changes.poll():
                 store_events += more
-            view = cluster.store.view()
+            service = cluster.store.view().services.require(service_id)
             events = [
                 event
                 for change in store_events
-                if (event := to_rollout_event(view, change)) is not None
+                if (event := to_rollout_event(service, change)) is not None
             ]
 
     assert [

@@ -1,0 +1,1 @@
+"""Cursors, filters, and the conversion of changes into events, without I/O."""

@@ -1,0 +1,125 @@
+"""Convert the changes of one log entry into updates, with the same numbers on every manager."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any
+
+from msgspec.structs import replace
+
+from api.types.cluster_events import ClusterEvent
+from api.types.stacks import NAMESPACE_LABEL
+from api.types.tasks import TaskState
+from manager.autoscale.core.events import to_scaling_event
+from manager.core.object_events import ObjectEvent, to_object_event
+from manager.core.objects.node import Node
+from manager.core.objects.rollout import Rollout
+from manager.core.objects.service import Service
+from manager.core.objects.stack import StackRevision
+from manager.core.objects.task import Task
+from manager.core.rollout.events import to_rollout_event
+from manager.core.store.apply import StoreEvent
+from manager.core.store.tables import NODES, SERVICES
+from manager.events.core.cursor import LogPosition
+from manager.events.core.filters import EventFilter
+from manager.events.core.updates import Update, get_node_name
+from manager.stacks.core.events import to_stack_event
+
+FindObject = Callable[[str, str], Any]
+"""Returns an object by kind and id, even if it has since been removed; None if it is unknown."""
+
+_MAX_EVENTS_PER_CHANGE = 2
+_EXITED_STATES = (TaskState.COMPLETE, TaskState.SHUTDOWN, TaskState.FAILED)
+
+
+def convert_entry(
+    changes: Sequence[StoreEvent], find: FindObject, start: LogPosition, event_filter: EventFilter
+) -> Iterator[Update]:
+    """Yield the updates for an entry's selected events, from the position `start` on."""
+    for rank, change in enumerate(sorted(changes, key=lambda c: (c.kind, c.object.id))):
+        subject = (
+            find(SERVICES.kind, change.object.id)
+            if isinstance(change.object, Rollout)
+            else change.object
+        )
+        events = enumerate(_to_object_events(change, subject), rank * _MAX_EVENTS_PER_CHANGE)
+        for number, object_event in events:
+            if object_event is None or LogPosition(change.version, number) < start:
+                continue
+            labels = _get_labels(subject)
+            event = _to_cluster_event(object_event, subject, labels, change.time_ns, find)
+            if event_filter.matches(event, labels):
+                yield Update(event, LogPosition(change.version, number + 1))
+
+
+def _to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent | None]:
+    match change.object:
+        case Task():
+            return [_to_task_event(change.object, change.old)]
+        case Rollout():
+            return [to_rollout_event(subject, change)] if isinstance(subject, Service) else []
+        case StackRevision():
+            return [to_stack_event(change)]
+        case _:
+            return [to_object_event(change), to_scaling_event(change)]
+
+
+def _to_task_event(task: Task, old: Task | None) -> ObjectEvent | None:
+    """Return the event for a task's new state or error, with the state as its action."""
+    status = task.status
+    is_unchanged = old is not None and (old.status.State, old.status.Err) == (
+        status.State,
+        status.Err,
+    )
+    if is_unchanged or not task.service_id:
+        return None
+    spec, container = task.spec.ContainerSpec, status.ContainerStatus
+    attributes = {
+        "name": task.name,
+        "image": spec.Image if spec else "",
+        "desired": task.desired_state.value,
+        "error": status.Err,
+        "container": container.ContainerID if container else "",
+        "exitCode": str(container.ExitCode) if container and status.State in _EXITED_STATES else "",
+    }
+    non_empty = {key: value for key, value in attributes.items() if value}
+    return ObjectEvent("task", status.State.value, task.id, non_empty)
+
+
+def _get_labels(subject: Any) -> Mapping[str, str]:
+    match subject:
+        case Task():
+            container = subject.spec.ContainerSpec
+            return {**((container and container.Labels) or {}), **subject.service_labels}
+        case StackRevision():
+            return {NAMESPACE_LABEL: subject.stack}
+        case _:
+            return subject.spec.Labels or {}
+
+
+def _to_cluster_event(
+    source: ObjectEvent, subject: object, labels: Mapping[str, str], time_ns: int, find: FindObject
+) -> ClusterEvent:
+    event = ClusterEvent(
+        Type=source.Type,
+        Action=source.Action,
+        ID=source.ID,
+        Attributes=source.Attributes,
+        Stack=labels.get(NAMESPACE_LABEL, ""),
+        TimeNano=time_ns,
+    )
+    match subject:
+        case Task():
+            return replace(
+                event,
+                Node=get_node_name(find(NODES.kind, subject.node_id)) if subject.node_id else "",
+                NodeID=subject.node_id,
+                Service=subject.service_name,
+                ServiceID=subject.service_id,
+            )
+        case Service():
+            return replace(event, Service=subject.spec.Name, ServiceID=subject.id)
+        case Node():
+            return replace(event, Node=get_node_name(subject), NodeID=subject.id)
+        case _:
+            return event

@@ -1,0 +1,106 @@
+"""Cursors: a reader's position in the Raft log, and in the history of each node.
+
+A position on a node is a time on that node's clock. Any time from the node's last delivered event
+to the end of its last batch resumes at the same event. So most nodes can share one recent time, and
+a cursor lists only the others: nodes with newer events, with a skewed clock, or out of reach.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from typing import NamedTuple
+
+from msgspec import Struct, field
+
+from api.errors import InvalidArgument
+
+_KEY_LENGTH = 8
+_NUMBER = "[0-9a-f]{1,16}"
+_CURSOR = re.compile(rf"(\w+)-({_NUMBER})-({_NUMBER})-({_NUMBER})((?:\.\w+-{_NUMBER})*)", re.ASCII)
+
+
+class LogPosition(NamedTuple):
+    """The next event to deliver: the index of a log entry, and a number within the entry."""
+
+    entry: int
+    number: int = 0
+
+
+class Cursor(Struct, frozen=True):
+    """A position in the stream. Nodes that `node_times_ns` omits are at `shared_time_ns`."""
+
+    cluster_key: str
+    log: LogPosition
+    shared_time_ns: int
+    node_times_ns: dict[str, int] = field(default_factory=dict)
+
+
+def to_key(object_id: str) -> str:
+    """Return the prefix that stands for a cluster's or a node's id in cursors."""
+    return object_id[:_KEY_LENGTH]
+
+
+def format_cursor(cursor: Cursor) -> str:
+    """Return a cursor as text that needs no quoting in a shell or a URL."""
+    log = cursor.log
+    nodes = "".join(f".{key}-{time_ns:x}" for key, time_ns in cursor.node_times_ns.items())
+    return f"{cursor.cluster_key}-{log.entry:x}-{log.number:x}-{cursor.shared_time_ns:x}{nodes}"
+
+
+def parse_cursor(text: str) -> Cursor:
+    """Parse the text of a cursor. Errors: InvalidArgument."""
+    match = _CURSOR.fullmatch(text)
+    if match is None:
+        raise InvalidArgument(
+            f"invalid cursor {text[:64]!r}: pass the Cursor of an event unchanged"
+        )
+    entry, number, shared_time_ns = (int(digits, 16) for digits in match.group(2, 3, 4))
+    nodes = (node.split("-") for node in match[5].split(".")[1:])
+    node_times_ns = {key: int(digits, 16) for key, digits in nodes}
+    return Cursor(match[1], LogPosition(entry, number), shared_time_ns, node_times_ns)
+
+
+class CursorTracker:
+    """The position of one reader, which advances as events are delivered."""
+
+    def __init__(self, start: Cursor) -> None:
+        self.log = start.log
+        self._cluster_key = start.cluster_key
+        self._shared_time_ns = start.shared_time_ns
+        self._listed = dict(start.node_times_ns)
+        # For each node, the earliest and the latest time that resume at its next event.
+        self._ranges = {key: (time_ns, time_ns) for key, time_ns in self._listed.items()}
+
+    def format(self) -> str:
+        """Return the current position as a cursor's text."""
+        return format_cursor(
+            Cursor(self._cluster_key, self.log, self._shared_time_ns, self._listed)
+        )
+
+    def add_node(self, node_id: str) -> int:
+        """Track a node, and return the time after which its events are due."""
+        return self._ranges.setdefault(to_key(node_id), (self._shared_time_ns,) * 2)[1]
+
+    def advance_node(self, node_id: str, time_ns: int, *, has_event: bool) -> None:
+        """Record that a node was read up to a time, at which it had an event or not."""
+        key = to_key(node_id)
+        if key in self._ranges:
+            earliest_ns = time_ns if has_event else min(self._ranges[key][0], time_ns)
+            self._ranges[key] = (earliest_ns, time_ns)
+            self._update_listing(key)
+
+    def compact(self, node_ids: Collection[str], shared_time_ns: int) -> None:
+        """Forget all other nodes, and advance the shared time. Add new nodes first."""
+        self._shared_time_ns = max(self._shared_time_ns, shared_time_ns)
+        self._ranges = {key: self._ranges[key] for key in map(to_key, node_ids)}
+        self._listed = {}
+        for key in self._ranges:
+            self._update_listing(key)
+
+    def _update_listing(self, key: str) -> None:
+        earliest_ns, latest_ns = self._ranges[key]
+        if earliest_ns <= self._shared_time_ns <= latest_ns:
+            self._listed.pop(key, None)
+        else:
+            self._listed[key] = latest_ns

@@ -1,0 +1,57 @@
+"""Select events. An event must match one value of each key, and all labels, as in Docker."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from api.errors import InvalidArgument
+from api.filters import has_labels
+from api.types.cluster_events import GAP, ClusterEvent
+
+_KEYS = ("type", "action", "service", "stack", "node", "label")
+_TYPES = ("config", "container", "network", "node", "secret", "service", "stack", "task", GAP)
+
+
+class EventFilter:
+    """The filters of one reader. Errors: InvalidArgument for an unknown key or type."""
+
+    def __init__(self, filters: Mapping[str, Collection[str]]) -> None:
+        self._values: dict[str, set[str]] = {}
+        for key, values in filters.items():
+            name = "action" if key == "event" else key  # the key of `docker events`
+            _check_choice("filter", name, _KEYS)
+            if "" in values:
+                raise InvalidArgument(f"invalid filter '{key}': it needs a value")
+            self._values.setdefault(name, set()).update(values)
+        for event_type in self._values.get("type", ()):
+            _check_choice("type", event_type, _TYPES)
+
+    @property
+    def includes_execs(self) -> bool:
+        """Whether the reader asks for exec events, which every health check causes."""
+        return any(action.startswith("exec_") for action in self._values.get("action", ()))
+
+    def includes_containers_of(self, node_id: str, node_name: str) -> bool:
+        """Return whether any container event of a node can match."""
+        return self._allows("type", "container") and self._allows("node", node_id, node_name)
+
+    def matches(self, event: ClusterEvent, labels: Mapping[str, str]) -> bool:
+        """Return whether to deliver an event, whose object has these labels."""
+        return (
+            self._allows("type", event.Type)
+            # Some actions have a suffix, as in "health_status: healthy".
+            and self._allows("action", event.Action, event.Action.partition(":")[0])
+            and self._allows("service", event.ServiceID, event.Service)
+            and self._allows("stack", event.Stack)
+            and self._allows("node", event.NodeID, event.Node)
+            and has_labels(labels, self._values.get("label", ()))
+        )
+
+    def _allows(self, key: str, *candidates: str) -> bool:
+        values = self._values.get(key)
+        return not values or not values.isdisjoint(candidates)
+
+
+def _check_choice(noun: str, value: str, choices: Collection[str]) -> None:
+    if value not in choices:
+        raise InvalidArgument(f"invalid {noun} '{value[:64]}': use one of {', '.join(choices)}")
