@@ -1,4 +1,4 @@
-"""Certificates for TLS on loopback, made by openssl for one test run."""
+"""Certificates for TLS, made by openssl for one test run."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import subprocess
 from pathlib import Path
 
 
-def make_certificates(directory: Path) -> Path:
-    """Create ca.pem, and {server,client}{,-key}.pem for 127.0.0.1; return the directory.
+def make_certificates(directory: Path, address: str = "127.0.0.1") -> Path:
+    """Create ca.pem, and {server,client}{,-key}.pem for an address; return the directory.
 
     Also create issuing.pem, an intermediate CA under ca.pem, and below{,-key}.pem, which it signs.
     """
@@ -18,7 +18,7 @@ def make_certificates(directory: Path) -> Path:
     key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
     openssl("req", "-x509", *key, "-keyout", "ca-key.pem", "-out", "ca.pem", "-subj", "/CN=ca",
             "-days", "2")  # fmt: skip
-    (directory / "ext").write_text("subjectAltName=IP:127.0.0.1\n")
+    (directory / "ext").write_text(f"subjectAltName=IP:{address}\n")
     (directory / "authority").write_text("basicConstraints=critical,CA:TRUE\n")
     for name, issuer, extensions in (
         ("server", "ca", "ext"),
