@@ -290,6 +290,7 @@ async def _write_log_messages(
                 data=message.data,
                 problem=message.problem,
                 position=_position_to_wire(message),
+                watermark_ns=message.watermark_ns,
             )
         )
     await call.done_writing()

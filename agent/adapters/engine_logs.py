@@ -5,11 +5,15 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 
-from agent.ports.task_logs import ContainerLogChunk
+from agent.ports.task_logs import END_OF_BACKLOG, ContainerLogChunk
 from api.types.logs import LogOptions
 from engine.containers.env import ContainersEnv
 from engine.containers.logs import build_details_prefix, check_readable, open_log
 from engine.core.logs.log_renderer import LogQuery, LogRenderer
+from engine.core.logs.partial_lines import MAX_LINE_BYTES
+
+# The leader holds about one chunk of each task while it merges the logs.
+_BLOCK_BYTES = 16 << 10
 
 
 class EngineLogs:
@@ -37,9 +41,25 @@ class EngineLogs:
             tail=options.tail,
             raw=record.config.Tty,
             details=details,
+            block_bytes=_BLOCK_BYTES,
+            reports_end=True,
         )
         renderer = LogRenderer(query)
         chunks = await open_log(self._env, record, query, follow=options.follow, renderer=renderer)
+        # A task that writes faster than its log is read would never catch up by reaching the end.
+        opened_ns, is_behind = self._env.clock.now_ns(), options.follow
+        pending = b""
         async with aclosing(chunks):
             async for data in chunks:
-                yield ContainerLogChunk(data, renderer.position)
+                pending += data
+                if data and not data.endswith(b"\n") and len(pending) < MAX_LINE_BYTES:
+                    continue  # other tasks' lines must not come between the parts of a line
+                position = renderer.position
+                if pending:
+                    yield ContainerLogChunk(pending, position)
+                    pending = b""
+                if is_behind and (not data or (position and position.moment_ns > opened_ns)):
+                    is_behind = False
+                    yield END_OF_BACKLOG
+        if pending:
+            yield ContainerLogChunk(pending, renderer.position)

@@ -79,12 +79,14 @@ class PublishLogsMessage:
     """A chunk of a task's log, or an error message in `problem`.
 
     `data` holds whole log frames, and `position` is the position in the log after them.
+    Later messages have no line older than `watermark_ns`.
     """
 
     data: bytes = b""
     problem: str = ""
     task_id: str = ""
     position: LogPosition | None = None
+    watermark_ns: int = 0
 
 
 @dataclass(frozen=True, slots=True)

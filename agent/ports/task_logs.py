@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Final, Protocol
 
 from api.types.logs import LogOptions, LogPosition
 
@@ -17,6 +17,10 @@ class ContainerLogChunk:
     position: LogPosition | None = None
 
 
+END_OF_BACKLOG: Final = ContainerLogChunk(b"")
+"""Follows the part of a followed log that was written before the request."""
+
+
 class TaskLogReader(Protocol):
     """Reads logs by container id."""
 
@@ -25,8 +29,8 @@ class TaskLogReader(Protocol):
     ) -> AsyncIterator[ContainerLogChunk]:
         """Yield whole multiplexed frames, or raw text for a TTY container, until the log ends.
 
-        A followed log ends when the container exits. `context` is `key=value,...`, and prefixes
-        each line if details are requested.
+        A followed log includes END_OF_BACKLOG, and ends when the container exits. `context` is
+        `key=value,...`, and prefixes each line if details are requested.
 
         Errors:  NoSuchContainer; LogsUnreadable if the log driver stores nothing locally.
         """

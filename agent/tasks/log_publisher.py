@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+import heapq
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from contextlib import AsyncExitStack, aclosing
+from dataclasses import replace
 
 import structlog
 
@@ -14,11 +17,11 @@ from agent.ports.dispatcher import (
     PublishLogsMessage,
     SessionClosed,
 )
-from agent.ports.task_logs import TaskLogReader
+from agent.ports.task_logs import END_OF_BACKLOG, TaskLogReader
 from agent.tasks.runner import TaskRunner
 from api.errors import NotFound, SkepError
 from api.types.assignments import AssignedTask
-from api.types.logs import LogOptions
+from api.types.logs import LIVE_WATERMARK_NS
 from api.types.tasks import TaskState
 from process.notifier import Notifier
 
@@ -93,43 +96,72 @@ class LogPublisher:
     async def _read_all(
         self, subscription: LogSubscriptionMessage, queue: asyncio.Queue[PublishLogsMessage | None]
     ) -> None:
-        async with asyncio.TaskGroup() as group:
-            for task_id in subscription.task_ids:
-                position = subscription.positions.get(task_id)
-                options = (
-                    subscription.options
-                    if position is None
-                    else subscription.options.after(position)
-                )
-                group.create_task(self._read(task_id, options, queue))
+        """Enqueue the backlogs of all tasks, and then their live output as it arrives."""
+        async with AsyncExitStack() as stack:
+            readers = [
+                await stack.enter_async_context(aclosing(self._read(task_id, subscription)))
+                for task_id in subscription.task_ids
+            ]
+            await _enqueue_backlogs(readers, queue)
+            if subscription.options.follow:
+                await queue.put(PublishLogsMessage(watermark_ns=LIVE_WATERMARK_NS))
+                async with asyncio.TaskGroup() as group:
+                    for reader in readers:
+                        group.create_task(_enqueue_live_output(reader, queue))
         await queue.put(None)
 
     async def _read(
-        self, task_id: str, options: LogOptions, queue: asyncio.Queue[PublishLogsMessage | None]
-    ) -> None:
-        """Enqueue a task's log; do nothing if the task has no container."""
-        try:
-            runner = await self._wait_for_runner(task_id, options)
-            container_id = runner.container_id if runner is not None else None
-            if runner is None or container_id is None:
-                return
-            chunks = self._logs.read(container_id, options, _format_log_context(runner.task))
-            async for chunk in chunks:
-                await queue.put(
-                    PublishLogsMessage(data=chunk.data, task_id=task_id, position=chunk.position)
-                )
-        except SkepError as error:
-            await queue.put(PublishLogsMessage(problem=f"task {task_id}: {error.message}"))
-
-    async def _wait_for_runner(self, task_id: str, options: LogOptions) -> TaskRunner | None:
-        """Return a task's runner; to follow its log, first wait until the task has started."""
-        if options.follow:
+        self, task_id: str, subscription: LogSubscriptionMessage
+    ) -> AsyncGenerator[PublishLogsMessage | None, None]:
+        """Yield a task's log, if it has a container. None marks the end of its backlog."""
+        options = subscription.options
+        if (position := subscription.positions.get(task_id)) is not None:
+            options = options.after(position)
+        if options.follow and not self._has_started(task_id):
+            yield None
             await self._task_changed.wait_for(lambda: self._has_started(task_id))
-        return self._find_runner(task_id)
+        runner = self._find_runner(task_id)
+        if runner is None or runner.container_id is None:
+            return
+        try:
+            chunks = self._logs.read(runner.container_id, options, _format_log_context(runner.task))
+            async for chunk in chunks:
+                if chunk is END_OF_BACKLOG:
+                    yield None
+                else:
+                    yield PublishLogsMessage(chunk.data, task_id=task_id, position=chunk.position)
+        except SkepError as error:
+            yield PublishLogsMessage(problem=f"task {task_id}: {error.message}")
 
     def _has_started(self, task_id: str) -> bool:
         runner = self._find_runner(task_id)
         return runner is not None and runner.status.State >= TaskState.RUNNING
+
+
+async def _enqueue_backlogs(
+    readers: Sequence[AsyncIterator[PublishLogsMessage | None]],
+    queue: asyncio.Queue[PublishLogsMessage | None],
+) -> None:
+    """Read each chunk from the log that is furthest behind, so the leader can merge the logs."""
+    heap = [(0, index) for index in range(len(readers))]
+    while heap:
+        time_ns, index = heap[0]
+        message = await anext(readers[index], None)
+        if message is None:
+            heapq.heappop(heap)
+            continue
+        if message.position is not None:
+            heapq.heapreplace(heap, (max(time_ns, message.position.moment_ns), index))
+        await queue.put(replace(message, watermark_ns=heap[0][0]))
+
+
+async def _enqueue_live_output(
+    reader: AsyncIterator[PublishLogsMessage | None],
+    queue: asyncio.Queue[PublishLogsMessage | None],
+) -> None:
+    async for message in reader:
+        if message is not None:
+            await queue.put(message)
 
 
 async def _iter_queue(

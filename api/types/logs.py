@@ -1,9 +1,14 @@
-"""Requests for the logs of tasks, between managers and nodes."""
+"""Requests for the logs of tasks, between managers and nodes, and the lines of a stack's log."""
 
 from __future__ import annotations
 
+from typing import Final
+
 from msgspec import Struct
 from msgspec.structs import replace
+
+LIVE_WATERMARK_NS: Final = (1 << 63) - 1
+"""The watermark of a node that has sent its whole backlog, so that only live output follows."""
 
 
 class LogPosition(Struct, frozen=True):
@@ -37,3 +42,21 @@ class LogOptions(Struct, frozen=True, kw_only=True):
     def after(self, position: LogPosition) -> LogOptions:
         """Return the options for continuing after a position."""
         return replace(self, since_ns=position.moment_ns, skip=position.count, tail=None)
+
+
+class StackLogLine(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A line of a stack's log, or the error that ends an incomplete log.
+
+    Task:    `SERVICE.SLOT`; the service's name for a global service.
+    Stream:  `stdout` or `stderr`.
+    Text:    the line without its end; bytes that are not UTF-8 are replaced.
+    """
+
+    Time: str
+    Service: str
+    Task: str
+    TaskID: str
+    Node: str
+    Stream: str
+    Text: str
+    Error: str = ""

@@ -149,7 +149,7 @@ async def _render_chunks(
     while not renderer.finished:
         # Check before reading, so that one more read follows the exit and no output is lost.
         is_last_read = output_ended.is_set()
-        chunk = await cursor.read(renderer.feed)
+        chunk = await cursor.read(renderer.feed, query.block_bytes)
         if chunk:
             yield chunk
         if chunk is not None:
@@ -159,6 +159,8 @@ async def _render_chunks(
         remaining_s = _remaining_s(env, query)
         if remaining_s is not None and remaining_s <= 0:
             break
+        if query.reports_end:
+            yield b""
         await cursor.wait_for_change(remaining_s)
     if rest := renderer.flush():
         yield rest

@@ -30,9 +30,10 @@ class LogCursor(Protocol):
     def position(self) -> FilePosition | None:
         """The position of the next read; None before the first."""
 
-    async def read(self, render: Callable[[bytes], bytes]) -> bytes | None:
+    async def read(self, render: Callable[[bytes], bytes], block_bytes: int = 0) -> bytes | None:
         """Read the next block and return `render(block)`; None if there is no new data yet.
 
+        `block_bytes` limits the block; 0 selects a large size.
         `render` is called outside the event loop, never concurrently; its result may be b"".
         """
 

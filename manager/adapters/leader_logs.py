@@ -13,7 +13,8 @@ from api.frames import Stream, pack_frame
 from api.swarm_errors import NoLeader
 from api.types.logs import LogOptions, LogPosition
 from manager.core.logs.selection import LogSelector
-from manager.loops.log_broker import LogBroker, LogChunk
+from manager.loops.log_broker import LogBroker
+from manager.loops.log_subscription import LogChunk
 from process.backoff import Backoff
 from protos.errors import translate_rpc_errors
 from protos.log_options import positions_from_wire, positions_to_wire, to_wire

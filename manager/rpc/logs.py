@@ -110,4 +110,5 @@ async def _decode_published_logs(
             request.problem,
             request.position.task_id,
             position,
+            request.watermark_ns,
         )

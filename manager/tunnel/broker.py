@@ -77,6 +77,10 @@ class NodeBroker:
         """Return whether a node receives orders."""
         return node_id in self._listeners
 
+    def is_old_release(self, node_id: str) -> bool:
+        """Return whether a listening node runs a release before 0.3.0."""
+        return not self._listeners[node_id].can_dial
+
     def is_current_session(self, node_id: str, session_id: str) -> bool:
         """Return whether a node receives its orders in this session."""
         listener = self._listeners.get(node_id)

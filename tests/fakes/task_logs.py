@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
-from agent.ports.task_logs import ContainerLogChunk
+from agent.ports.task_logs import END_OF_BACKLOG, ContainerLogChunk
 from api.errors import NoSuchContainer
 from api.types.logs import LogOptions
 
@@ -15,7 +15,7 @@ from api.types.logs import LogOptions
 class FakeTaskLogs:
     """Implements `TaskLogReader`: `chunks` by container id; a followed log never ends."""
 
-    chunks: dict[str, list[bytes]] = field(default_factory=dict)
+    chunks: dict[str, list[bytes | ContainerLogChunk]] = field(default_factory=dict)
     reads: list[tuple[str, LogOptions, str]] = field(default_factory=list)
 
     async def read(
@@ -26,6 +26,7 @@ class FakeTaskLogs:
         if container_id not in self.chunks:
             raise NoSuchContainer(container_id)
         for chunk in self.chunks[container_id]:
-            yield ContainerLogChunk(chunk)
+            yield ContainerLogChunk(chunk) if isinstance(chunk, bytes) else chunk
         if options.follow:
+            yield END_OF_BACKLOG
             await asyncio.get_running_loop().create_future()

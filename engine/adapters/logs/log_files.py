@@ -91,9 +91,9 @@ class DiskLogCursor:
         """The position of the next read, or None if no file is open."""
         return FilePosition(self._segments[0].inode, self._offset) if self._segments else None
 
-    async def read(self, render: Callable[[bytes], bytes]) -> bytes | None:
+    async def read(self, render: Callable[[bytes], bytes], block_bytes: int = 0) -> bytes | None:
         """Read the next block and return the result of `render`; return None at end of file."""
-        return await self._run(lambda: self._read(render))
+        return await self._run(lambda: self._read(render, block_bytes or READ_BYTES))
 
     async def wait_for_change(self, timeout_s: float | None) -> None:
         """Return once there may be more to read."""
@@ -153,14 +153,14 @@ class DiskLogCursor:
             self._segments.pop(0).close()
         self._offset = position.offset
 
-    def _read(self, render: Callable[[bytes], bytes]) -> bytes | None:
+    def _read(self, render: Callable[[bytes], bytes], block_bytes: int) -> bytes | None:
         while True:
             if not self._segments:
                 self._open_files()
                 if not self._segments:
                     return None
             self._segments[0].decompress(self._path.parent)
-            data = os.pread(self._segments[0].fd, READ_BYTES, self._offset)
+            data = os.pread(self._segments[0].fd, block_bytes, self._offset)
             if data:
                 self._offset += len(data)
                 return render(data)

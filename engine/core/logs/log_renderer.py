@@ -40,7 +40,8 @@ class LogQuery(Struct, frozen=True, kw_only=True):
 
     `tail` is a number of lines, None means all. `raw` sends text alone, without frames.
     `details` is a prefix for each line; partial lines are then joined. `skip` is the number of
-    records with the exact time `since_ns` to leave out.
+    records with the exact time `since_ns` to leave out. `block_bytes` limits each read of the file.
+    `reports_end` requests an empty chunk whenever a followed log has no more output.
     """
 
     stdout: bool = True
@@ -52,6 +53,8 @@ class LogQuery(Struct, frozen=True, kw_only=True):
     raw: bool = False
     details: bytes = b""
     skip: int = 0
+    block_bytes: int = 0
+    reports_end: bool = False
 
 
 class _FrameHeaderCache(dict[int, bytes]):

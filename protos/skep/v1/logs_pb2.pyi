@@ -87,18 +87,20 @@ class LogsPosition(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., moment_ns: _Optional[int] = ..., count: _Optional[int] = ...) -> None: ...
 
 class LogsPublishRequest(_message.Message):
-    __slots__ = ("reading_id", "session_id", "data", "problem", "position")
+    __slots__ = ("reading_id", "session_id", "data", "problem", "position", "watermark_ns")
     READING_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
+    WATERMARK_NS_FIELD_NUMBER: _ClassVar[int]
     reading_id: str
     session_id: str
     data: bytes
     problem: str
     position: LogsPosition
-    def __init__(self, reading_id: _Optional[str] = ..., session_id: _Optional[str] = ..., data: _Optional[bytes] = ..., problem: _Optional[str] = ..., position: _Optional[_Union[LogsPosition, _Mapping]] = ...) -> None: ...
+    watermark_ns: int
+    def __init__(self, reading_id: _Optional[str] = ..., session_id: _Optional[str] = ..., data: _Optional[bytes] = ..., problem: _Optional[str] = ..., position: _Optional[_Union[LogsPosition, _Mapping]] = ..., watermark_ns: _Optional[int] = ...) -> None: ...
 
 class LogsPublishResponse(_message.Message):
     __slots__ = ()

@@ -9,10 +9,11 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from agent.ports.dispatcher import LogSubscriptionMessage, PublishLogsMessage
+from agent.ports.task_logs import ContainerLogChunk
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.runner import TaskRunner
 from api.types.assignments import AssignedTask
-from api.types.logs import LogOptions, LogPosition
+from api.types.logs import LIVE_WATERMARK_NS, LogOptions, LogPosition
 from api.types.tasks import TaskState, TaskStatus
 from process.notifier import Notifier
 from tests.fakes.dispatchers import FakeManager
@@ -56,6 +57,9 @@ async def running_publisher() -> AsyncIterator[PublisherHarness]:
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
+
+
+LIVE = PublishLogsMessage(watermark_ns=LIVE_WATERMARK_NS)
 
 
 def of_task(data: bytes) -> PublishLogsMessage:
@@ -132,7 +136,7 @@ async def test_follow_waits_until_task_runs() -> None:
 
         harness.add("t1", "c1", TaskState.RUNNING)
 
-        assert [of_task(b"begun")] == await harness.sent("r1", 1)
+        assert [LIVE, of_task(b"begun")] == await harness.sent("r1", 2)
 
 
 async def test_closing_subscription_stops_publishing() -> None:
@@ -142,7 +146,7 @@ async def test_closing_subscription_stops_publishing() -> None:
         harness.manager.subscriptions.put_nowait(
             LogSubscriptionMessage("r1", LogOptions(follow=True), ("t1",))
         )
-        await harness.sent("r1", 1)
+        await harness.sent("r1", 2)
 
         harness.manager.subscriptions.put_nowait(
             LogSubscriptionMessage("r1", LogOptions(), is_close=True)
@@ -152,4 +156,19 @@ async def test_closing_subscription_stops_publishing() -> None:
         )
 
         await harness.sent("r2", 2)
-        assert [of_task(b"x")] == harness.manager.published["r1"]
+        assert [of_task(b"x"), LIVE] == harness.manager.published["r1"]
+
+
+async def test_log_that_is_furthest_behind_is_read_next() -> None:
+    async with running_publisher() as harness:
+        for number, times_ns in ((1, (10, 20, 50)), (2, (30, 40))):
+            chunks = [ContainerLogChunk(b"%d" % ns, LogPosition(ns, 1)) for ns in times_ns]
+            harness.logs.chunks[f"c{number}"] = [*chunks]
+            harness.add(f"t{number}", f"c{number}", TaskState.RUNNING)
+
+        harness.manager.subscriptions.put_nowait(
+            LogSubscriptionMessage("r1", LogOptions(), ("t1", "t2"))
+        )
+
+        sent = [(m.data, m.watermark_ns) for m in await harness.sent("r1", 6) if m is not None]
+        assert sent == [(b"10", 0), (b"30", 10), (b"20", 20), (b"50", 30), (b"40", 40)]

@@ -11,9 +11,10 @@ import pytest
 from api.errors import SkepError, Unavailable
 from api.types.logs import LogOptions, LogPosition
 from api.types.tasks import TaskState, TaskStatus
+from manager.core.logs.merge import BUFFER_BYTES
 from manager.core.logs.selection import LogSelector
 from manager.core.objects.task import Task
-from manager.loops import log_broker
+from manager.loops import log_subscription
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.log_broker import LogBroker, NobodyReads, PublishedLogs
 from manager.ports.outcomes import NotLeader
@@ -45,13 +46,13 @@ class BrokerHarness:
         task = Task(id=task_id, service_id=service_id, node_id=node_id, status=status)
         await self.cluster.store.update(lambda tx: tx.tasks.create(task))
 
-    async def connect(self, node_id: str) -> asyncio.Task[None]:
+    async def connect(self, node_id: str, *, is_old: bool = False) -> asyncio.Task[None]:
         session_id = self.session_ids[node_id] = await self.sessions.register(node_id, ARRIVAL)
         received = self.messages[node_id] = []
 
         async def listen() -> None:
             with suppress(SkepError):
-                async for message in self.nodes.listen(node_id, session_id):
+                async for message in self.nodes.listen(node_id, session_id, can_dial=not is_old):
                     received.append(message)
 
         listener = asyncio.create_task(listen())
@@ -176,7 +177,10 @@ async def test_reconnected_node_resumes_at_the_last_position() -> None:
 
         message = await harness.wait_message("w1")
         assert {"t1": LogPosition(2000, 1)} == message.positions
-        assert (FOLLOW, ("t1",)) == (message.options, message.task_ids)
+        assert (LogOptions(follow=True, timestamps=True), ("t1",)) == (
+            message.options,
+            message.task_ids,
+        )
         with pytest.raises(NobodyReads):
             await harness.send("w1", first.reading_id, b"late", session=old_session)
         await harness.send("w1", message.reading_id, b"three")
@@ -241,7 +245,7 @@ async def test_disconnected_reader_closes_the_subscription_on_nodes() -> None:
 
 
 async def test_stalled_reader_is_dropped_with_a_message(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_broker, "STALL_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(log_subscription, "STALL_TIMEOUT_S", 0.01)
     async with broker_harness() as harness:
         await harness.connect("w1")
         output = harness.broker.read(WEB, FOLLOW)
@@ -251,7 +255,7 @@ async def test_stalled_reader_is_dropped_with_a_message(monkeypatch: pytest.Monk
         assert b"first" == (await first).data
 
         with pytest.raises(NobodyReads):
-            await harness.send("w1", reading_id, bytes(log_broker.PIPE_BYTES), b"more")
+            await harness.send("w1", reading_id, bytes(BUFFER_BYTES), b"more")
 
         rest = b"".join([chunk.data async for chunk in output])
         assert b"did not keep up" in rest
@@ -285,3 +289,26 @@ async def test_subscription_resumes_after_a_change_of_leader() -> None:
         assert (reader.positions, ("t1",)) == (message.positions, message.task_ids)
         resumed.cancel()
         await asyncio.gather(resumed, return_exceptions=True)
+
+
+async def test_old_node_is_asked_for_each_task_separately() -> None:
+    async with broker_harness() as harness:
+        await harness.add_task("t3", "w1")
+        await harness.connect("w1", is_old=True)
+
+        harness.read(WEB, LogOptions())
+
+        await harness.wait_message("w1", 2)
+        assert [message.task_ids for message in harness.messages["w1"]] == [("t1",), ("t3",)]
+
+
+async def test_silent_node_is_passed_over_and_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(log_subscription, "STALL_TIMEOUT_S", 0.0)
+    monkeypatch.setattr(log_subscription, "_BACKLOG_TIMEOUT_S", 0.01)
+    async with broker_harness() as harness:
+        await harness.connect("w2")
+
+        reader = harness.read(LogSelector(task_ids=frozenset({"t2"})), LogOptions())
+
+        await reader.task
+        assert b"node w2 does not respond" in reader.text
