@@ -42,6 +42,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("stack rollback", "client.commands.stack_deploy:ROLLBACK", "return to an earlier revision, or undo the deploy in progress"),
         Entry("stack ls", "client.commands.stack:LS", "list the stacks"),
         Entry("stack status", "client.commands.stack:STATUS", "show the state of a deploy, or wait for its result"),
+        Entry("stack logs", "client.commands.stack_logs:LOGS", "show the logs of a stack's services in order of time"),
         Entry("stack history", "client.commands.stack:HISTORY", "show a stack's revisions, and who deployed them"),
         Entry("stack config", "client.commands.stack_files:CONFIG", "check compose files, and print their specs"),
 
@@ -72,6 +73,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
     ),
     "Observe and debug": (
         Entry("events", "client.commands.events:EVENTS", "print the events of objects, tasks and containers on all nodes"),
+        Entry("status", "client.commands.status:STATUS", "show what is wrong, and what is changing"),
         Entry("top", "client.commands.top:TOP", "show the CPU, memory and network usage of nodes, services and tasks"),
 
         Entry("gateway", "", "show HTTP routes and their certificates"),

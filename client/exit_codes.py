@@ -6,7 +6,7 @@ from enum import IntEnum
 
 
 class ExitCode(IntEnum):
-    """The result of a command. Only commands that wait use the codes from 3 to 6."""
+    """The result of a command. Only commands that wait use the codes from 4 to 6."""
 
     OK = 0
     FAILED = 1

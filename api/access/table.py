@@ -35,6 +35,7 @@ SKEP_OPERATIONS: Final = (
     Operation("Metrics", "GET /metrics", "inspect", "system", HEALTH_PORT | METRICS_PORT),
     Operation("OpenApi", "GET /openapi.json", "inspect", "system", DAEMON | MANAGER_LOCAL),
 
+    Operation("ClusterOverview", "GET /cluster/overview", "inspect", "cluster", LEADER_IF_REACHABLE),
     Operation("ClusterStatus", "GET /cluster/status", "inspect", "cluster", MANAGER_LOCAL),
     Operation("ClusterEvents", "GET /cluster/events", "watch", "cluster", MANAGER_LOCAL, STREAM),
     Operation("ClusterEventStream", "GET /cluster/event-stream", "watch", "cluster", MANAGER, STREAM),
@@ -73,6 +74,7 @@ SKEP_OPERATIONS: Final = (
 
     Operation("StackList", "GET /stacks", "list", "stack", MANAGER),
     Operation("StackInspect", "GET /stacks/{name}", "inspect", "stack", MANAGER),
+    Operation("StackLogs", "GET /stacks/{name}/logs", "logs", "stack", MANAGER, STREAM),
     Operation("StackHistory", "GET /stacks/{name}/revisions", "inspect", "stack", MANAGER),
     # A plan shows whether a secret has the data that the client sent, so it needs a deploy's right.
     Operation("StackPlan", "POST /stacks/{name}/plan", "update", "stack", LEADER),

@@ -126,7 +126,11 @@ class LeaderProxy:
             with suppress(SkepError, TimeoutError):
                 async with asyncio.timeout(_LEADER_READ_TIMEOUT_S):
                     response = await self._forward(address, _to_api_request(scope, b""))
-        if response is not None and response.status < HTTPStatus.INTERNAL_SERVER_ERROR:
+        if (
+            response is not None
+            and response.status < HTTPStatus.INTERNAL_SERVER_ERROR
+            and not _is_unknown_route(response)
+        ):
             await _send_response(send, response)
         else:
             await self._app(scope, receive, send)
@@ -213,9 +217,13 @@ def _find_server(method: str, path: str) -> Server:
     return Server.MANAGER if method in READ_METHODS else Server.LEADER
 
 
+def _is_unknown_route(response: ApiResponse) -> bool:
+    return response.status == HTTPStatus.NOT_FOUND and b'"%b"' % _PAGE_NOT_FOUND in response.body
+
+
 def _check_leader_has_operation(scope: Scope, response: ApiResponse) -> None:
     """Raise LeaderTooOld if the leader has no route for an operation of this release."""
-    if response.status == HTTPStatus.NOT_FOUND and b'"%b"' % _PAGE_NOT_FOUND in response.body:
+    if _is_unknown_route(response):
         match = find_operation(scope["method"], scope["path"])
         if match is not None:
             raise LeaderTooOld(match[0])

@@ -1,4 +1,4 @@
-"""Routes for `docker service logs`: the logs of services and tasks."""
+"""Routes for the logs of services, tasks and stacks."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 
 from api.http.bodies import StreamResponse
+from api.http.openapi import describe
 from api.http.query import Arguments, Query
 from api.http.stream_type import stream_media_type
-from api.types.logs import LogOptions
+from api.types.logs import LogOptions, StackLogLine
 from api.versions import get_api_version
 from manager.cluster.logs.read import (
     LogStream,
@@ -18,8 +19,11 @@ from manager.cluster.logs.read import (
     read_task_logs,
 )
 from manager.routes.envs import Cluster
+from manager.stacks.logs import read_stack_logs
 
 router = APIRouter()
+
+_JSON_LINES = "application/x-ndjson"
 
 
 @router.get("/services/{ref}/logs")
@@ -32,6 +36,25 @@ async def get_service_logs(request: Request, ref: str, query: Query, env: Cluste
 async def get_task_logs(request: Request, ref: str, query: Query, env: Cluster) -> Response:
     """Stream a task's log: 400 if neither stdout nor stderr is set, 404 if not found."""
     return _stream_response(request, read_task_logs(env, ref, _parse_options(query)))
+
+
+@router.get(
+    "/stacks/{name}/logs",
+    openapi_extra=describe(
+        StackLogLine,
+        media_type=_JSON_LINES,
+        query={
+            "service": (str, "Only this service, with or without the stack's prefix. Repeatable."),
+            "follow": (bool, "Keep the stream open for new lines, also of new tasks."),
+            "since": (str, "The earliest time: a Unix timestamp, or RFC 3339."),
+            "tail": (str, "The number of lines from the end of each task's log, or `all`."),
+        },
+    ),
+)
+async def get_stack_logs(name: str, query: Query, env: Cluster) -> Response:
+    """Stream the lines of a stack's services in order of time."""
+    lines = read_stack_logs(env, name, query.texts("service"), _parse_options(query))
+    return StreamResponse(lines, media_type=_JSON_LINES)
 
 
 def _stream_response(request: Request, stream: LogStream) -> Response:

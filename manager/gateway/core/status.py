@@ -33,6 +33,7 @@ from manager.gateway.core.certificates import (
 from manager.gateway.core.labels import PORT, http_settings
 from manager.gateway.core.orders import compute_retry_time_ns
 
+ORDER_IN_PROGRESS: Final = "its order is in progress"
 _EXPIRY_WARNING_NS: Final = 14 * 24 * 3600 * 10**9
 
 
@@ -139,7 +140,7 @@ def _iter_acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
         return
     stored = view.certificates.get(certificate_id(host))
     issued, failure = (stored.issued, stored.failure) if stored else (None, None)
-    reason = "its order is in progress"
+    reason = ORDER_IN_PROGRESS
     if failure is not None:
         retry_ns = compute_retry_time_ns(failure, settings, changed_ns)
         next_attempt = f"at {format_time(retry_ns)}" if retry_ns > now_ns else "in progress"

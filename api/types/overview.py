@@ -1,0 +1,52 @@
+"""The response to GET /cluster/overview: what is wrong, and what is changing."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct
+
+
+class FindingLevel(StrEnum):
+    """How much attention a finding needs, most first."""
+
+    ERROR = "error"
+    """Something does not work now."""
+    WARNING = "warning"
+    """A risk, or a recent failure that has been undone."""
+    WAITING = "waiting"
+    """A change waits for a person's decision."""
+    PROGRESS = "progress"
+    """A change proceeds by itself."""
+
+
+class Finding(Struct, frozen=True, kw_only=True):
+    """A problem or a change.
+
+    Reason:   a stable word for programs, such as `crash-loop`.
+    Kind:     `cluster`, `node`, `service`, `stack` or `gateway`.
+    Name:     the object's name; "" for the cluster and the gateway.
+    Command:  the command to run next.
+    """
+
+    Level: FindingLevel
+    Reason: str
+    Kind: str
+    Name: str = ""
+    Message: str
+    Command: str
+
+
+class Overview(Struct, frozen=True, kw_only=True):
+    """The cluster's problems (errors and warnings) and changes, the most urgent first.
+
+    IsStale:  there is no leader, so the findings come from a state that may be outdated.
+    Counts:   the number of findings of each level, including those beyond the lists' limit.
+    """
+
+    IsStale: bool
+    Nodes: int
+    Services: int
+    Counts: dict[FindingLevel, int]
+    Problems: list[Finding]
+    Changes: list[Finding]

@@ -1,0 +1,1 @@
+"""`skep status`: what is wrong in the cluster, and what is changing."""

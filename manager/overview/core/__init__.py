@@ -1,0 +1,1 @@
+"""Derive problems and changes from the cluster's state. No I/O."""

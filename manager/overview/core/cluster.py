@@ -1,0 +1,87 @@
+"""Findings about the cluster itself: quorum, nodes, drains, versions and the root CA."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from api.types.nodes import NodeAvailability
+from api.types.overview import Finding
+from api.types.overview import FindingLevel as Level
+from manager.core.objects.node import IssuanceState, Node
+from manager.core.orchestrator.view import is_up
+from manager.core.store.query import View
+from manager.drain.core.status import describe_drain
+from manager.overview.core.finding import Subject, join_names
+
+_CLUSTER: Final = Subject("cluster")
+
+
+class Voter(Struct, frozen=True):
+    """A manager that counts towards the quorum."""
+
+    name: str
+    is_reachable: bool
+
+
+def check_quorum(voters: Sequence[Voter], *, has_leader: bool) -> Iterator[Finding]:
+    """Report a missing leader, and managers that do not respond."""
+    missing = [voter.name for voter in voters if not voter.is_reachable]
+    reachable, quorum = len(voters) - len(missing), len(voters) // 2 + 1
+    counts = f"{reachable} of {len(voters)} managers respond, and a quorum is {quorum}"
+    counts += f"; unreachable: {join_names(missing)}" if missing else ""
+    command = "skep cluster status"
+    if not has_leader or reachable < quorum:
+        yield _CLUSTER.report(Level.ERROR, "no-leader", f"no leader: {counts}", command)
+    elif missing and reachable == quorum:
+        message = f"one more failure loses the quorum: {counts}"
+        yield _CLUSTER.report(Level.ERROR, "quorum-at-risk", message, command)
+    elif missing:
+        yield _CLUSTER.report(Level.WARNING, "manager-unreachable", counts, command)
+
+
+def check_nodes(view: View) -> Iterator[Finding]:
+    """Report nodes that are down, and drains in progress."""
+    for node in view.nodes.scan():
+        subject = Subject("node", _get_name(node))
+        is_unique = view.nodes.count(name=subject.name) == 1
+        ref = shlex.quote(subject.name) if is_unique else node.id
+        if not is_up(node):
+            is_drained = node.spec.Availability == NodeAvailability.DRAIN
+            message = "drained and down" if is_drained else "down"
+            message += f": {node.status.Message}" if node.status.Message else ""
+            level = Level.WARNING if is_drained else Level.ERROR
+            yield subject.report(level, "node-down", message, f"docker node ps {ref}")
+        elif node.drain is not None and node.drain.state.is_active:
+            message = describe_drain(view, node).Message
+            yield subject.report(Level.PROGRESS, "draining", message, f"skep node drain {ref}")
+
+
+def check_versions(view: View) -> Iterator[Finding]:
+    """Report nodes that run different versions."""
+    names: dict[str, list[str]] = {}
+    for node in view.nodes.scan():
+        if is_up(node) and (version := node.description.Engine.EngineVersion):
+            names.setdefault(version, []).append(_get_name(node))
+    if len(names) > 1:
+        groups = "; ".join(f"{key} on {join_names(names[key])}" for key in sorted(names))
+        message = f"nodes run different versions: {groups}"
+        yield _CLUSTER.report(Level.WARNING, "mixed-versions", message, "docker node ls")
+
+
+def check_root_rotation(view: View) -> Iterator[Finding]:
+    """Report a rotation of the root CA, and the nodes that it waits for."""
+    if any(cluster.root.rotation is not None for cluster in view.clusters):
+        nodes = view.nodes.scan()
+        waiting = [_get_name(n) for n in nodes if n.certificate.state is IssuanceState.RENEW]
+        message = "the root CA is being rotated"
+        message += f"; waits for {join_names(waiting)}" if waiting else ""
+        command = "docker node ls --format '{{.Hostname}} {{.TLSStatus}}'"
+        yield _CLUSTER.report(Level.PROGRESS, "root-rotation", message, command)
+
+
+def _get_name(node: Node) -> str:
+    return node.description.Hostname or node.id

@@ -1,0 +1,94 @@
+"""Findings about updates, rollouts and stack deploys."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from api.types.overview import Finding
+from api.types.overview import FindingLevel as Level
+from api.types.services import UpdateState, UpdateStatus
+from api.types.stacks import DeployState
+from manager.core.objects.rollout import Rollout, RolloutState
+from manager.core.objects.service import Service
+from manager.core.objects.stack import StackRevision
+from manager.core.orchestrator.updater import get_blocked_reason
+from manager.core.rollout.changes import describe, is_latest_update
+from manager.core.rollout.reasons import is_halted, is_paused_manually
+from manager.core.store.query import View
+from manager.overview.core.finding import Subject, is_recent
+from process.times import from_api_time
+
+_PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
+
+
+def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
+    """Report a service's rollout or update, if it is in progress or has failed."""
+    name, status = service.spec.Name, service.update_status
+    subject, rollout = Subject("service", name), view.rollouts.get(service.id)
+    if rollout is not None and is_latest_update(service, rollout):
+        if not rollout.is_finished:
+            yield _report_rollout(subject, rollout)
+        elif rollout.state is RolloutState.ABORTED and is_recent(rollout.since_ns, now_ns):
+            command = f"skep rollout status {name}"
+            yield subject.report(Level.WARNING, "rollout-aborted", describe(rollout), command)
+    elif status is not None and service.job is None:
+        yield from _check_update_status(subject, status, now_ns)
+
+
+def _check_update_status(subject: Subject, status: UpdateStatus, now_ns: int) -> Iterator[Finding]:
+    list_tasks = f"docker service ps --no-trunc {subject.name}"
+    if blocked := get_blocked_reason(status):
+        message = f"the update is blocked: {blocked}"
+        command = f"docker service update --update-order stop-first {subject.name}"
+        yield subject.report(Level.ERROR, "update-blocked", message, command)
+    elif status.State == UpdateState.UPDATING:
+        yield subject.report(Level.PROGRESS, "updating", status.Message, list_tasks)
+    elif status.State == UpdateState.ROLLBACK_STARTED:
+        yield subject.report(Level.PROGRESS, "rolling-back", status.Message, list_tasks)
+    elif status.State in _PAUSED_STATES and not status.CompletedAt:
+        yield subject.report(Level.ERROR, "update-paused", status.Message, list_tasks)
+    elif status.State == UpdateState.ROLLBACK_COMPLETED and is_recent(
+        from_api_time(status.CompletedAt or ""), now_ns
+    ):
+        message = f"the last update was rolled back: {status.Message}"
+        command = f"skep service history {subject.name}"
+        yield subject.report(Level.WARNING, "update-rolled-back", message, command)
+
+
+def _report_rollout(subject: Subject, rollout: Rollout) -> Finding:
+    message, name = f"rollout at {describe(rollout)}", subject.name
+    if is_halted(rollout):
+        return subject.report(Level.ERROR, "rollout-halted", message, f"skep rollout status {name}")
+    if rollout.state is RolloutState.PAUSED:
+        command = f"skep rollout {'resume' if is_paused_manually(rollout) else 'promote'} {name}"
+        return subject.report(Level.WAITING, "rollout-paused", message, command)
+    command = f"skep rollout status --watch {name}"
+    return subject.report(Level.PROGRESS, "rolling-out", message, command)
+
+
+def check_stacks(view: View, now_ns: int) -> Iterator[Finding]:
+    """Report each stack whose last deploy is in progress or has failed."""
+    revisions = sorted(view.stack_revisions.scan(), key=lambda revision: revision.number)
+    for revision in {revision.stack: revision for revision in revisions}.values():
+        if (finding := _report_deploy(revision, now_ns)) is not None:
+            yield finding
+
+
+def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
+    match revision.state:
+        case DeployState.DEPLOYING:
+            level, reason, text = Level.PROGRESS, "deploying", "is being deployed"
+        case DeployState.ROLLING_BACK:
+            level, reason, text = Level.PROGRESS, "rolling-back", "is being rolled back"
+        case DeployState.PAUSED:
+            level, reason, text = Level.WAITING, "deploy-paused", "is paused"
+        case DeployState.ROLLBACK_FAILED:
+            level, reason, text = Level.ERROR, "rollback-failed", "failed, and so did its rollback"
+        case DeployState.ROLLED_BACK if is_recent(revision.progress_ns, now_ns):
+            level, reason, text = Level.WARNING, "deploy-rolled-back", "was rolled back"
+        case _:
+            return None
+    message = f"revision {revision.number} {text}"
+    message += f": {revision.reason}" if revision.reason else ""
+    command = f"skep stack status {'--watch ' if level is Level.PROGRESS else ''}{revision.stack}"
+    return Subject("stack", revision.stack).report(level, reason, message, command)

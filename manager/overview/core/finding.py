@@ -1,0 +1,43 @@
+"""Create the findings about one object."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from api.types.overview import Finding, FindingLevel
+from manager.core.rollout.reasons import sanitize_line
+
+_RECENT_NS: Final = 24 * 3600 * 10**9
+_MAX_NAMES: Final = 3
+
+
+class Subject(Struct, frozen=True):
+    """The object that findings are about."""
+
+    kind: str
+    name: str = ""
+
+    def report(self, level: FindingLevel, reason: str, message: str, command: str) -> Finding:
+        """Return a finding, with its message cut to one short line."""
+        return Finding(
+            Level=level,
+            Reason=reason,
+            Kind=self.kind,
+            Name=self.name,
+            Message=sanitize_line(message),
+            Command=command,
+        )
+
+
+def is_recent(time_ns: int, now_ns: int) -> bool:
+    """Return whether a failure that has been undone is still worth a warning."""
+    return now_ns - time_ns < _RECENT_NS
+
+
+def join_names(names: Sequence[str]) -> str:
+    """Return the first few names, and the number of the others."""
+    others = len(names) - _MAX_NAMES
+    return ", ".join(sorted(names)[:_MAX_NAMES]) + (f" and {others} more" if others > 0 else "")

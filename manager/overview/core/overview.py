@@ -1,0 +1,82 @@
+"""Collect the findings of all checks, and sort and limit them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from api.types.autoscale import AutoscalerStatus
+from api.types.gateway import GatewayReport
+from api.types.overview import Finding, Overview
+from api.types.overview import FindingLevel as Level
+from manager.core.store.query import View
+from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
+from manager.overview.core.cluster import (
+    Voter,
+    check_nodes,
+    check_quorum,
+    check_root_rotation,
+    check_versions,
+)
+from manager.overview.core.deploys import check_stacks, check_update
+from manager.overview.core.finding import Subject
+from manager.overview.core.tasks import check_tasks
+
+MAX_FINDINGS: Final = 100
+"""The limit of each list: the problems, and the changes."""
+_LEVELS: Final = tuple(Level)
+_KINDS: Final = ("cluster", "node", "stack", "service", "gateway")
+
+
+class Observations(Struct, frozen=True, kw_only=True):
+    """The facts that are not in the store. `gateway_reports` is None except on the leader."""
+
+    has_leader: bool
+    voters: Sequence[Voter]
+    autoscalers: Sequence[AutoscalerStatus] = ()
+    gateway_reports: Mapping[str, GatewayReport] | None = None
+
+
+def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
+    """Return the cluster's problems and changes."""
+    findings = sorted(
+        _iter_findings(view, observed, now_ns),
+        key=lambda f: (_LEVELS.index(f.Level), _KINDS.index(f.Kind), f.Name),
+    )
+    counts = {level: sum(finding.Level is level for finding in findings) for level in Level}
+    problem_count = counts[Level.ERROR] + counts[Level.WARNING]
+    return Overview(
+        IsStale=not observed.has_leader,
+        Nodes=len(view.nodes),
+        Services=sum(not service.is_removed for service in view.services.scan()),
+        Counts=counts,
+        Problems=findings[:problem_count][:MAX_FINDINGS],
+        Changes=findings[problem_count:][:MAX_FINDINGS],
+    )
+
+
+def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[Finding]:
+    yield from check_quorum(observed.voters, has_leader=observed.has_leader)
+    yield from check_versions(view)
+    yield from check_root_rotation(view)
+    yield from check_nodes(view)
+    yield from check_stacks(view, now_ns)
+    for service in view.services.scan():
+        if not service.is_removed:
+            yield from check_tasks(view, service, now_ns)
+            yield from check_update(view, service, now_ns)
+    for autoscaler in observed.autoscalers:
+        if autoscaler.Problem:
+            message = f"cannot scale: {autoscaler.Problem}"
+            command = f"skep autoscale status {autoscaler.Service}"
+            subject = Subject("service", autoscaler.Service)
+            yield subject.report(Level.ERROR, "cannot-scale", message, command)
+    for problem in build_gateway_status(view, observed.gateway_reports or {}, now_ns).Problems:
+        is_ordering = problem.endswith(f"yet: {ORDER_IN_PROGRESS}")
+        level, reason = (Level.PROGRESS, "ordering") if is_ordering else (Level.ERROR, "gateway")
+        yield Subject("gateway").report(level, reason, problem, "skep gateway status")
+    if observed.has_leader and observed.gateway_reports is None:
+        message = "the leader is slow or runs an older version: some checks were skipped"
+        yield Subject("cluster").report(Level.WARNING, "incomplete", message, "skep cluster status")

@@ -1,0 +1,135 @@
+"""Findings about a service's tasks: why replicas are missing, and why a job fails."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from api.types.overview import Finding
+from api.types.overview import FindingLevel as Level
+from api.types.tasks import UNHEALTHY, TaskState
+from manager.claims.core.labels import is_stateful
+from manager.core.dependencies import describe_unmet_dependencies
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.draft import SlotKey, get_slot_key
+from manager.core.orchestrator.replicated import get_replicas
+from manager.core.orchestrator.restart import EARLY_EXIT_NS, is_finished
+from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
+from manager.core.store.query import View
+from manager.overview.core.finding import Subject
+from manager.stacks.core.progress import is_updating
+from manager.stacks.core.slots import is_global, list_eligible_node_ids
+
+SLOW_START_NS: Final = 5 * 60 * 10**9
+"""A task that has not started after this time is a problem, even without an error."""
+_CRASH_LOOP_EXITS: Final = 2
+# Tasks report errors only as text.
+_IMAGE_ERROR: Final = re.compile(r"image|pull|manifest|registry|/v2/", re.IGNORECASE)
+_FAILED_STATES: Final = (TaskState.FAILED, TaskState.REJECTED, TaskState.COMPLETE)
+
+
+class _Cause(Struct, frozen=True):
+    """The reason why a slot has no running task; `log_task_id` names a log that may say more."""
+
+    reason: str
+    message: str
+    level: Level = Level.ERROR
+    log_task_id: str = ""
+
+
+def check_tasks(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
+    """Report a service that is below its replicas, or a job that fails, with the worst cause."""
+    node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
+    slots = _group_by_slot(view, service, node_ids)
+    unfilled = [tasks for tasks in slots if not any(_is_fine(view, t, now_ns) for t in tasks)]
+    running = len(slots) - len(unfilled)
+    wanted = len(slots)
+    if service.job is None:
+        wanted = get_replicas(service.spec) if node_ids is None else len(node_ids)
+    if running >= wanted:
+        return
+    causes = [_find_cause(view, service, tasks, now_ns) for tasks in unfilled]
+    starting = _Cause("starting", "starting", Level.PROGRESS)
+    cause = min(causes, key=lambda cause: cause.level is not Level.ERROR, default=starting)
+    if cause.level is Level.PROGRESS:
+        if dependencies := describe_unmet_dependencies(view, service):
+            cause = _Cause("dependency", f"waits for {dependencies}", Level.PROGRESS)
+        elif service.job is not None or is_updating(service):
+            return
+    name = service.spec.Name
+    command = f"docker service ps --no-trunc {name}"
+    if cause.log_task_id:
+        command = f"docker service logs --tail 20 {cause.log_task_id}"
+    elif cause.reason == "volume":
+        command = "skep claim ls"
+    counts = f"{running} of {wanted} tasks run: " if service.job is None else ""
+    message = counts + cause.message
+    yield Subject("service", name).report(cause.level, cause.reason, message, command)
+
+
+def _group_by_slot(view: View, service: Service, node_ids: set[str] | None) -> list[list[Task]]:
+    """Return the tasks of each slot that the service still has; of a job, of its current run."""
+    iteration = None if service.job is None else service.job.iteration
+    slots: dict[SlotKey, list[Task]] = {}
+    for task in view.tasks.by(service=service.id):
+        is_kept = task.desired_state < TaskState.REMOVE and task.job_iteration == iteration
+        if is_kept and (node_ids is None or task.node_id in node_ids):
+            slots.setdefault(get_slot_key(task), []).append(task)
+    return list(slots.values())
+
+
+def _is_fine(view: View, task: Task, now_ns: int) -> bool:
+    """Return whether a task runs, other than between two crashes, or has completed its job."""
+    if task.status.State is not TaskState.RUNNING:
+        return task.job_iteration is not None and task.status.State is TaskState.COMPLETE
+    is_crashing = task.consecutive_early_exits >= _CRASH_LOOP_EXITS
+    if is_crashing and now_ns - task.running_ns < EARLY_EXIT_NS:
+        return False
+    return is_up(view.nodes.get(task.node_id))
+
+
+def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) -> _Cause:
+    newest = max(tasks, key=lambda task: (task.meta.created_ns, task.attempt))
+    if is_refused_by_scheduler(newest):
+        is_bound = is_stateful(service.spec) and "volume" in newest.status.Err
+        return _Cause("volume" if is_bound else "no-node", newest.status.Err)
+    if is_finished(newest, now_ns):
+        prefix = "not restarted" if service.job is None else "the job failed"
+        cause = _describe_failure(newest, prefix, "exited")
+        return cause if service.job is None else replace(cause, reason="job-failed")
+    ended = max(
+        (task for task in tasks if task.ended_ns), key=lambda task: task.ended_ns, default=None
+    )
+    is_restart = newest.attempt > 0 or ended is newest
+    if ended is not None and is_restart and ended.status.State in _FAILED_STATES:
+        if newest.consecutive_early_exits >= _CRASH_LOOP_EXITS:
+            return _describe_failure(ended, "crash loop", "crash-loop")
+        return _describe_failure(ended, "restarting", "exited")
+    return _describe_start(view, service, newest, now_ns)
+
+
+def _describe_start(view: View, service: Service, newest: Task, now_ns: int) -> _Cause:
+    if newest.node_id and not is_up(view.nodes.get(newest.node_id)):
+        return _Cause("node-down", "a task's node is down")
+    state = newest.status.Err or f"a task is {newest.status.State.value}"
+    if now_ns - max(newest.meta.created_ns, newest.start_ns) < SLOW_START_NS:
+        return _Cause("starting", state, Level.PROGRESS)
+    dependencies = describe_unmet_dependencies(view, service)
+    state = f"waits for {dependencies}" if dependencies else state
+    return _Cause("slow-start", f"not started after five minutes: {state}")
+
+
+def _describe_failure(task: Task, prefix: str, reason: str) -> _Cause:
+    error = task.status.Err or "the container exited with 0"
+    container = task.status.ContainerStatus
+    if UNHEALTHY in error:
+        return _Cause("unhealthy", f"{prefix}: {error}", log_task_id=task.id)
+    if task.status.State is TaskState.REJECTED or container is None or not container.ContainerID:
+        reason = "image" if _IMAGE_ERROR.search(error) else "rejected"
+        return _Cause(reason, f"a task cannot start: {error}")
+    return _Cause(reason, f"{prefix}: {error}", log_task_id=task.id)

@@ -1,0 +1,27 @@
+"""Gather the facts for the cluster's overview."""
+
+from __future__ import annotations
+
+import asyncio
+
+from api.types.overview import Overview
+from manager.autoscale.status import list_autoscalers
+from manager.cluster.env import ClusterEnv
+from manager.cluster.manager_env import ManagerEnv
+from manager.cluster.status import get_cluster_status
+from manager.overview.core.cluster import Voter
+from manager.overview.core.overview import Observations, build_overview
+
+
+async def inspect_cluster(env: ClusterEnv, manager: ManagerEnv, *, is_stale: bool) -> Overview:
+    """Return the cluster's problems and changes. `is_stale`: no leader has confirmed the state."""
+    status = await get_cluster_status(manager)
+    monitor = env.rollout_monitor()
+    observed = Observations(
+        has_leader=status.HasQuorum and not is_stale,
+        voters=[Voter(m.Hostname or m.NodeID, m.IsReachable) for m in status.Members if m.IsVoter],
+        autoscalers=list_autoscalers(env),
+        gateway_reports=None if monitor is None else dict(monitor.reports.latest),
+    )
+    view, now_ns = env.store.view(), manager.clock.now_ns()
+    return await asyncio.to_thread(build_overview, view, observed, now_ns)

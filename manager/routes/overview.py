@@ -1,0 +1,21 @@
+"""The route behind `skep status`."""
+
+from __future__ import annotations
+
+from fastapi import APIRouter, Request
+
+from api.http.bodies import JsonResponse
+from api.http.openapi import describe
+from api.types.overview import Overview
+from manager.overview.inspect import inspect_cluster
+from manager.routes.envs import Cluster, Manager
+from manager.routes.leader_proxy import IS_STALE_KEY
+
+router = APIRouter()
+
+
+@router.get("/cluster/overview", openapi_extra=describe(Overview))
+async def get_overview(request: Request, env: Cluster, manager: Manager) -> JsonResponse:
+    """List what is wrong in the cluster, and what is changing. Works without a leader."""
+    is_stale = request.scope["state"].get(IS_STALE_KEY, False)
+    return JsonResponse(await inspect_cluster(env, manager, is_stale=is_stale))

@@ -1,0 +1,102 @@
+"""`skep stack logs`: the merged log of a stack's services, as JSON lines that name their task."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from api.errors import NotFound, Unavailable
+from api.frames import Stream
+from api.types.logs import LogOptions, StackLogLine
+from manager.cluster.env import ClusterEnv
+from manager.core.logs.lines import TIMESTAMP, MergedLogParser
+from manager.core.logs.selection import LogSelector
+from manager.core.store.query import View
+from manager.stacks.core.members import list_services
+from manager.stacks.status import NoSuchStack
+from manager.stats.scan import iter_batches
+
+# The timestamp, the ids of the node, the service and the task, and any further details.
+_PREFIX = re.compile(
+    rb"(%b)[\w.]+=(\w*),[\w.]+=(\w*),com\.docker\.swarm\.task\.id=(\w*)\S* " % TIMESTAMP.pattern
+)
+_EMPTY_LINE = StackLogLine(Time="", Service="", Task="", TaskID="", Node="", Stream="", Text="")
+_ENCODER = msgspec.json.Encoder()
+
+
+def read_stack_logs(
+    env: ClusterEnv, stack: str, names: Sequence[str], options: LogOptions
+) -> AsyncIterator[bytes]:
+    """Return the log of the named services of a stack, or of all. Errors: NotFound."""
+    ids = {service.spec.Name: service.id for service in list_services(env.store.view(), stack)}
+    if not ids:
+        raise NoSuchStack(stack)
+    selected = set() if names else set(ids.values())
+    for name in names:
+        service_id = ids.get(f"{stack}_{name}") or ids.get(name)
+        if service_id is None:
+            raise NotFound(f"stack {stack} has no service {name}; it has {', '.join(ids)}")
+        selected.add(service_id)
+    options = replace(options, stdout=True, stderr=True, timestamps=True, details=True)
+    return _encode_lines(env, env.logs.read(LogSelector(frozenset(selected)), options))
+
+
+async def _encode_lines(env: ClusterEnv, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    parser, line = MergedLogParser(), _EMPTY_LINE
+    try:
+        async for chunk in chunks:
+            view = env.store.view()
+            origins: dict[tuple[bytes, ...], StackLogLine] = {}
+            async for batch in iter_batches(parser.feed(chunk)):
+                lines = []
+                for stream, text in batch:
+                    line = _parse_line(view, origins, line, stream, text)
+                    lines.append(line)
+                yield _ENCODER.encode_lines(lines)
+    except Unavailable as error:
+        yield _ENCODER.encode_lines([replace(_EMPTY_LINE, Error=error.message)])
+
+
+def _parse_line(
+    view: View,
+    origins: dict[tuple[bytes, ...], StackLogLine],
+    previous: StackLogLine,
+    stream: int,
+    data: bytes,
+) -> StackLogLine:
+    """Parse a line. Text without a prefix continues the previous line of a terminal."""
+    if stream == Stream.SYSTEM:
+        return replace(_EMPTY_LINE, Error=_decode(data))
+    match = _PREFIX.match(data)
+    if match is None:
+        return replace(previous, Text=_decode(data))
+    ids = match.groups()[1:]
+    if ids not in origins:
+        origins[ids] = _name_origin(view, *map(bytes.decode, ids))
+    return replace(
+        origins[ids],
+        Time=match[1].decode().rstrip(),
+        Stream="stderr" if stream == Stream.STDERR else "stdout",
+        Text=_decode(data[match.end() :]),
+    )
+
+
+def _name_origin(view: View, node_id: str, service_id: str, task_id: str) -> StackLogLine:
+    """Return a line without text. Ids stand in for the names of deleted objects."""
+    node, service = view.nodes.get(node_id), view.services.get(service_id)
+    task = view.tasks.get(task_id)
+    name = service_id if service is None else service.spec.Name
+    return replace(
+        _EMPTY_LINE,
+        Service=name,
+        Task=f"{name}.{task.api_slot}" if task is not None and task.slot else name,
+        TaskID=task_id,
+        Node=(node and node.description.Hostname) or node_id,
+    )
+
+
+def _decode(data: bytes) -> str:
+    return data.removesuffix(b"\n").removesuffix(b"\r").decode(errors="replace")
