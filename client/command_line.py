@@ -38,6 +38,12 @@ class CommandParser(argparse.ArgumentParser):
         """The flags and positional arguments, except hidden ones."""
         return [action for action in self._actions if action.help != argparse.SUPPRESS]
 
+    def parse_words(self, words: Sequence[str]) -> argparse.Namespace:
+        """Parse the command's words. As for docker, flags may stand between the arguments."""
+        args, unknown = self.parse_known_args(words)
+        # Only a second attempt: it formats the usage, and some Pythons let it ignore `--`.
+        return self.parse_intermixed_args(words) if unknown else args
+
     def format_help(self) -> str:
         """Return the command's help."""
         from client.help import format_command_help  # noqa: PLC0415 - only --help needs it

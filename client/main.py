@@ -63,7 +63,7 @@ def _run_command(entry: Entry, words: Sequence[str]) -> int:
     command = load_command(entry)
     if command.parses_own_arguments:
         return command.run(argparse.Namespace(arguments=words))
-    return command.run(CommandParser(entry, command).parse_args(words))
+    return command.run(CommandParser(entry, command).parse_words(words))
 
 
 def _run_group(group: Entry, words: Sequence[str]) -> int:
