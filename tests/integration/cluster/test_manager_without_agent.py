@@ -90,6 +90,8 @@ def test_tasks_run_only_on_joined_nodes_and_are_reached_through_the_manager(
     output = shell.run(manager_host, f"echo hello | docker -H {_API} exec -i {name} cat")
     assert output == "hello\n"
     assert "No such container" in shell.run(manager_host, f"docker -H {_API} top web.1", 1)
+    events = shell.run(manager_host, f"skep events -H {_API} --no-follow -f service=web")
+    assert f"{node.hostname} container start {name}" in events
 
 
 def _activate(manager: ManagerProcess) -> ManagerResponse:
