@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any
 
@@ -34,8 +34,12 @@ _UNKNOWN_EXIT_CODE = 128
 _ATTACH_TIMEOUT_S = 10.0
 
 
-async def launch(env: ContainersEnv, record: ContainerRecord) -> MonitoredProcess:
-    """Start the process of a stopped container, and record it as running.
+async def launch(
+    env: ContainersEnv,
+    record: ContainerRecord,
+    supervise: Callable[[ContainersEnv, str, MonitoredProcess], None],
+) -> None:
+    """Start the process of a stopped container, hand it to `supervise`, and record it as running.
 
     The caller holds the container's lock. A failure is rolled back; the record then has the error
     and an exit code of 126, 127 or 128.
@@ -53,8 +57,9 @@ async def launch(env: ContainersEnv, record: ContainerRecord) -> MonitoredProces
     live.monitored = monitored
     env.store.set(record)
     publish_event(env, record, "start")
-    await env.store.save(record.id)
-    return monitored
+    # Before the next await: if that is cancelled or fails, the process's exit must still be seen.
+    supervise(env, record.id, monitored)
+    await run_to_completion(env.store.save(record.id))
 
 
 async def _start_process(

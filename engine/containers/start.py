@@ -33,12 +33,12 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
         try:
             if needs_log_server:
                 await check_log_server(env, record)
-            monitored = await launch(env, record)
+            await launch(env, record, supervise)
         except (SkepError, asyncio.CancelledError):
-            if record.host_config.AutoRemove:
+            # A container whose process runs is removed after its exit.
+            if record.host_config.AutoRemove and live.monitored is None:
                 await run_to_completion(auto_remove(env, env.store.get(record.id)))
             raise
-        supervise(env, record.id, monitored)
 
 
 def _reset_restart_state(env: ContainersEnv, container_id: str) -> None:

@@ -179,7 +179,7 @@ async def _restart_after(
         if record is None or record.state.status is not expected_status or live.stop_requested:
             return
         try:
-            monitored = await launch(env, record)
+            await launch(env, record, supervise)
         except SkepError as error:
             if isinstance(error, Unavailable):
                 schedule_start_retry(env, container_id)
@@ -187,5 +187,3 @@ async def _restart_after(
                 return  # the `die` event was already published
             live.exited.notify(env.store.get(container_id).state.exit_code)
             publish_event(env, record, "die", exitCode="128", execDuration="0", error=error.message)
-            return
-        supervise(env, container_id, monitored)

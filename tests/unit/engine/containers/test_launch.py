@@ -72,6 +72,26 @@ async def test_cancelled_start_is_rolled_back(daemon: Daemon, iterations: int) -
     await start(daemon.env, container_id)
 
 
+@pytest.mark.parametrize("error", [asyncio.CancelledError(), Internal("the disk is full")])
+async def test_exit_is_noticed_after_a_start_that_ends_while_it_saves_the_record(
+    daemon: Daemon, monkeypatch: pytest.MonkeyPatch, error: BaseException
+) -> None:
+    """The process runs by then. Unwatched, its container could never be stopped or removed."""
+    container_id = await create_container(daemon)
+
+    async def fail_write(_record: object) -> None:
+        raise error
+
+    monkeypatch.setattr(daemon.store, "write", fail_write)
+    with pytest.raises(type(error)):
+        await start(daemon.env, container_id)
+    monkeypatch.undo()
+    await settled()
+    await exit_container(daemon, container_id)
+
+    assert daemon.store.get(container_id).state.status is Status.EXITED
+
+
 async def test_missing_command_gives_exit_code_127(daemon: Daemon) -> None:
     """The runtime's error reaches the client and the container's state."""
     container_id = await create_container(daemon)
