@@ -274,14 +274,14 @@ def _create_special_file(
     existing: os.stat_result | None,
     owner: tuple[int, int] | None,
 ) -> None:
-    """Create a symlink, FIFO or device node. An identical symlink is kept."""
+    """Create a symlink, FIFO or device node. An identical symlink or FIFO is kept."""
     is_link = stat.S_ISLNK(mode)
     if existing is not None:
-        if (
-            is_link
-            and existing.st_mtime_ns == entry.modTime
-            and os.readlink(path) == entry.linkname
-        ):
+        if is_link:
+            is_same = os.readlink(path) == entry.linkname
+        else:
+            is_same = stat.S_ISFIFO(mode) and existing.st_mode == mode
+        if is_same and existing.st_mtime_ns == entry.modTime:
             return
         os.unlink(path)
     if is_link:
