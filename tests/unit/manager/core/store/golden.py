@@ -26,6 +26,7 @@ from manager.core.objects.certificate import (
     OrderFailure,
     PendingOrder,
 )
+from manager.core.objects.claim import Claim
 from manager.core.objects.cluster import Cluster, RootCA, RootRotation
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
@@ -34,6 +35,7 @@ from manager.core.objects.resource import Extension, Resource
 from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Rollout, Step
 from manager.core.objects.secret import Secret
+from manager.core.objects.stack import SavedService, StackRevision, StackSnapshot
 from manager.core.objects.task import TaskNetwork
 from manager.core.objects.volume import Volume
 from manager.core.store.migrate import SCHEMA
@@ -90,6 +92,13 @@ def _create(tx: Transaction, schema: int) -> None:
         tx.rollouts.create(Rollout(id="s1", stable=1, canary=2, steps=[Step(10, 5), Step(100)]))
     if schema >= 3:
         _create_certificate(tx)
+        tx.claims.create(
+            Claim(id="cl1", service_name="web", slot=1, node_id="n1", volumes=["data"])
+        )
+        snapshot = StackSnapshot(services={"web": SavedService(web.spec)})
+        tx.stack_revisions.create(
+            StackRevision(id="st1", stack="shop", number=1, snapshot=snapshot)
+        )
     tx.resources.create(
         Resource(id="r1", annotations=Annotations(Name="one"), kind="things", payload=b"\x01")
     )
