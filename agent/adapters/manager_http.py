@@ -13,6 +13,7 @@ import httptools
 
 from agent.ports.manager_api import Header, ManagerConnectionLost, ManagerRequest, ResponseStream
 from api.http.raw_stream import RawStream
+from api.http.send_buffer import enlarge_send_buffer
 from api.swarm_errors import ManagerNotReady
 from process.tasks import cancel
 
@@ -120,9 +121,10 @@ class ManagerConnection(asyncio.Protocol):
     # Callbacks of the transport.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Store the transport."""
+        """Store the transport, and prepare its socket."""
         # uvloop's transports do not inherit from asyncio's classes.
         self._transport = cast("asyncio.Transport", transport)
+        enlarge_send_buffer(transport)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Record that the connection was closed, and wake all waiters."""

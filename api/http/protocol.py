@@ -23,8 +23,9 @@ from api.access.principal import Principal
 from api.http.hangup import HangupWatch
 from api.http.header_case import CanonicalHeaderTransport
 from api.http.hijack import CONNECTION_EXTENSION
-from api.http.principals import identify_peer, peer_process_name
+from api.http.principals import BEHIND_DAEMON_KEY, identify_peer, peer_process_name
 from api.http.raw_stream import RawStream
+from api.http.send_buffer import enlarge_send_buffer
 
 HEAD_LIMIT_BYTES = 64 << 10
 READ_AHEAD_LIMIT_BYTES = 256 << 10
@@ -89,8 +90,10 @@ class HijackProtocol(HttpToolsProtocol):
         self._head_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override] # as uvicorn's own
-        """Start the timeout for the client's first request head."""
+        """Prepare the socket, and start the timeout for the client's first request head."""
         super().connection_made(transport)
+        if self.app_state.get(BEHIND_DAEMON_KEY):
+            enlarge_send_buffer(transport)
         self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, transport.abort)
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -1,0 +1,15 @@
+"""The send buffer of both ends of a connection between the daemon and its manager."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+
+# Linux doubles this size, so that a tunnel's packet of 1 MiB needs about one write, not five.
+_SEND_BUFFER_BYTES = 512 << 10
+
+
+def enlarge_send_buffer(transport: asyncio.BaseTransport) -> None:
+    """Raise a Unix socket's limit of unread bytes, as far as `net.core.wmem_max` allows."""
+    connection = transport.get_extra_info("socket")
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER_BYTES)
