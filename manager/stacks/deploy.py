@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Callable, Sequence
+from typing import Final, TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -36,6 +36,8 @@ from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.trial import forecast_tasks
 from manager.stacks.transitions import start_revision, store_revision
 
+R = TypeVar("R")
+
 _PLAN_ID_LENGTH: Final = 16
 _SUMMARY_NAMES: Final = 5
 _PAST_TENSE: Final = {"create": "created", "update": "updated", "remove": "removed"}
@@ -63,10 +65,8 @@ async def plan_stack(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
     """Return the changes and faults of a deploy, and change nothing. Errors: InvalidArgument."""
     check_stack_spec(request.Spec)
     check_deadline(request.Deadline)
-    await env.store.update(lambda _: None)  # the state must be current
-    draft = env.store.create_draft()
     try:
-        return await asyncio.to_thread(draft.run, lambda tx: _try_deploy(tx, request))
+        return await _run_on_draft(env, lambda tx: _try_deploy(tx, request))
     except ChangeTooLarge as error:
         raise InvalidArgument(
             f"stack {request.Spec.Name} is too large for one deploy ({error.message}): split it, "
@@ -110,11 +110,14 @@ async def roll_back_stack(
     Errors:  NotFound, StackRefused, InvalidArgument, DeployInProgress.
     """
     check_deadline(request.Deadline)
+    faults = await _run_on_draft(env, lambda tx: _try_rollback(tx, stack, request.Revision))
 
     def change(tx: Transaction) -> StackDeployResponse:
         if not request.Revision and (number := _abort(tx, stack, principal.author)):
             return StackDeployResponse(Revision=number, IsAborted=True)
         _check_idle(tx, stack)
+        if faults:
+            raise StackRefused(stack, faults)
         changeset = Changeset(tx, stack, principal.author)
         baseline = take_snapshot(tx, stack, uses_stable_side=True)
         target = _find_rollback_target(tx, stack, request.Revision, baseline)
@@ -123,6 +126,11 @@ async def roll_back_stack(
         return _commit(changeset, baseline, summary, request.Deadline)
 
     return await env.store.update(change)
+
+
+async def _run_on_draft(env: ClusterEnv, change: Callable[[Transaction], R]) -> R:
+    await env.store.update(lambda _: None)  # the state must be current
+    return await asyncio.to_thread(env.store.create_draft().run, change)
 
 
 def _try_deploy(tx: Transaction, request: StackDeployRequest) -> StackPlan:
@@ -134,11 +142,7 @@ def _try_deploy(tx: Transaction, request: StackDeployRequest) -> StackPlan:
     if latest is not None and not latest.state.is_final:
         changeset.warnings.append(DeployInProgress(latest).message)
     start_revision(changeset, baseline, "", request.Deadline)  # it counts towards the size limit
-    forecasts = forecast_tasks(tx, [tx.services.require(w.id) for w in changeset.watched])
-    for name, forecast in forecasts.items():
-        for reason, count in forecast.Unplaced.items():
-            tasks = "1 task" if count == 1 else f"{count} tasks"
-            changeset.faults.append(f"service {name}: {tasks} would find no node: {reason}")
+    forecasts = _try_scheduler(changeset)
     for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
         live = sum(map(_is_live, tx.tasks.by(service=service.id)))
         forecasts[service.spec.Name] = TaskForecast(Stopped=live)
@@ -152,6 +156,29 @@ def _try_deploy(tx: Transaction, request: StackDeployRequest) -> StackPlan:
         Warnings=[*dict.fromkeys(changeset.warnings)],
         Faults=changeset.faults,
     )
+
+
+def _try_rollback(tx: Transaction, stack: str, number: int) -> list[str]:
+    """Return the faults of a rollback. Undoing a deploy in progress is never refused."""
+    latest = find_latest(tx, stack)
+    if latest is not None and not latest.state.is_final:
+        return []
+    changeset = Changeset(tx, stack, "")
+    present = take_snapshot(tx, stack, uses_stable_side=True)
+    apply_snapshot(changeset, _find_rollback_target(tx, stack, number, present).snapshot)
+    _try_scheduler(changeset)
+    return changeset.faults
+
+
+def _try_scheduler(changeset: Changeset) -> dict[str, TaskForecast]:
+    """Return the forecast for each changed service, and add a fault for tasks without a node."""
+    tx = changeset.tx
+    forecasts = forecast_tasks(tx, [tx.services.require(w.id) for w in changeset.watched])
+    for name, forecast in forecasts.items():
+        for reason, count in forecast.Unplaced.items():
+            tasks = "1 task" if count == 1 else f"{count} tasks"
+            changeset.faults.append(f"service {name}: {tasks} would find no node: {reason}")
+    return forecasts
 
 
 def _is_live(task: Task) -> bool:
@@ -222,4 +249,4 @@ def _summarize(changes: Sequence[StackChange]) -> str:
         names = [change.Name for change in changes if change.Action == action]
         more = f" and {len(names) - _SUMMARY_NAMES} more" if len(names) > _SUMMARY_NAMES else ""
         parts += [f"{verb} {', '.join(names[:_SUMMARY_NAMES])}{more}"] if names else []
-    return "; ".join(parts) or "no changes"
+    return "; ".join(parts) or "recorded the stack as it was running"

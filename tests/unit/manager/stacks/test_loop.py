@@ -11,7 +11,7 @@ from api.errors import NotFound
 from api.types.secrets import SecretSpec
 from api.types.services import UpdateConfig
 from api.types.stacks import DeployState, ServiceState
-from api.types.tasks import RestartPolicy
+from api.types.tasks import Placement, RestartPolicy
 from manager.cluster.nodes.update import update_node
 from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
@@ -22,6 +22,7 @@ from manager.core.rollout.machine import RolloutCommand
 from manager.core.store.tables import STACK_REVISIONS
 from manager.core.store.watch import WatchFilter
 from manager.stacks.core.events import to_stack_event
+from manager.stacks.deploy import StackRefused
 from manager.stacks.status import inspect_stack, list_history, list_stacks
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import live_tasks
@@ -368,6 +369,22 @@ def test_rollback_returns_to_the_stack_that_docker_deployed(shop: Shop) -> None:
         "created shop_new; updated shop_web",
         "changed by other commands",
     ]
+
+
+def test_rollback_whose_tasks_would_find_no_node_is_refused(shop: Shop) -> None:
+    """It would replace the tasks of other services, fail, and replace them again."""
+    pinned = service("db", Placement=Placement(Constraints=[f"node.id=={NODES[0]}"]))
+    shop.deploy(stack(service("web"), pinned))
+    shop.deploy(stack(service("web", "v2"), service("db", "v2")))
+    node = shop.view.nodes.get(NODES[0])
+    drained = replace(node.spec, Availability="drain")
+    shop.call(update_node(shop.env, node.id, node.meta.version_index, drained))
+    shop.wait(60)
+
+    with pytest.raises(StackRefused, match="shop_db: 2 tasks would find no node"):
+        shop.roll_back()
+
+    assert (shop.revision.Number, shop.images) == (2, {"web": V2, "db": V2})
 
 
 def test_rollback_after_a_failed_deploy_goes_no_further_back(shop: Shop) -> None:
