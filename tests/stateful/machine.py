@@ -22,7 +22,9 @@ from api.cluster_errors import (
     InvalidSpec,
     NetworkUsed,
     NoPreviousSpec,
+    NoSuchService,
     ReferencesMissing,
+    StaleVersion,
     UsedByServices,
 )
 from api.errors import Conflict, NotFound, SkepError
@@ -105,6 +107,8 @@ class ClusterMachine(RuleBasedStateMachine):
 
     def attempt(self, operation: Coroutine[Any, Any, Any], *refusals: type[SkepError]) -> bool:
         """Run an operation; return False if it was refused with one of these errors."""
+        if self.stack.is_deploying:  # its rollback or prune may be committed just before
+            refusals += (NoSuchService, StaleVersion)
         try:
             self.cluster.call(operation)
         except refusals as error:
@@ -240,7 +244,7 @@ class ClusterMachine(RuleBasedStateMachine):
     @precondition(lambda self: len(self.cluster.services) > 1)
     @rule(pick=picks, pause_s=pauses)
     def remove_service(self, pick: int, pause_s: float) -> None:
-        self.cluster.call(remove_service(self.cluster.env, self.pick(pick).id))
+        self.attempt(remove_service(self.cluster.env, self.pick(pick).id))
         self.cluster.wait(pause_s)
 
     @precondition(lambda self: len(self.cluster.view.claims))

@@ -72,6 +72,11 @@ class StackModel:
     def _latest(self) -> StackRevision | None:
         return max(self._cluster.view.stack_revisions, key=lambda r: r.number, default=None)
 
+    @property
+    def is_deploying(self) -> bool:
+        latest = self._latest
+        return latest is not None and not latest.state.is_final
+
     async def deploy(self, spec: StackSpec) -> None:
         before, key = self._read_release(), int(spec.Secrets[0].Data)
         request = StackDeployRequest(Spec=spec, Prune=True, Deadline=60 * 10**9)
@@ -95,8 +100,7 @@ class StackModel:
 
     def may_roll_back(self, service: Service) -> bool:
         """Return whether a deploy in progress may still return a service to an older spec."""
-        latest = self._latest
-        return service in self.services and latest is not None and not latest.state.is_final
+        return service in self.services and self.is_deploying
 
     def check_ends_whole(self) -> None:
         """Check that a deploy which has just ended has changed everything or nothing."""
