@@ -106,8 +106,12 @@ def _watch(
         while True:
             if is_table and is_terminal():
                 progress.update(*lines, *warnings)
+            elif is_table:
+                print_lines([*lines, *warnings, ""])
             else:
-                print_lines([*lines, *warnings, ""] if is_table else lines)
+                print_lines(lines)
+                if warnings:
+                    progress.warn("; ".join(warnings))
             lines, warnings = _refresh(api, args, progress)
     finally:
         progress.finish()

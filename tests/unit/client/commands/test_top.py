@@ -111,6 +111,16 @@ def test_omitted_rows_are_named_in_a_warning(
     )
 
 
+def test_watch_for_scripts_warns_once_of_omitted_rows(
+    api: FakeApi, capsys: pytest.CaptureFixture[str]
+) -> None:
+    api.responses = [replace(PAGE, Total=3), replace(PAGE, Total=3), NotFound("gone")]
+
+    main(["top", "--watch", "-q"])
+
+    assert capsys.readouterr().err.count("2 more services are not shown") == 1
+
+
 def test_watch_outlasts_an_election_and_ends_with_the_service(
     api: FakeApi, capsys: pytest.CaptureFixture[str]
 ) -> None:
