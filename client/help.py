@@ -28,7 +28,7 @@ _DOCKER_COMMANDS = {
     "node": "demote inspect ls promote ps rm update",
     "secret": "create inspect ls rm",
     "service": "create inspect logs ls ps rm scale update",
-    "stack": "config ls ps rm services",
+    "stack": "ps rm services",
 }
 _ROOT_DESCRIPTION = (
     "Skep is a container engine and swarm orchestrator that speaks the Docker Engine API. Use "

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import argparse
-import re
 import time
 from collections.abc import Iterator
 from datetime import datetime
-
-import msgspec
 
 from api.errors import SkepError, Unavailable
 from api.types.cluster_events import BOOKMARK, GAP, KEEPALIVE_S, ClusterEvent
@@ -18,12 +15,12 @@ from client.exit_codes import ExitCode
 from client.filters import add_filter_flag, group_filters
 from client.output.formats import add_format_flags, print_item
 from client.output.terminal import print_warning
+from client.times import parse_since
 from client.waiting import is_transient, parse_seconds
-from process.durations import parse_duration_ns
 
+_PATH = "/cluster/event-stream"
 _SILENCE_TIMEOUT_S = 6 * KEEPALIVE_S
 _RECONNECT_DELAY_S = 0.5
-_UNIX_TIME = re.compile(r"[0-9]{1,12}(\.[0-9]+)?")
 # A container's other attributes are its labels, which only --format shows.
 _CONTAINER_ATTRIBUTES = ("image", "exitCode", "signal", "error", "oldName")
 
@@ -33,7 +30,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     start = parser.add_mutually_exclusive_group()
     start.add_argument(
         "--since",
-        type=_parse_since,
+        type=parse_since,
         metavar="TIME",
         help="start in the past: a duration such as 10m, a date and time, or a Unix time",
     )
@@ -47,20 +44,6 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         help="exit with 1 if a broken stream cannot be resumed for this long (default: 2m)",
     )
     add_format_flags(parser)
-
-
-def _parse_since(text: str) -> str:
-    """Return the Unix time for a flag's value. A time without a zone is local."""
-    if _UNIX_TIME.fullmatch(text):
-        return text
-    try:
-        if duration_ns := parse_duration_ns(text):
-            return f"{time.time() - duration_ns / 1e9:.6f}"
-        return f"{datetime.fromisoformat(text).timestamp():.6f}"
-    except (ValueError, OverflowError, OSError):
-        raise argparse.ArgumentTypeError(
-            f"{text!r} is not a time: write 10m, 2026-01-31T12:00:00Z or a Unix time"
-        ) from None
 
 
 def _run(args: argparse.Namespace) -> int:
@@ -77,7 +60,10 @@ def _read_events(api: ApiClient, args: argparse.Namespace) -> Iterator[ClusterEv
     cursor, deadline_s = "", None
     while True:
         try:
-            for event in _read_stream(api, query | ({"cursor": cursor} if cursor else start)):
+            position = {"cursor": cursor} if cursor else start
+            for event in api.stream(
+                _PATH, ClusterEvent, query=query | position, timeout_s=_SILENCE_TIMEOUT_S
+            ):
                 cursor, deadline_s = event.Cursor, None
                 if event.Type != BOOKMARK:
                     yield event
@@ -93,16 +79,6 @@ def _read_events(api: ApiClient, args: argparse.Namespace) -> Iterator[ClusterEv
             if not is_transient(error) or time.monotonic() >= deadline_s:
                 raise SkepError(f"{error.message}; resume with --cursor {cursor}") from error
         time.sleep(_RECONNECT_DELAY_S)
-
-
-def _read_stream(api: ApiClient, query: dict[str, object]) -> Iterator[ClusterEvent]:
-    for line in api.stream_lines(
-        "/cluster/event-stream", query=query, timeout_s=_SILENCE_TIMEOUT_S
-    ):
-        try:
-            yield msgspec.json.decode(line, type=ClusterEvent)
-        except msgspec.DecodeError as error:
-            raise Unavailable(f"incomplete event from {api.endpoint}: {error}") from error
 
 
 def _format_event(event: ClusterEvent) -> str:

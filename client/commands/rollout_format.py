@@ -7,10 +7,11 @@ percentage of the traffic.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 from api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide, RolloutStatus
 from client.output.table import format_table
+from client.times import format_time
 
 
 def format_summary(status: RolloutStatus) -> str:
@@ -41,7 +42,7 @@ def format_result(result: RolloutResult) -> Iterator[str]:
     old, new = (image.partition("@")[0] for image in (result.StableImage, result.NewImage))
     yield (
         f"{result.Strategy} from revision {result.StableRevision} ({old}) "
-        f"to {result.NewRevision} ({new}), started {started.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+        f"to {result.NewRevision} ({new}), started {format_time(result.StartedAt)}"
     )
     reason = f": {result.Reason}" if result.Reason else ""
     yield f"    {result.State} after {duration} at step {result.Step}/{result.StepCount}{reason}"

@@ -14,7 +14,7 @@ from client.command import Command
 from client.connection.api_client import api_path, connect
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
-from client.output.terminal import print_error, print_lines
+from client.output.terminal import print_lines, print_warning
 
 _MAX_DATA_BYTES = 1000 * 1024
 
@@ -40,7 +40,7 @@ def _rotate(kind: str, args: argparse.Namespace) -> int:
     else:
         print_object(args, result, lines)
     for warning in result.Warnings:
-        print_error(f"warning: {warning}")
+        print_warning(warning)
     return ExitCode.OK
 
 

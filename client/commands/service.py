@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
-from datetime import UTC, datetime
 from functools import partial
 from itertools import pairwise
 
@@ -17,6 +16,7 @@ from client.core.spec_changes import describe_changes
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, format_items, print_listing
 from client.output.terminal import print_lines, print_warning
+from client.times import format_time
 
 _HEADINGS = ("REVISION", "CREATED", "BY", "IMAGE", "CHANGES")
 
@@ -38,11 +38,6 @@ def print_revisions(api: ApiClient, args: argparse.Namespace) -> None:
     }
     format_row = partial(_format_row, changes)
     print_listing(args, revisions, _HEADINGS, format_row, key=lambda revision: str(revision.Number))
-
-
-def format_time(api_time: str) -> str:
-    """Return a time of the API in UTC, to the second."""
-    return datetime.fromisoformat(api_time).astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
 
 
 def _format_row(changes: dict[int, list[str]], revision: ServiceRevision) -> Sequence[str]:

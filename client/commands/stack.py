@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 
 from api.types.stacks import StackHistoryEntry, StackStatus
 from client.command import Command
-from client.commands.service import format_time
 from client.commands.stack_format import format_result, format_service_state
 from client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
 from client.connection.api_client import api_path, connect
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_listing, print_object
 from client.output.table import format_table
+from client.times import format_time
 
 
 def add_stack_argument(parser: argparse.ArgumentParser) -> None:

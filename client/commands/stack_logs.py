@@ -4,22 +4,17 @@ from __future__ import annotations
 
 import argparse
 import re
-import time
-from datetime import datetime
-
-import msgspec
 
 from api.errors import SkepError, Unavailable
+from api.ids import short_id
 from api.types.logs import StackLogLine
 from client.command import Command
 from client.commands.stack import add_stack_argument
 from client.connection.api_client import api_path, connect
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_item
-from process.durations import parse_duration_ns
+from client.times import parse_since
 
-_SHORT_ID_LENGTH = 12
-_UNIX_TIMESTAMP = re.compile(r"[0-9]{1,10}(\.[0-9]{1,9})?")
 # Programs colour their logs; escaped, these sequences would only be noise.
 _COLOR_SEQUENCE = re.compile(r"\x1b\[[0-9;]*m")
 
@@ -40,7 +35,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--since",
-        type=_parse_since,
+        type=parse_since,
         default="",
         metavar="TIME",
         help="only lines since a time, such as 2026-01-02T13:23:37Z, or of the last 10m",
@@ -55,32 +50,14 @@ def _parse_tail(text: str) -> str:
     return text
 
 
-def _parse_since(text: str) -> str:
-    """Convert a duration or a time to a Unix timestamp. A time without a zone is local."""
-    if not text or _UNIX_TIMESTAMP.fullmatch(text):
-        return text
-    duration_ns = parse_duration_ns(text)
-    try:
-        if duration_ns is None:
-            since_s = datetime.fromisoformat(text).timestamp()
-        else:
-            since_s = time.time() - duration_ns / 1e9
-    except (ValueError, OverflowError):
-        raise argparse.ArgumentTypeError(
-            f"{text!r} is neither a duration, such as 10m, nor a time, such as 2026-01-02T13:23:37Z"
-        ) from None
-    return f"{max(since_s, 0):.6f}"
-
-
 def _show_logs(args: argparse.Namespace) -> int:
     query = {"follow": args.follow, "tail": args.tail, "since": args.since}
     path = api_path("stacks", args.stack, "logs")
-    decoder, width = msgspec.json.Decoder(StackLogLine), 0
-    for data in connect(args).stream_lines(path, query={**query, "service": args.services}):
-        line = decoder.decode(data)
+    width = 0
+    for line in connect(args).stream(path, StackLogLine, query={**query, "service": args.services}):
         if line.Error:
             raise SkepError(line.Error)
-        origin = f"{line.Task}.{line.TaskID[:_SHORT_ID_LENGTH]}@{line.Node}"
+        origin = f"{line.Task}.{short_id(line.TaskID)}@{line.Node}"
         width = max(width, len(origin))
         text = f"{origin:{width}} | {_COLOR_SEQUENCE.sub('', line.Text)}"
         print_item(args, line, f"{line.Time} {text}" if args.timestamps else text)

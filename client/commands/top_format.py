@@ -6,6 +6,7 @@ import math
 import sys
 from collections.abc import Callable, Iterator, Sequence
 
+from api.ids import short_id
 from api.types.cluster_stats import NodeStats, ResourceUsage, ServiceStats, TaskStats, UsageHistory
 from client.output.table import format_table
 from client.output.terminal import colored
@@ -22,7 +23,6 @@ _HISTORY_HEADINGS = (
     *("MEMORY", "HISTORY", "PEAK"),
     *("NET", "HISTORY", "PEAK"),
 )
-_SHORT_ID_LENGTH = 12
 _HIGH_SHARE = 0.9
 _GRAPH_WIDTH = 16
 _BARS, _ASCII_BARS = "▁▂▃▄▅▆▇█", "_.-=+*#@"
@@ -68,7 +68,7 @@ def draw_graph(values: Sequence[int | None], min_scale: int) -> str:
 
 def _format_row(item: Stats) -> tuple[str, ...]:
     names = (
-        (item.Name, item.ID[:_SHORT_ID_LENGTH], item.Node)
+        (item.Name, short_id(item.ID), item.Node)
         if isinstance(item, TaskStats)
         else (item.Name, str(item.Tasks))
     )

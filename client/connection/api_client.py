@@ -100,12 +100,17 @@ class ApiClient:
             if unused := self._swap_idle(stream) if is_reusable else stream:
                 unused.close()
 
-    def stream_lines(
-        self, path: str, *, method: str = "GET", **options: Unpack[RequestOptions]
-    ) -> Iterator[bytes]:
+    def stream(
+        self, path: str, line_type: type[T], **options: Unpack[RequestOptions]
+    ) -> Iterator[T]:
+        """Yield the decoded lines of a response as they arrive. No time-out by default."""
+        for line in self.stream_lines(path, **options):
+            yield self._decode(line, line_type)
+
+    def stream_lines(self, path: str, **options: Unpack[RequestOptions]) -> Iterator[bytes]:
         """Yield each line of a response as it arrives, without its end. No time-out by default."""
         options.setdefault("timeout_s", None)
-        with self.open(method, path, **options) as response:
+        with self.open("GET", path, **options) as response:
             unfinished = b""
             for chunk in read_chunks(response):
                 *lines, unfinished = (unfinished + chunk).split(b"\n")
