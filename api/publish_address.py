@@ -56,7 +56,7 @@ def get_subnets(
 ) -> tuple[Subnet, ...] | None:
     """Return the subnets on which one of a service's `ports` is published; None for all addresses.
 
-    Doubt never opens a port. An invalid label, which an older release may have stored, closes it.
+    This fails closed: an invalid label, which an older release may have stored, closes the port.
     If the label was written for other ports, as after a rollback, all of its subnets apply.
     """
     if LABEL not in labels:

@@ -12,7 +12,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.list import list_containers
 from engine.images.layer_sizes import sum_layer_sizes
 from engine.images.list import list_images
-from engine.system.env import Usage, UsageKind, Version
+from engine.system.env import DiskUsage, UsageKind, Version
 from engine.system.totals import sum_build_cache, sum_containers, sum_images, sum_volumes
 from engine.volumes.usage import usage as volume_usage
 from process.times import to_api_time
@@ -22,22 +22,22 @@ _HEALTH_IN_LIST_SINCE = (1, 52)
 
 def create_usage_providers(
     env: ContainersEnv, build: BuildEnv
-) -> Mapping[UsageKind, Callable[[Version], Awaitable[Usage]]]:
+) -> Mapping[UsageKind, Callable[[Version], Awaitable[DiskUsage]]]:
     """Return, for each object type, a function that computes its disk usage."""
 
-    async def images(version: Version) -> Usage:
+    async def images(version: Version) -> DiskUsage:
         rows = list_images(env.images, {}, shared_size=True, version=version)
         return sum_images(rows, *sum_layer_sizes(env.images))
 
-    async def containers(version: Version) -> Usage:
+    async def containers(version: Version) -> DiskUsage:
         include_health = version >= _HEALTH_IN_LIST_SINCE
         rows = await list_containers(env, include_stopped=True, size=True, health=include_health)
         return sum_containers(rows)
 
-    async def volumes(_: Version) -> Usage:
+    async def volumes(_: Version) -> DiskUsage:
         return sum_volumes(await volume_usage(env.volumes))
 
-    async def build_cache(_: Version) -> Usage:
+    async def build_cache(_: Version) -> DiskUsage:
         return sum_build_cache([_to_build_cache(entry) for entry in await build_usage(build)])
 
     return {

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from agent.core.task_to_container import LABEL_PREFIX
 from agent.stats.core import parse
-from agent.stats.core.rates import Counters, Reading, TaskCounters
+from agent.stats.core.rates import CounterReading, TaskCounters, UsageCounters
 from engine.adapters.runtime.stats_files import parse_counter_paths
 from engine.containers.record import ContainerRecord
 from process.clock import Clock
@@ -55,11 +55,11 @@ class KernelCounters:
         # The cgroup files of the last reading's processes, by name.
         self._paths: dict[TaskProcess, dict[str, str]] = {}
 
-    async def read(self) -> Reading:
+    async def read(self) -> CounterReading:
         """Return the current counters. Errors: OSError, ValueError if the node's are unreadable."""
         return await asyncio.to_thread(self._read, self._list_processes())
 
-    def _read(self, processes: Sequence[TaskProcess]) -> Reading:
+    def _read(self, processes: Sequence[TaskProcess]) -> CounterReading:
         node = self._read_node()
         tasks, paths = {}, {}
         for process in processes:
@@ -69,13 +69,13 @@ class KernelCounters:
                 tasks[process.task_id] = self._read_task(process, files)
                 paths[process] = files
         self._paths = paths
-        return Reading(node, tasks)
+        return CounterReading(node, tasks)
 
-    def _read_node(self) -> Counters:
+    def _read_node(self) -> UsageCounters:
         traffic = parse.parse_traffic(_read_text("/proc/self/net/dev"))
         devices = {name for name in traffic if os.path.exists(f"/sys/class/net/{name}/device")}
         uplinks = [traffic[name] for name in parse.select_uplinks(traffic, devices)]
-        return Counters(
+        return UsageCounters(
             cpu_s=parse.parse_host_cpu_s(_read_text("/proc/stat")),
             time_s=self._clock.now_s(),
             memory_bytes=parse.parse_host_memory_bytes(_read_text("/proc/meminfo")),

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 import structlog
 
-from agent.stats.core.rates import Reading, build_report
+from agent.stats.core.rates import CounterReading, build_report
 from api.types.usage import UsageReport
 from process.clock import Clock
 
@@ -22,13 +22,13 @@ _MIN_INTERVAL_S = 2.0
 class UsageSampler:
     """Samples usage for the heartbeats of a session. A heartbeat never waits for it."""
 
-    def __init__(self, read: Callable[[], Awaitable[Reading]], clock: Clock) -> None:
+    def __init__(self, read: Callable[[], Awaitable[CounterReading]], clock: Clock) -> None:
         self._read = read
         self._clock = clock
         self._due_s = 0.0
         self._scheduled = asyncio.Event()
-        self._reported: Reading | None = None
-        self._latest: Reading | None = None
+        self._reported: CounterReading | None = None
+        self._latest: CounterReading | None = None
         self._is_failing = False
 
     async def run(self) -> None:

@@ -1,4 +1,4 @@
-"""One tunnelled request as the node's ASGI application sees it."""
+"""Present a tunnelled request to the node's ASGI application."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
 from protos.tunnel import StreamBroken, TunnelStream, headers_to_wire
 
 
-class StreamConnection:
+class TunnelConnection:
     """Implements `Connection`, and ASGI's `receive` and `send`, on a stream.
 
     The stream's data is never parsed as HTTP, so it cannot become a second request.

@@ -8,7 +8,7 @@ from contextlib import closing, contextmanager, suppress
 
 from starlette.types import ASGIApp, Scope
 
-from agent.tunnel.connection import StreamConnection
+from agent.tunnel.connection import TunnelConnection
 from api.access.table import find_operation
 from api.errors import Forbidden, NoSuchContainer, SkepError
 from api.http.bodies import JsonResponse
@@ -31,7 +31,7 @@ class TunnelServer:
 
     async def serve(self, stream: TunnelStream, request: RequestHead) -> None:
         """Serve the request of one stream, and close the stream."""
-        connection = StreamConnection(stream, request)
+        connection = TunnelConnection(stream, request)
         scope = _build_scope(request, connection)
         with closing(stream), suppress(ConnectionError):
             try:
@@ -68,7 +68,7 @@ class TunnelServer:
                 self._interrupted_execs.append(target)
 
 
-def _build_scope(request: RequestHead, connection: StreamConnection) -> Scope:
+def _build_scope(request: RequestHead, connection: TunnelConnection) -> Scope:
     return {
         "type": "http",
         "asgi": {"version": "3.0"},

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from datetime import datetime
 
 from api.errors import SkepError, Unavailable
@@ -60,9 +60,9 @@ def _read_events(api: ApiClient, args: argparse.Namespace) -> Iterator[ClusterEv
     cursor, deadline_s = "", None
     while True:
         try:
-            position = {"cursor": cursor} if cursor else start
+            position: Mapping[str, object] = {"cursor": cursor} if cursor else start
             for event in api.stream(
-                _PATH, ClusterEvent, query=query | position, timeout_s=_SILENCE_TIMEOUT_S
+                _PATH, ClusterEvent, query={**query, **position}, timeout_s=_SILENCE_TIMEOUT_S
             ):
                 cursor, deadline_s = event.Cursor, None
                 if event.Type != BOOKMARK:

@@ -1,4 +1,4 @@
-"""The commands that control a rollout: promote, pause, abort and their kin."""
+"""The commands that control a rollout, such as promote, pause and abort."""
 
 from __future__ import annotations
 

@@ -73,7 +73,7 @@ class _DeployWatch:
             return ExitCode.FAILED
         revision = status.Revision
         if revision is None:
-            raise NotFound(f"stack {self._stack} has no deploy: only `skep stack deploy` has one")
+            raise NotFound(f"stack {self._stack} has no revisions: use `skep stack deploy`")
         self._number = revision.Number
         summary = format_result(self._stack, revision)
         lines = [f"{s.Name}: {format_service_state(s)}" for s in status.Services if s.State]

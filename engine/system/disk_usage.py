@@ -9,7 +9,7 @@ from msgspec import UNSET, UnsetType, structs
 
 from api.errors import InvalidArgument
 from api.types.system import DiskUsageSummary, LegacyDataUsage, SystemDataUsage
-from engine.system.env import SystemEnv, Usage, UsageKind, Version
+from engine.system.env import DiskUsage, SystemEnv, UsageKind, Version
 
 _BUILDER_SIZE_REMOVED_IN = (1, 42)
 _TYPE_FILTER_SINCE = (1, 42)
@@ -58,7 +58,7 @@ async def legacy_disk_usage(
     )
 
 
-def _to_legacy(by_kind: Mapping[UsageKind, Usage], version: Version) -> LegacyDataUsage:
+def _to_legacy(by_kind: Mapping[UsageKind, DiskUsage], version: Version) -> LegacyDataUsage:
     def items(kind: UsageKind) -> list[object] | UnsetType:
         usage = by_kind.get(kind)
         return UNSET if usage is None else list(usage.items)
@@ -76,7 +76,7 @@ def _to_legacy(by_kind: Mapping[UsageKind, Usage], version: Version) -> LegacyDa
 
 async def _gather_usages(
     env: SystemEnv, kinds: Collection[str], version: Version
-) -> dict[UsageKind, Usage]:
+) -> dict[UsageKind, DiskUsage]:
     unknown = [kind for kind in kinds if kind not in _KINDS]
     if unknown:
         raise InvalidArgument(f"unknown object type: {unknown[0]}")
@@ -85,6 +85,6 @@ async def _gather_usages(
     return dict(zip(selected, usages, strict=True))
 
 
-async def _compute_usage(env: SystemEnv, kind: UsageKind, version: Version) -> Usage:
+async def _compute_usage(env: SystemEnv, kind: UsageKind, version: Version) -> DiskUsage:
     provider = env.usages.get(kind)
-    return Usage() if provider is None else await provider(version)
+    return DiskUsage() if provider is None else await provider(version)

@@ -24,7 +24,7 @@ class ObjectCounts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Usage:
+class DiskUsage:
     """The disk usage of one object type; sizes are in bytes, and `items` are API objects."""
 
     items: Sequence[Any] = ()
@@ -51,5 +51,7 @@ class SystemEnv:
     host: Host
     version: str
     counts: Callable[[], ObjectCounts]
-    usages: Mapping[UsageKind, Callable[[Version], Awaitable[Usage]]] = field(default_factory=dict)
+    usages: Mapping[UsageKind, Callable[[Version], Awaitable[DiskUsage]]] = field(
+        default_factory=dict
+    )
     cluster: ClusterProvider = field(default_factory=NoCluster)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.stats.core.rates import Counters, Reading
+from agent.stats.core.rates import CounterReading, UsageCounters
 from agent.stats.sampler import UsageSampler
 from process.clock import Clock
 
@@ -19,14 +19,14 @@ class FakeCounters:
         self.is_responsive = asyncio.Event()
         self.is_responsive.set()
 
-    async def read(self) -> Reading:
+    async def read(self) -> CounterReading:
         """Return the counters."""
         self.reads += 1
         await self.is_responsive.wait()
         if self.error is not None:
             raise self.error
         now_s = self._clock.now_s()
-        return Reading(Counters(time_s=now_s, cpu_s=now_s), {})
+        return CounterReading(UsageCounters(time_s=now_s, cpu_s=now_s), {})
 
 
 def idle_sampler(clock: Clock) -> UsageSampler:

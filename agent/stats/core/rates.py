@@ -10,7 +10,7 @@ from api.types.usage import Usage, UsageReport, UsageSample
 _MIN_WINDOW_S = 1.0
 
 
-class Counters(Struct, frozen=True, kw_only=True):
+class UsageCounters(Struct, frozen=True, kw_only=True):
     """The counters of a node or a task at `time_s`, which is monotonic."""
 
     time_s: float
@@ -20,21 +20,21 @@ class Counters(Struct, frozen=True, kw_only=True):
     transmit_bytes: int = 0
 
 
-class TaskCounters(Counters, frozen=True, kw_only=True):
+class TaskCounters(UsageCounters, frozen=True, kw_only=True):
     """The counters of a task's container, which started `age_s` ago as process `pid`."""
 
     pid: int
     age_s: float
 
 
-class Reading(Struct, frozen=True):
+class CounterReading(Struct, frozen=True):
     """The counters of the node, and of its running tasks by id."""
 
-    node: Counters
+    node: UsageCounters
     tasks: dict[str, TaskCounters]
 
 
-def build_report(previous: Reading, current: Reading, now_s: float) -> UsageReport:
+def build_report(previous: CounterReading, current: CounterReading, now_s: float) -> UsageReport:
     """Return the usage between two readings."""
     tasks = {}
     for task_id, counters in current.tasks.items():
@@ -48,17 +48,19 @@ def build_report(previous: Reading, current: Reading, now_s: float) -> UsageRepo
     )
 
 
-def _find_baseline(previous: Reading, task_id: str, counters: TaskCounters) -> Counters | None:
+def _find_baseline(
+    previous: CounterReading, task_id: str, counters: TaskCounters
+) -> UsageCounters | None:
     """Return a task's previous counters. For a new container, they are zeros at its start."""
     baseline = previous.tasks.get(task_id)
     if baseline is not None and baseline.pid == counters.pid:
         return baseline
     started_s = counters.time_s - counters.age_s
     is_new = started_s >= previous.node.time_s - _MIN_WINDOW_S
-    return Counters(time_s=started_s) if is_new else None
+    return UsageCounters(time_s=started_s) if is_new else None
 
 
-def _compute_sample(before: Counters, after: Counters) -> UsageSample | None:
+def _compute_sample(before: UsageCounters, after: UsageCounters) -> UsageSample | None:
     """Return the usage between two times; None if they are too close.
 
     A counter that decreased has the rate 0: it was reset, or an interface was removed.

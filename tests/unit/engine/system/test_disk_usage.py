@@ -10,7 +10,7 @@ from api.types.volumes import Volume, VolumeUsage
 from engine.events.bus import EventBus
 from engine.settings import LiveSettings, Settings
 from engine.system.disk_usage import disk_usage, legacy_disk_usage
-from engine.system.env import ObjectCounts, SystemEnv, Usage, Version
+from engine.system.env import DiskUsage, ObjectCounts, SystemEnv, Version
 from engine.system.totals import sum_volumes
 from tests.fakes.clock import FakeClock
 from tests.fakes.host import FakeHost
@@ -26,7 +26,7 @@ def environment() -> SystemEnv:
     """Return a system with two volumes and nothing else."""
     clock = FakeClock()
 
-    async def volumes(_: Version) -> Usage:
+    async def volumes(_: Version) -> DiskUsage:
         return sum_volumes(VOLUMES)
 
     return SystemEnv(

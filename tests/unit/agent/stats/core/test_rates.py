@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from agent.stats.core.rates import Counters, Reading, TaskCounters, build_report
+from agent.stats.core.rates import CounterReading, TaskCounters, UsageCounters, build_report
 from api.types.usage import Usage, UsageSample
 
 
-def reading(time_s: float, **task: Any) -> Reading:
+def reading(time_s: float, **task: Any) -> CounterReading:
     counters = TaskCounters(time_s=time_s, **{"pid": 7, "age_s": 1000.0, **task})
-    return Reading(Counters(time_s=time_s, cpu_s=2 * time_s), {"t": counters} if task else {})
+    return CounterReading(
+        UsageCounters(time_s=time_s, cpu_s=2 * time_s), {"t": counters} if task else {}
+    )
 
 
 def test_rates_are_means_between_readings() -> None:
