@@ -34,7 +34,7 @@ class StreamBroken(Unavailable):
         super().__init__("the stream ended before it was complete")
 
 
-class ProtocolViolation(InvalidArgument):
+class TunnelProtocolError(InvalidArgument):
     """The peer sent a frame that the protocol forbids."""
 
 
@@ -123,7 +123,7 @@ class TunnelStream:
     # Methods for the multiplexer.
 
     def apply_frame(self, frame: Frame) -> None:
-        """Apply a received frame. Errors: ProtocolViolation."""
+        """Apply a received frame. Errors: TunnelProtocolError."""
         if frame.HasField("response"):
             self._response = frame.response
         if data := frame.data:
@@ -133,7 +133,7 @@ class TunnelStream:
                 self._partial_write.clear()
             self._unread_bytes += len(data)
             if self._unread_bytes > WINDOW_BYTES + _PACKET_BYTES:
-                raise ProtocolViolation("the peer exceeded the window of a stream")
+                raise TunnelProtocolError("the peer exceeded the window of a stream")
         self._credit_bytes = min(self._credit_bytes + frame.credit_bytes, WINDOW_BYTES)
         self._has_eof |= frame.eof
         if frame.close:
@@ -215,7 +215,7 @@ class Multiplexer:
         return stream
 
     async def receive(self, packets: AsyncIterable[Packet]) -> None:
-        """Deliver the peer's packets, and then close the tunnel. Errors: ProtocolViolation."""
+        """Deliver the peer's packets, and then close the tunnel. Errors: TunnelProtocolError."""
         try:
             async for packet in packets:
                 for frame in packet.frames:
@@ -270,7 +270,7 @@ class Multiplexer:
     def _deliver(self, frame: Frame) -> None:
         if frame.HasField("request"):
             if self._on_request is None or frame.stream_id in self._streams:
-                raise ProtocolViolation("the peer may not open this stream")
+                raise TunnelProtocolError("the peer may not open this stream")
             self._on_request(self._add(frame.stream_id), frame.request)
         if (stream := self._streams.get(frame.stream_id)) is not None:
             stream.apply_frame(frame)

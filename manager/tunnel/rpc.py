@@ -20,7 +20,7 @@ from process.tasks import cancel
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.tunnel_pb2 import OrderDialRequest, OrderDialResponse, Packet
 from protos.skep.v1.tunnel_pb2_grpc import TunnelServicer, TunnelStub
-from protos.tunnel import Multiplexer, ProtocolViolation
+from protos.tunnel import Multiplexer, TunnelProtocolError
 
 log = structlog.get_logger(__name__)
 
@@ -67,7 +67,7 @@ class TunnelService(TunnelServicer):
 async def _receive(tunnel: Multiplexer, packets: AsyncIterator[Packet]) -> None:
     try:
         await tunnel.receive(packets)
-    except ProtocolViolation as error:
+    except TunnelProtocolError as error:
         log.warning("tunnel.closed", node_id=caller().node_id, error=error.message)
 
 

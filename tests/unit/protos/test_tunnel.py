@@ -12,7 +12,7 @@ import pytest_asyncio
 from pki.channels import MESSAGE_LIMIT_BYTES
 from process.tasks import cancel
 from protos.skep.v1.tunnel_pb2 import Frame, Packet, RequestHead, ResponseHead
-from protos.tunnel import WINDOW_BYTES, Multiplexer, ProtocolViolation, StreamBroken, TunnelStream
+from protos.tunnel import WINDOW_BYTES, Multiplexer, StreamBroken, TunnelProtocolError, TunnelStream
 
 
 class Tunnel:
@@ -136,7 +136,7 @@ async def test_end_of_the_tunnel_cuts_its_streams(tunnel: Tunnel) -> None:
 async def test_node_cannot_open_a_stream() -> None:
     manager = Multiplexer()
 
-    with pytest.raises(ProtocolViolation):
+    with pytest.raises(TunnelProtocolError):
         await manager.receive(packets_of(Frame(stream_id=1, request=RequestHead())))
 
     assert manager.is_closed
@@ -146,5 +146,5 @@ async def test_data_beyond_the_window_closes_the_tunnel() -> None:
     manager = Multiplexer()
     frame = Frame(stream_id=manager.open(RequestHead()).id, data=bytes(WINDOW_BYTES))
 
-    with pytest.raises(ProtocolViolation):
+    with pytest.raises(TunnelProtocolError):
         await manager.receive(packets_of(frame, frame))
