@@ -1,4 +1,4 @@
-"""Lenient parsers for label values: quoted strings and durations."""
+"""Lenient parsers for label values: quoted strings, booleans and durations."""
 
 from __future__ import annotations
 
@@ -16,6 +16,10 @@ _UNITS: Final = {
     **dict.fromkeys(("hr", "hrs", "hour", "hours"), "h"),
 }
 _DAYS: Final = ("d", "day", "days")
+_BOOLEANS: Final = {
+    **dict.fromkeys(("true", "yes", "on", "1"), True),
+    **dict.fromkeys(("false", "no", "off", "0"), False),
+}
 
 
 def unquote(text: str) -> str:
@@ -23,6 +27,11 @@ def unquote(text: str) -> str:
     text = text.strip()
     is_quoted = len(text) > 1 and text[0] == text[-1] and text[0] in "\"'"
     return text[1:-1].strip() if is_quoted else text
+
+
+def parse_boolean(text: str) -> bool | None:
+    """Return the value of `true`, `no` and the like, or None if the text is invalid."""
+    return _BOOLEANS.get(text.lower())
 
 
 def parse_duration(text: str) -> int | None:

@@ -94,7 +94,7 @@ def _name_origin(view: View, node_id: str, service_id: str, task_id: str) -> Sta
         Service=name,
         Task=f"{name}.{task.api_slot}" if task is not None and task.slot else name,
         TaskID=task_id,
-        Node=(node and node.description.Hostname) or node_id,
+        Node=node_id if node is None else node.display_name,
     )
 
 

@@ -20,9 +20,10 @@ from api.ids import get_exec_container_prefix
 from api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
 from api.types.nodes import NodeState
 from manager.cluster.tasks.render import to_api
+from manager.core.dispatcher.member_names import get_container_id
 from manager.core.objects.task import Task
 from manager.core.store.query import View
-from manager.tunnel.core.references import TaskFinder, get_container_id, is_task_reference
+from manager.tunnel.core.references import TaskFinder, is_task_reference
 from manager.tunnel.relay import Relay, build_request_head
 from manager.tunnel.tunnels import Tunnels
 from protos.skep.v1.tunnel_pb2 import RequestHead
@@ -131,4 +132,4 @@ class TunnelForwarder:
 
     def _get_node_name(self, task: Task) -> str:
         node = self._get_view().nodes.get(task.node_id)
-        return (node and node.description.Hostname) or task.node_id
+        return task.node_id if node is None else node.display_name

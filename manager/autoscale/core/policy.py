@@ -12,7 +12,7 @@ from api.cluster_errors import InvalidSpec
 from api.go_text import parse_size
 from api.types.services import ServiceSpec
 from manager.core.credentials import is_http_url
-from manager.core.label_values import parse_duration, unquote
+from manager.core.label_values import parse_boolean, parse_duration, unquote
 
 PREFIX: Final = "skep.autoscale."
 MAX_LABEL: Final = f"{PREFIX}max"
@@ -28,10 +28,6 @@ _CPU_UNITS: Final = {"m": 0.001, **dict.fromkeys(("", "cpu", "cpus", "core", "co
 _RATE_UNITS: Final = {
     **dict.fromkeys(("", "/s", "/sec", "/second", "rps"), 1.0),
     **dict.fromkeys(("/m", "/min", "/minute", "rpm"), 1 / 60),
-}
-_SWITCH_VALUES: Final = {
-    **dict.fromkeys(("true", "yes", "on", "1"), True),
-    **dict.fromkeys(("false", "no", "off", "0"), False),
 }
 # Each of these labels is useless without the other label.
 _COMPANIONS: Final = (
@@ -221,5 +217,5 @@ _FIELDS: Final[Mapping[str, tuple[str, Callable[[str], Any], str]]] = {
     "down-window": ("down_window_s", _parse_window, _DURATION),
     "warm-up": ("warm_up_s", _parse_window, _DURATION),
     "fallback": ("fallback", _parse_count, _COUNT),
-    "paused": ("is_paused", lambda text: _SWITCH_VALUES.get(text.lower()), "true or false"),
+    "paused": ("is_paused", parse_boolean, "true or false"),
 }

@@ -47,7 +47,7 @@ def find_gateways(view: View, reports: Mapping[str, GatewayReport]) -> Gateways:
             if node.id in reports and reports[node.id].instance:
                 working.add(node.id)
             else:
-                missing.append(node.description.Hostname or node.id)
+                missing.append(node.display_name)
     return Gateways(frozenset(working), tuple(missing))
 
 

@@ -6,10 +6,10 @@ from functools import partial
 
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec, UpdateOrder
+from manager.autoscale.core.policy import PREFIX as AUTOSCALE_PREFIX
 from manager.claims.core.labels import LABEL, list_slot_volumes, parse_stateful_label
 from manager.core.rollout.policy import Strategy, parse_rollout_policy
 
-_AUTOSCALE_PREFIX = "skep.autoscale."
 _TWO_WRITERS = "would run two tasks on one volume"
 
 
@@ -54,4 +54,4 @@ def _find_volume_fault(spec: ServiceSpec) -> str:
 
 def _may_have_several_slots(spec: ServiceSpec) -> bool:
     replicas = spec.Mode.Replicated.Replicas if spec.Mode.Replicated is not None else None
-    return (replicas or 0) > 1 or any(key.startswith(_AUTOSCALE_PREFIX) for key in spec.Labels)
+    return (replicas or 0) > 1 or any(key.startswith(AUTOSCALE_PREFIX) for key in spec.Labels)

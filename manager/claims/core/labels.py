@@ -11,20 +11,15 @@ from api.types.claims import list_claimable_volumes
 from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec
-from manager.core.label_values import unquote
+from manager.core.label_values import parse_boolean, unquote
 from manager.core.objects.task import Task
 
 LABEL: Final = "skep.stateful"
 
-_BOOLEANS: Final = {
-    **dict.fromkeys(("true", "yes", "on", "1"), True),
-    **dict.fromkeys(("false", "no", "off", "0"), False),
-}
-
 
 def parse_stateful_label(labels: Mapping[str, str]) -> bool | None:
     """Return the label's value: False without the label, None if the value is invalid."""
-    return LABEL in labels and _BOOLEANS.get(unquote(labels[LABEL]).lower())
+    return LABEL in labels and parse_boolean(unquote(labels[LABEL]))
 
 
 def is_stateful(spec: ServiceSpec) -> bool:

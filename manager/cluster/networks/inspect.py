@@ -104,7 +104,7 @@ def _compute_status(view: View, network: StoredNetwork) -> NetworkStatus:
 def _list_peers(view: View, tasks: list[Task]) -> list[PeerInfo]:
     nodes = [view.nodes.get(node_id) for node_id in sorted({task.node_id for task in tasks})]
     return [
-        PeerInfo(Name=node.description.Hostname or node.id, IP=node.data_path_address)
+        PeerInfo(Name=node.display_name, IP=node.data_path_address)
         for node in nodes
         if node is not None
     ]

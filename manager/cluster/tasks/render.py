@@ -63,6 +63,6 @@ def _get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
     should_run = task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
     if node is None or not should_run or not is_temporarily_down(node):
         return task.status
-    name = node.description.Hostname or node.id
+    name = node.display_name
     reason = f"node {name} is down, and the task fits no other node"
     return replace(task.status, State=TaskState.PENDING, Err=reason)

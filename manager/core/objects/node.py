@@ -74,3 +74,8 @@ class Node(StoredObject, frozen=True, kw_only=True):
     networks: list[TaskNetwork] = field(default_factory=list)
     gateway_networks: list[TaskNetwork] = field(default_factory=list)
     drain: NodeDrain | None = None
+
+    @property
+    def display_name(self) -> str:
+        """The node's hostname, or its id until it has registered."""
+        return self.description.Hostname or self.id

@@ -29,7 +29,7 @@ from manager.drain.core import budget
 from manager.drain.core.lifecycle import is_healthy, is_moving_tasks
 from process.times import from_api_time, to_api_time
 
-_PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
+PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 _UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 _ROLLED_BACK_MESSAGE = "update rolled back"
 _BLOCKED_SEPARATOR = "; blocked: "
@@ -48,12 +48,12 @@ def update(draft: ServiceDraft) -> None:
     if (
         status is None
         or status.CompletedAt
-        or status.State not in (*_UPDATING_STATES, *_PAUSED_STATES)
+        or status.State not in (*_UPDATING_STATES, *PAUSED_STATES)
     ):
         if not dirty_keys:
             return
         status = _start_update(draft)
-    if status.State in _PAUSED_STATES:
+    if status.State in PAUSED_STATES:
         return
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     policy = update_policy(draft.service.spec, is_rollback=is_rollback)

@@ -110,7 +110,7 @@ def _find_newest_replacement(view: View, task: Task) -> Task | None:
 
 def _describe_replacement(view: View, task: Task) -> str:
     node = view.nodes.get(task.node_id)
-    place = "" if node is None else f" on {node.description.Hostname or node.id}"
+    place = "" if node is None else f" on {node.display_name}"
     if task.ended_ns:
         error = task.status.Err or "it exited"
         return f"its replacement{place} failed, and is tried again: {error}"

@@ -159,4 +159,4 @@ def _iter_node_problems(view: View, reports: Mapping[str, GatewayReport]) -> Ite
         report = reports.get(node.id)
         # A node that no longer needs a gateway stops reporting, so ignore its last report.
         if report is not None and report.problem and is_live(node) and node.gateway_networks:
-            yield f"node {node.description.Hostname or node.id}: {report.problem}"
+            yield f"node {node.display_name}: {report.problem}"

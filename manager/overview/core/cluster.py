@@ -11,7 +11,7 @@ from msgspec import Struct
 from api.types.nodes import NodeAvailability
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
-from manager.core.objects.node import IssuanceState, Node
+from manager.core.objects.node import IssuanceState
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
 from manager.drain.core.status import describe_drain
@@ -46,7 +46,7 @@ def check_quorum(voters: Sequence[Voter], *, has_leader: bool) -> Iterator[Findi
 def check_nodes(view: View) -> Iterator[Finding]:
     """Report nodes that are down, and drains in progress."""
     for node in view.nodes.scan():
-        subject = Subject("node", _get_name(node))
+        subject = Subject("node", node.display_name)
         is_unique = view.nodes.count(name=subject.name) == 1
         ref = shlex.quote(subject.name) if is_unique else node.id
         if not is_up(node):
@@ -65,7 +65,7 @@ def check_versions(view: View) -> Iterator[Finding]:
     names: dict[str, list[str]] = {}
     for node in view.nodes.scan():
         if is_up(node) and (version := node.description.Engine.EngineVersion):
-            names.setdefault(version, []).append(_get_name(node))
+            names.setdefault(version, []).append(node.display_name)
     if len(names) > 1:
         groups = "; ".join(f"{key} on {join_names(names[key])}" for key in sorted(names))
         message = f"nodes run different versions: {groups}"
@@ -76,12 +76,8 @@ def check_root_rotation(view: View) -> Iterator[Finding]:
     """Report a rotation of the root CA, and the nodes that it waits for."""
     if any(cluster.root.rotation is not None for cluster in view.clusters):
         nodes = view.nodes.scan()
-        waiting = [_get_name(n) for n in nodes if n.certificate.state is IssuanceState.RENEW]
+        waiting = [n.display_name for n in nodes if n.certificate.state is IssuanceState.RENEW]
         message = "the root CA is being rotated"
         message += f"; waits for {join_names(waiting)}" if waiting else ""
         command = "docker node ls --format '{{.Hostname}} {{.TLSStatus}}'"
         yield _CLUSTER.report(Level.PROGRESS, "root-rotation", message, command)
-
-
-def _get_name(node: Node) -> str:
-    return node.description.Hostname or node.id

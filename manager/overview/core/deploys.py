@@ -11,14 +11,12 @@ from api.types.stacks import DeployState
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision
-from manager.core.orchestrator.updater import get_blocked_reason
+from manager.core.orchestrator.updater import PAUSED_STATES, get_blocked_reason
 from manager.core.rollout.changes import describe, is_latest_update
 from manager.core.rollout.reasons import is_halted, is_paused_manually
 from manager.core.store.query import View
 from manager.overview.core.finding import Subject, is_recent
 from process.times import from_api_time
-
-_PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 
 
 def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
@@ -45,7 +43,7 @@ def _check_update_status(subject: Subject, status: UpdateStatus, now_ns: int) ->
         yield subject.report(Level.PROGRESS, "updating", status.Message, list_tasks)
     elif status.State == UpdateState.ROLLBACK_STARTED:
         yield subject.report(Level.PROGRESS, "rolling-back", status.Message, list_tasks)
-    elif status.State in _PAUSED_STATES and not status.CompletedAt:
+    elif status.State in PAUSED_STATES and not status.CompletedAt:
         yield subject.report(Level.ERROR, "update-paused", status.Message, list_tasks)
     elif status.State == UpdateState.ROLLBACK_COMPLETED and is_recent(
         from_api_time(status.CompletedAt or ""), now_ns

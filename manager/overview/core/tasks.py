@@ -16,14 +16,13 @@ from manager.claims.core.labels import is_stateful
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.draft import SlotKey, get_slot_key
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.restart import EARLY_EXIT_NS, is_finished
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
 from manager.core.store.query import View
 from manager.overview.core.finding import Subject
 from manager.stacks.core.progress import is_updating
-from manager.stacks.core.slots import is_global, list_eligible_node_ids
+from manager.stacks.core.slots import group_slot_histories, is_global, list_eligible_node_ids
 
 SLOW_START_NS: Final = 5 * 60 * 10**9
 """A task that has not started after this time is a problem, even without an error."""
@@ -45,7 +44,7 @@ class _Cause(Struct, frozen=True):
 def check_tasks(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
     """Report a service that is below its replicas, or a job that fails, with the worst cause."""
     node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
-    slots = _group_by_slot(view, service, node_ids)
+    slots = group_slot_histories(view, service, node_ids).values()
     unfilled = [tasks for tasks in slots if not any(_is_fine(view, t, now_ns) for t in tasks)]
     running = len(slots) - len(unfilled)
     wanted = len(slots)
@@ -70,17 +69,6 @@ def check_tasks(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
     counts = f"{running} of {wanted} tasks run: " if service.job is None else ""
     message = counts + cause.message
     yield Subject("service", name).report(cause.level, cause.reason, message, command)
-
-
-def _group_by_slot(view: View, service: Service, node_ids: set[str] | None) -> list[list[Task]]:
-    """Return the tasks of each slot that the service still has; of a job, of its current run."""
-    iteration = None if service.job is None else service.job.iteration
-    slots: dict[SlotKey, list[Task]] = {}
-    for task in view.tasks.by(service=service.id):
-        is_kept = task.desired_state < TaskState.REMOVE and task.job_iteration == iteration
-        if is_kept and (node_ids is None or task.node_id in node_ids):
-            slots.setdefault(get_slot_key(task), []).append(task)
-    return list(slots.values())
 
 
 def _is_fine(view: View, task: Task, now_ns: int) -> bool:

@@ -19,6 +19,7 @@ from manager.core.objects.stack import StackRevision, WatchedService
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS, update_policy
 from manager.core.orchestrator.restart import is_finished
+from manager.core.orchestrator.updater import PAUSED_STATES
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout, describe
 from manager.core.rollout.failures import died_with_node
@@ -41,7 +42,6 @@ _ROLLBACK_STATES: Final = (
     UpdateState.ROLLBACK_PAUSED,
     UpdateState.ROLLBACK_COMPLETED,
 )
-_PAUSED_STATES: Final = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 _EXITED_STATES: Final = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
@@ -213,7 +213,7 @@ def _describe_start(service: Service, tasks: list[Task], started: int, wanted: i
 
 def _is_update_paused(service: Service) -> bool:
     status = service.update_status
-    return status is not None and is_updating(service) and status.State in _PAUSED_STATES
+    return status is not None and is_updating(service) and status.State in PAUSED_STATES
 
 
 def _has_succeeded(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from api.types.nodes import NodeAvailability
 from api.types.tasks import TaskState
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
@@ -27,7 +29,7 @@ def is_global(service: Service) -> bool:
 
 
 def list_eligible_node_ids(view: View | Transaction, service: Service) -> list[str]:
-    """Return the nodes of a global service, including those that a new leader has yet to hear."""
+    """Return the nodes of a global service, also those not yet registered with a new leader."""
     return [
         node.id
         for node in view.nodes
@@ -56,6 +58,23 @@ def _runs_on_demand(view: View | Transaction, job: Service) -> bool:
     )
 
 
+def group_slot_histories(
+    view: View | Transaction, service: Service, node_ids: Collection[str] | None
+) -> dict[SlotKey, list[Task]]:
+    """Return the tasks of each slot that a service still has, oldest first.
+
+    Earlier runs of a job are left out, and so are nodes outside `node_ids`, unless that is None.
+    """
+    iteration = None if service.job is None else service.job.iteration
+    histories: dict[SlotKey, list[Task]] = {}
+    for task in sorted(view.tasks.by(service=service.id), key=lambda task: task.meta.created_ns):
+        is_eligible = node_ids is None or task.node_id in node_ids
+        is_kept = task.desired_state < TaskState.REMOVE and task.job_iteration == iteration
+        if is_eligible and is_kept:
+            histories.setdefault(get_slot_key(task), []).append(task)
+    return histories
+
+
 def group_slots(
     view: View | Transaction, service: Service, now_ns: int
 ) -> dict[SlotKey, list[Task]]:
@@ -64,15 +83,8 @@ def group_slots(
     Earlier runs of a job are left out, and so are the nodes that a global service cannot use.
     """
     node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
-    iteration = None if service.job is None else service.job.iteration
-    history: dict[SlotKey, list[Task]] = {}
-    for task in sorted(view.tasks.by(service=service.id), key=lambda task: task.meta.created_ns):
-        is_eligible = node_ids is None or task.node_id in node_ids
-        is_kept = task.desired_state < TaskState.REMOVE and task.job_iteration == iteration
-        if is_eligible and is_kept:
-            history.setdefault(get_slot_key(task), []).append(task)
     slots = {}
-    for key, tasks in history.items():
+    for key, tasks in group_slot_histories(view, service, node_ids).items():
         runnable = [task for task in tasks if task.desired_state <= TaskState.COMPLETE]
         if runnable or is_finished(tasks[-1], now_ns):
             slots[key] = runnable or tasks[-1:]

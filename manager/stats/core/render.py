@@ -55,7 +55,7 @@ def render_node(view: StatsView, node: Node, tasks: TaskSum) -> NodeStats:
     sample, resources = view.stats.get_node(node.id, view.now_s), node.description.Resources
     return NodeStats(
         ID=node.id,
-        Name=node.description.Hostname or node.id,
+        Name=node.display_name,
         Usage=None if sample is None else _render_usage(sample.usage),
         Reason=_explain_missing(view, node, view.stats.nodes, node.id) if sample is None else "",
         Reservation=tasks.reservation,

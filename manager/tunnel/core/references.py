@@ -7,6 +7,7 @@ import re
 from api.errors import AmbiguousPrefix
 from api.ids import EXEC_CONTAINER_DIGITS
 from api.types.tasks import TaskState
+from manager.core.dispatcher.member_names import get_container_id
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.core.store.tables import slot_key
@@ -53,12 +54,6 @@ class TaskFinder:
         if len(tasks) > 1:
             raise AmbiguousPrefix(ref)
         return tasks[0] if tasks else None
-
-
-def get_container_id(task: Task) -> str:
-    """Return the id of a task's container; "" if its node has reported none."""
-    container = task.status.ContainerStatus
-    return "" if container is None else container.ContainerID
 
 
 def is_task_reference(task: Task, ref: str) -> bool:
