@@ -14,7 +14,7 @@ from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import NODES, TABLES, TASKS
 from manager.core.store.watch import MAX_HISTORY_EVENTS, WatchFilter
 from manager.events.core.changes import convert_entry
-from manager.events.core.cursor import LogPosition
+from manager.events.core.cursor import EventPosition
 from manager.events.core.filters import EventFilter
 from manager.events.core.updates import Update, build_gap
 from manager.store.replicated_store import ReplicatedStore, StoreWatch
@@ -22,30 +22,30 @@ from manager.store.replicated_store import ReplicatedStore, StoreWatch
 _WATCHED: list[WatchFilter[Any]] = [WatchFilter(table) for table in (*EVENT_TABLES, TASKS)]
 
 
-def find_position(store: ReplicatedStore, since_ns: int) -> LogPosition:
+def find_position(store: ReplicatedStore, since_ns: int) -> EventPosition:
     """Return the position of the first event at or after a time.
 
     If the history may begin after that time, the position precedes it, which results in a gap.
     """
     earlier = (change.version for change in _read_history(store) if change.time_ns < since_ns)
-    return LogPosition(max(earlier, default=0) + 1)
+    return EventPosition(max(earlier, default=0) + 1)
 
 
-def list_node_removals(store: ReplicatedStore, position: LogPosition) -> list[StoreEvent]:
+def list_node_removals(store: ReplicatedStore, position: EventPosition) -> list[StoreEvent]:
     """Return the removals of nodes in the history, from a position on."""
     removals = _read_history(store, WatchFilter(NODES, frozenset({Action.REMOVE})))
     return [removal for removal in removals if removal.version >= position.entry]
 
 
 async def read_log(
-    store: ReplicatedStore, position: LogPosition, event_filter: EventFilter
+    store: ReplicatedStore, position: EventPosition, event_filter: EventFilter
 ) -> AsyncGenerator[list[Update], None]:
     """Yield the history from a position at once, even if it is empty, and then new events."""
     while True:
         updates = []
         if position.entry <= store.history_start:
             updates.append(_skip_to_history(store))
-            position = LogPosition(store.history_start + 1)
+            position = EventPosition(store.history_start + 1)
         with suppress(LaggedBehind), store.watch(*_WATCHED, since=position.entry - 1) as watch:
             changes = watch.poll()
             while True:
@@ -53,7 +53,7 @@ async def read_log(
                 find = cache(partial(_find_object, store))
                 for entry in entries:
                     updates += convert_entry(entry, find, position, event_filter)
-                position = LogPosition(version + 1)
+                position = EventPosition(version + 1)
                 yield [*updates, Update(position=position)]
                 updates, changes = [], await anext(watch)
 
@@ -80,7 +80,7 @@ def _skip_to_history(store: ReplicatedStore) -> Update:
         f"this manager's history begins after log entry {store.history_start}"
     )
     gap = build_gap("lost", message, oldest.time_ns if oldest else store.now_ns(), None)
-    return Update(gap, LogPosition(store.history_start + 1))
+    return Update(gap, EventPosition(store.history_start + 1))
 
 
 def _find_object(store: ReplicatedStore, kind: str, object_id: str) -> Any:

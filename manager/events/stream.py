@@ -15,7 +15,7 @@ from api.errors import InvalidArgument
 from api.types.cluster_events import BOOKMARK, KEEPALIVE_S, ClusterEvent
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.objects.node import Node
-from manager.events.core.cursor import Cursor, CursorTracker, LogPosition, parse_cursor, to_key
+from manager.events.core.cursor import Cursor, CursorTracker, EventPosition, parse_cursor, to_key
 from manager.events.core.query import StreamQuery
 from manager.events.core.updates import Update, apply_updates, build_gap, get_node_name
 from manager.events.env import EventsEnv
@@ -41,7 +41,7 @@ def find_start(env: EventsEnv, cursor_text: str, since_ns: int | None) -> Cursor
     Errors:  InvalidArgument.
     """
     view, now_ns = env.store.view(), env.clock.now_ns()
-    cluster_key, end = to_key(get_cluster(view.clusters).id), LogPosition(view.version + 1)
+    cluster_key, end = to_key(get_cluster(view.clusters).id), EventPosition(view.version + 1)
     if not cursor_text:
         if since_ns is None:
             return Cursor(cluster_key, end, now_ns)
@@ -51,7 +51,7 @@ def find_start(env: EventsEnv, cursor_text: str, since_ns: int | None) -> Cursor
     if since_ns is not None:
         raise InvalidArgument("`cursor` and `since` exclude each other: pass only one")
     cursor = parse_cursor(cursor_text)
-    if cursor.cluster_key != cluster_key or not LogPosition(1) <= cursor.log <= end:
+    if cursor.cluster_key != cluster_key or not EventPosition(1) <= cursor.log <= end:
         raise InvalidArgument(
             "the cursor is from another cluster, or from before a restore: start without it"
         )

@@ -24,7 +24,7 @@ from manager.core.dispatcher.member_names import get_container_id
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.tunnel.core.references import TaskFinder, is_task_reference
-from manager.tunnel.relay import Relay, build_request_head
+from manager.tunnel.relay import RequestRelay, build_request_head
 from manager.tunnel.tunnels import Tunnels
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import TunnelStream
@@ -68,7 +68,7 @@ class TunnelForwarder:
                 self._interrupted_execs.append(ref)
 
         with closing(await self._open(request, task, head)) as stream:
-            relay = Relay(request, stream, self._get_node_name(task))
+            relay = RequestRelay(request, stream, self._get_node_name(task))
             response = await relay.build_response(
                 await relay.read_response_head(body_follows=head.body_follows),
                 on_broken,
@@ -102,7 +102,7 @@ class TunnelForwarder:
         """
         try:
             with closing(await self._open(request, task, head)) as stream:
-                relay = Relay(request, stream, self._get_node_name(task))
+                relay = RequestRelay(request, stream, self._get_node_name(task))
                 status = (await relay.read_response_head(body_follows=False)).status
                 body = await relay.read_response_body()
         except (Unavailable, Conflict) as error:

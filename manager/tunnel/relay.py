@@ -59,7 +59,7 @@ async def build_request_head(request: Request, path: str) -> RequestHead:
     )
 
 
-class Relay:
+class RequestRelay:
     """One request on its way to a node."""
 
     def __init__(self, request: Request, stream: TunnelStream, node_name: str) -> None:

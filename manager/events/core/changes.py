@@ -20,7 +20,7 @@ from manager.core.objects.task import Task
 from manager.core.rollout.events import to_rollout_event
 from manager.core.store.apply import StoreEvent
 from manager.core.store.tables import NODES, SERVICES
-from manager.events.core.cursor import LogPosition
+from manager.events.core.cursor import EventPosition
 from manager.events.core.filters import EventFilter
 from manager.events.core.updates import Update, get_node_name
 from manager.stacks.core.events import to_stack_event
@@ -33,7 +33,7 @@ _EXITED_STATES = (TaskState.COMPLETE, TaskState.SHUTDOWN, TaskState.FAILED)
 
 
 def convert_entry(
-    changes: Sequence[StoreEvent], find: FindObject, start: LogPosition, event_filter: EventFilter
+    changes: Sequence[StoreEvent], find: FindObject, start: EventPosition, event_filter: EventFilter
 ) -> Iterator[Update]:
     """Yield the updates for an entry's selected events, from the position `start` on."""
     for rank, change in enumerate(sorted(changes, key=lambda c: (c.kind, c.object.id))):
@@ -44,12 +44,12 @@ def convert_entry(
         )
         events = enumerate(_to_object_events(change, subject), rank * _MAX_EVENTS_PER_CHANGE)
         for number, object_event in events:
-            if object_event is None or LogPosition(change.version, number) < start:
+            if object_event is None or EventPosition(change.version, number) < start:
                 continue
             labels = _get_labels(subject)
             event = _to_cluster_event(object_event, subject, labels, change.time_ns, find)
             if event_filter.matches(event, labels):
-                yield Update(event, LogPosition(change.version, number + 1))
+                yield Update(event, EventPosition(change.version, number + 1))
 
 
 def _to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent | None]:

@@ -20,7 +20,7 @@ _NUMBER = "[0-9a-f]{1,16}"
 _CURSOR = re.compile(rf"(\w+)-({_NUMBER})-({_NUMBER})-({_NUMBER})((?:\.\w+-{_NUMBER})*)", re.ASCII)
 
 
-class LogPosition(NamedTuple):
+class EventPosition(NamedTuple):
     """The next event to deliver: the index of a log entry, and a number within the entry."""
 
     entry: int
@@ -31,7 +31,7 @@ class Cursor(Struct, frozen=True):
     """A position in the stream. Nodes that `node_times_ns` omits are at `shared_time_ns`."""
 
     cluster_key: str
-    log: LogPosition
+    log: EventPosition
     shared_time_ns: int
     node_times_ns: dict[str, int] = field(default_factory=dict)
 
@@ -58,7 +58,7 @@ def parse_cursor(text: str) -> Cursor:
     entry, number, shared_time_ns = (int(digits, 16) for digits in match.group(2, 3, 4))
     nodes = (node.split("-") for node in match[5].split(".")[1:])
     node_times_ns = {key: int(digits, 16) for key, digits in nodes}
-    return Cursor(match[1], LogPosition(entry, number), shared_time_ns, node_times_ns)
+    return Cursor(match[1], EventPosition(entry, number), shared_time_ns, node_times_ns)
 
 
 class CursorTracker:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from api.types.cluster_events import GAP, ClusterEvent
 from manager.core.objects.node import Node
-from manager.events.core.cursor import CursorTracker, LogPosition
+from manager.events.core.cursor import CursorTracker, EventPosition
 
 GapAction = Literal["lost", "unreachable", "unsupported"]
 
@@ -27,7 +27,7 @@ class Update(Struct, frozen=True):
     """An event to deliver, a source's new position, or both."""
 
     event: ClusterEvent | None = None
-    position: LogPosition | NodePosition | None = None
+    position: EventPosition | NodePosition | None = None
 
 
 def apply_updates(

@@ -15,9 +15,9 @@ from manager.core.objects.node import IssuanceState
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
 from manager.drain.core.status import describe_drain
-from manager.overview.core.finding import Subject, join_names
+from manager.overview.core.finding import FindingSubject, join_names
 
-_CLUSTER: Final = Subject("cluster")
+_CLUSTER: Final = FindingSubject("cluster")
 
 
 class Voter(Struct, frozen=True):
@@ -46,7 +46,7 @@ def check_quorum(voters: Sequence[Voter], *, has_leader: bool) -> Iterator[Findi
 def check_nodes(view: View) -> Iterator[Finding]:
     """Report nodes that are down, and drains in progress."""
     for node in view.nodes.scan():
-        subject = Subject("node", node.display_name)
+        subject = FindingSubject("node", node.display_name)
         is_unique = view.nodes.count(name=subject.name) == 1
         ref = shlex.quote(subject.name) if is_unique else node.id
         if not is_up(node):

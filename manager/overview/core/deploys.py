@@ -15,14 +15,14 @@ from manager.core.orchestrator.updater import PAUSED_STATES, get_blocked_reason
 from manager.core.rollout.changes import describe, is_latest_update
 from manager.core.rollout.reasons import is_halted, is_paused_manually
 from manager.core.store.query import View
-from manager.overview.core.finding import Subject, is_recent
+from manager.overview.core.finding import FindingSubject, is_recent
 from process.times import from_api_time
 
 
 def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
     """Report a service's rollout or update, if it is in progress or has failed."""
     name, status = service.spec.Name, service.update_status
-    subject, rollout = Subject("service", name), view.rollouts.get(service.id)
+    subject, rollout = FindingSubject("service", name), view.rollouts.get(service.id)
     if rollout is not None and is_latest_update(service, rollout):
         if not rollout.is_finished:
             yield _report_rollout(subject, rollout)
@@ -33,7 +33,9 @@ def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]
         yield from _check_update_status(subject, status, now_ns)
 
 
-def _check_update_status(subject: Subject, status: UpdateStatus, now_ns: int) -> Iterator[Finding]:
+def _check_update_status(
+    subject: FindingSubject, status: UpdateStatus, now_ns: int
+) -> Iterator[Finding]:
     list_tasks = f"docker service ps --no-trunc {subject.name}"
     if blocked := get_blocked_reason(status):
         message = f"the update is blocked: {blocked}"
@@ -53,7 +55,7 @@ def _check_update_status(subject: Subject, status: UpdateStatus, now_ns: int) ->
         yield subject.report(Level.WARNING, "update-rolled-back", message, command)
 
 
-def _report_rollout(subject: Subject, rollout: Rollout) -> Finding:
+def _report_rollout(subject: FindingSubject, rollout: Rollout) -> Finding:
     message, name = f"rollout at {describe(rollout)}", subject.name
     if is_halted(rollout):
         return subject.report(Level.ERROR, "rollout-halted", message, f"skep rollout status {name}")
@@ -89,4 +91,4 @@ def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
     message = f"revision {revision.number} {text}"
     message += f": {revision.reason}" if revision.reason else ""
     command = f"skep stack status {'--watch ' if level is Level.PROGRESS else ''}{revision.stack}"
-    return Subject("stack", revision.stack).report(level, reason, message, command)
+    return FindingSubject("stack", revision.stack).report(level, reason, message, command)

@@ -14,7 +14,7 @@ _RECENT_NS: Final = 24 * 3600 * 10**9
 _MAX_NAMES: Final = 3
 
 
-class Subject(Struct, frozen=True):
+class FindingSubject(Struct, frozen=True):
     """The object that findings are about."""
 
     kind: str

@@ -21,7 +21,7 @@ from manager.overview.core.cluster import (
     check_versions,
 )
 from manager.overview.core.deploys import check_stacks, check_update
-from manager.overview.core.finding import Subject
+from manager.overview.core.finding import FindingSubject
 from manager.overview.core.tasks import check_tasks
 
 MAX_FINDINGS: Final = 100
@@ -71,12 +71,14 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
         if autoscaler.Problem:
             message = f"cannot scale: {autoscaler.Problem}"
             command = f"skep autoscale status {autoscaler.Service}"
-            subject = Subject("service", autoscaler.Service)
+            subject = FindingSubject("service", autoscaler.Service)
             yield subject.report(Level.ERROR, "cannot-scale", message, command)
     for problem in build_gateway_status(view, observed.gateway_reports or {}, now_ns).Problems:
         is_ordering = problem.endswith(f"yet: {ORDER_IN_PROGRESS}")
         level, reason = (Level.PROGRESS, "ordering") if is_ordering else (Level.ERROR, "gateway")
-        yield Subject("gateway").report(level, reason, problem, "skep gateway status")
+        yield FindingSubject("gateway").report(level, reason, problem, "skep gateway status")
     if observed.has_leader and observed.gateway_reports is None:
         message = "the leader is slow or runs an older version: some checks were skipped"
-        yield Subject("cluster").report(Level.WARNING, "incomplete", message, "skep cluster status")
+        yield FindingSubject("cluster").report(
+            Level.WARNING, "incomplete", message, "skep cluster status"
+        )

@@ -20,7 +20,7 @@ from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.restart import EARLY_EXIT_NS, is_finished
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
 from manager.core.store.query import View
-from manager.overview.core.finding import Subject
+from manager.overview.core.finding import FindingSubject
 from manager.stacks.core.progress import is_updating
 from manager.stacks.core.slots import group_slot_histories, is_global, list_eligible_node_ids
 
@@ -68,7 +68,7 @@ def check_tasks(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
         command = "skep claim ls"
     counts = f"{running} of {wanted} tasks run: " if service.job is None else ""
     message = counts + cause.message
-    yield Subject("service", name).report(cause.level, cause.reason, message, command)
+    yield FindingSubject("service", name).report(cause.level, cause.reason, message, command)
 
 
 def _is_fine(view: View, task: Task, now_ns: int) -> bool:

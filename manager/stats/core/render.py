@@ -21,7 +21,7 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.core.task_state import is_terminal
-from manager.stats.core.series import Sample, SeriesTable
+from manager.stats.core.series import SeriesTable, TimedSample
 from manager.stats.core.store import ReportProblem, StatsStore
 from manager.stats.core.sums import TaskSum, get_resources
 from process.times import to_api_time
@@ -80,7 +80,7 @@ def render_service(service: Service, tasks: TaskSum) -> ServiceStats:
     )
 
 
-def render_task(view: StatsView, task: Task, sample: Sample | None) -> TaskStats:
+def render_task(view: StatsView, task: Task, sample: TimedSample | None) -> TaskStats:
     """Return a task's statistics."""
     node = view.cluster.nodes.get(task.node_id)
     reservation, limit = get_resources(task)

@@ -26,7 +26,7 @@ _POINT = struct.Struct("=4f")
 _GAP = _POINT.pack(*[math.nan] * 4)
 
 
-class Sample(Struct, frozen=True, gc=False):
+class TimedSample(Struct, frozen=True, gc=False):
     """Usage in the `window_s` seconds before `time_s`, which is on the leader's monotonic clock."""
 
     usage: Usage
@@ -87,7 +87,7 @@ class SeriesTable:
             mean_transmit + (transmit - mean_transmit) * share,
         )
 
-    def get_latest(self, object_id: str, not_before_s: float = -math.inf) -> Sample | None:
+    def get_latest(self, object_id: str, not_before_s: float = -math.inf) -> TimedSample | None:
         """Return the newest sample; None if there is none since `not_before_s`."""
         row = self._rows.get(object_id)
         if row is None:
@@ -95,7 +95,7 @@ class SeriesTable:
         time_s, window_s, cpu, memory, receive, transmit = _SAMPLE.unpack_from(row)
         if time_s < not_before_s:
             return None
-        return Sample(Usage(cpu, memory, receive, transmit), time_s, window_s)
+        return TimedSample(Usage(cpu, memory, receive, transmit), time_s, window_s)
 
     def get_totals(self, object_id: str) -> Totals | None:
         """Return the totals since the series began."""

@@ -8,7 +8,7 @@ from typing import Final
 
 from api.types.usage import UsageReport, UsageSample
 from manager.core.store.query import View
-from manager.stats.core.series import RETENTION_S, Sample, SeriesTable
+from manager.stats.core.series import RETENTION_S, SeriesTable, TimedSample
 
 STEP_S: Final = 30
 TASK_STEP_S: Final = 300
@@ -69,11 +69,11 @@ class StatsStore:
                 # The stored task's id is the key, so that the report's copy can be freed.
                 self.tasks.add(task.id, sample, time_s)
 
-    def get_node(self, node_id: str, now_s: float) -> Sample | None:
+    def get_node(self, node_id: str, now_s: float) -> TimedSample | None:
         """Return a node's current sample, if it has one."""
         return self.nodes.get_latest(node_id, now_s - self.max_age_s)
 
-    def get_task(self, task_id: str, now_s: float) -> Sample | None:
+    def get_task(self, task_id: str, now_s: float) -> TimedSample | None:
         """Return a task's current sample, if it has one."""
         return self.tasks.get_latest(task_id, now_s - self.max_age_s)
 

@@ -8,7 +8,7 @@ from api.types.cluster_stats import ResourceAmount
 from api.types.tasks import TaskState
 from api.types.usage import Usage
 from manager.core.objects.task import Task
-from manager.stats.core.series import Sample
+from manager.stats.core.series import TimedSample
 from manager.stats.core.store import StatsStore
 
 _NONE = ResourceAmount()
@@ -18,7 +18,7 @@ _RUNNING_STATES = (TaskState.RUNNING, TaskState.STARTING)
 
 def sample_running_tasks(
     stats: StatsStore, tasks: Iterable[Task], now_s: float
-) -> Iterator[tuple[Task, Sample | None]]:
+) -> Iterator[tuple[Task, TimedSample | None]]:
     """Yield each running task with its current sample.
 
     A task that should stop counts only while it has samples: on a lost node, it never ends.
@@ -52,7 +52,7 @@ class TaskSum:
         # The number of tasks with each reservation and limit; a service has few different ones.
         self._resources: dict[tuple[ResourceAmount, ResourceAmount], int] = {}
 
-    def add(self, task: Task, sample: Sample | None) -> None:
+    def add(self, task: Task, sample: TimedSample | None) -> None:
         """Add a task."""
         self.task_count += 1
         resources = get_resources(task)

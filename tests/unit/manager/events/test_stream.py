@@ -21,7 +21,7 @@ from engine.events.bus import EventBus
 from manager.core.objects.task import Task
 from manager.core.store.watch import MAX_HISTORY_EVENTS, MAX_PENDING_EVENTS
 from manager.events import stream
-from manager.events.core.cursor import LogPosition
+from manager.events.core.cursor import EventPosition
 from manager.events.core.filters import EventFilter
 from manager.events.core.query import StreamQuery
 from manager.events.env import EventsEnv
@@ -227,7 +227,7 @@ async def test_overflowed_store_history_is_one_gap() -> None:
 
 async def test_slow_reader_gets_a_gap_and_then_new_events() -> None:
     async with harness() as h:
-        position = LogPosition(h.store.view().version + 1)
+        position = EventPosition(h.store.view().version + 1)
         async with aclosing(read_log(h.store, position, EventFilter({}))) as batches:
             await anext(batches)
             await h.create_tasks(*(f"t{number}" for number in range(MAX_PENDING_EVENTS + 1)))

@@ -5,14 +5,14 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.events.core.cursor import Cursor, CursorTracker, LogPosition, parse_cursor
+from manager.events.core.cursor import Cursor, CursorTracker, EventPosition, parse_cursor
 
 NODES = ("a", "b", "c")
 STEPS = st.tuples(st.sampled_from([*NODES, "compact"]), st.integers(1, 20), st.booleans())
 
 
 def create_tracker(node_ids) -> CursorTracker:
-    tracker = CursorTracker(Cursor("c1", LogPosition(1), 0))
+    tracker = CursorTracker(Cursor("c1", EventPosition(1), 0))
     for node_id in node_ids:
         tracker.add_node(node_id)
     return tracker

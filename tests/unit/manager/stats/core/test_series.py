@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from api.types.usage import Usage, UsageSample
-from manager.stats.core.series import Sample, SeriesTable, Totals
+from manager.stats.core.series import SeriesTable, TimedSample, Totals
 
 
 def cpu(cores: float, window_s: float = 5) -> UsageSample:
@@ -24,7 +24,7 @@ def test_latest_sample_and_totals() -> None:
     table.add("a", UsageSample(Usage(1, 2, 3, 4), 5), 100)
     table.add("a", UsageSample(Usage(2, 4, 6, 8), 4), 104)
 
-    assert table.get_latest("a") == Sample(Usage(2, 4, 6, 8), 104, 4)
+    assert table.get_latest("a") == TimedSample(Usage(2, 4, 6, 8), 104, 4)
     assert table.get_latest("a", not_before_s=105) is None
     assert table.get_totals("a") == Totals(13, 39, 52)
 

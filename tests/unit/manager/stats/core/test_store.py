@@ -7,7 +7,7 @@ import math
 import pytest
 
 from api.types.usage import Usage, UsageReport, UsageSample
-from manager.stats.core.series import Sample
+from manager.stats.core.series import TimedSample
 from manager.stats.core.store import StatsStore
 from tests.unit.manager.stats.harness import StatsHarness, sample
 
@@ -17,7 +17,7 @@ async def test_sample_is_dated_by_the_leaders_clock(harness: StatsHarness) -> No
 
     harness.record("w1", UsageReport(tasks={"task1": sample(0.5)}, age_s=2))
 
-    assert harness.stats.get_task("task1", now_s) == Sample(Usage(0.5), now_s - 2, 5)
+    assert harness.stats.get_task("task1", now_s) == TimedSample(Usage(0.5), now_s - 2, 5)
 
 
 async def test_samples_of_foreign_and_unknown_tasks_are_ignored(harness: StatsHarness) -> None:
