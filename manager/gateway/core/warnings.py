@@ -86,7 +86,7 @@ def iter_gateway_warnings(
     if PORT not in service.spec.Labels or active_rollout(tx, service.id) is None:
         return
     nodes = (tx.nodes.get(node_id) for node_id, report in reports.items() if report.problem)
-    if names := _format_names([_node_name(node) for node in nodes if node and is_up(node)]):
+    if names := _format_names([node.display_name for node in nodes if node and is_up(node)]):
         yield (
             f"the gateway on {names} reports a problem, so the share may count connections "
             "there: run `skep doctor`"
@@ -176,15 +176,11 @@ def _iter_provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterat
 
 def _list_nodes_without_gateway(nodes: Iterable[Node]) -> list[str]:
     return [
-        _node_name(node)
+        node.display_name
         for node in nodes
         if is_up(node)
         and node.description.Engine.EngineVersion.startswith(_RELEASES_WITHOUT_GATEWAY)
     ]
-
-
-def _node_name(node: Node) -> str:
-    return node.description.Hostname or node.id
 
 
 def _find_dnsrr_clients(tx: Transaction, service: Service) -> list[str]:
