@@ -8,6 +8,7 @@
     transitions.py   start a revision; carry out the state machine's decisions
     loop.py          run the state machine (core/machine.py) on the leader
     status.py        list stacks, their progress and their history
+    logs.py          read the merged log of a stack's services
 
 Invariants:
 - A plan is a deploy on a draft that is thrown away, so both make the same checks.
