@@ -41,7 +41,7 @@ def main() -> int:
         def measure_plan(title: str, path: os.PathLike[str], tag: str, changes: int) -> None:
             request = StackDeployRequest(Spec=load_stack([str(path)], "shop", {"TAG": tag}).spec)
             plan = partial(api.post, "/stacks/shop/plan", StackPlan, body=request)
-            assert (len(plan().Changes), plan().Faults) == (changes, [])
+            assert (len(plan().Changes), plan().Errors) == (changes, [])
             report.add(f"plan, {title}", _median_ms(plan), "ms", _LIMIT_MS, least=False)
 
         flags = ("--resolve-image", "never", "-c", str(idle), "shop")

@@ -98,13 +98,13 @@ class StackChange(Struct, frozen=True, kw_only=True):
 
 
 class StackPlan(Struct, frozen=True, kw_only=True):
-    """The changes that a deploy would make. It would be refused if there are any Faults."""
+    """The changes that a deploy would make. It would be refused if there are any Errors."""
 
     Stack: str
     ID: str
     Changes: list[StackChange]
     Warnings: list[str]
-    Faults: list[str]
+    Errors: list[str]
 
 
 class StackDeployResponse(Struct, frozen=True, kw_only=True):

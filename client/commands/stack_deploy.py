@@ -91,9 +91,9 @@ def _plan(args: argparse.Namespace) -> int:
     for warning in plan.Warnings:
         print_warning(warning)
     print_object(args, plan, [plan.ID] if args.quiet else format_plan(plan))
-    if plan.Faults:
+    if plan.Errors:
         raise SkepError(
-            "\n  ".join([f"a deploy of stack {plan.Stack} would be refused:", *plan.Faults])
+            "\n  ".join([f"a deploy of stack {plan.Stack} would be refused:", *plan.Errors])
         )
     return ExitCode.CHANGES if plan.Changes and args.detailed_exitcode else ExitCode.OK
 

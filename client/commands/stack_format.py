@@ -45,7 +45,7 @@ def format_plan(plan: StackPlan) -> Iterator[str]:
     """Yield a plan's changes, and a line that sums them up."""
     yield from format_changes(plan.Changes)
     counts = Counter(change.Action for change in plan.Changes)
-    if plan.Faults:
+    if plan.Errors:
         return
     totals = ", ".join(f"{counts[action]} to {action}" for action in _MARKS)
     yield f"Plan {plan.ID}: {totals}." if counts else f"Stack {plan.Stack} has no changes."

@@ -86,8 +86,8 @@ async def deploy_stack(
 
     def change(tx: Transaction) -> StackDeployResponse:
         _check_idle(tx, stack)
-        if plan.Faults:
-            raise StackRefused(stack, plan.Faults)
+        if plan.Errors:
+            raise StackRefused(stack, plan.Errors)
         changeset = Changeset(tx, stack, principal.author, env.rollout_monitor())
         baseline = take_snapshot(tx, stack, uses_stable_side=True)
         apply_spec(changeset, request)
@@ -154,7 +154,7 @@ def _try_deploy(tx: Transaction, request: StackDeployRequest) -> StackPlan:
             for change in changeset.changes
         ],
         Warnings=[*dict.fromkeys(changeset.warnings)],
-        Faults=changeset.faults,
+        Errors=changeset.faults,
     )
 
 

@@ -78,7 +78,7 @@ def test_fault_of_a_secrets_template_does_not_quote_its_data(shop: Shop) -> None
 
     plan = shop.plan(replace(stack(service("web")), Secrets=[secret]))
 
-    assert len(plan.Faults) == 1
+    assert len(plan.Errors) == 1
     assert b"hush" not in msgspec.json.encode(plan)
 
 
@@ -112,7 +112,7 @@ def test_plan_frees_a_host_port_only_if_the_old_task_stops_first(
 
     plan = shop.plan(stack(service("web", "v2", mode, port=HOST_PORT, update=update)))
 
-    assert (plan.Faults == []) is fits
+    assert (plan.Errors == []) is fits
 
 
 def test_plan_names_a_rollout(shop: Shop) -> None:
@@ -153,7 +153,7 @@ def test_dependency_that_can_never_be_met_is_a_fault(
 ) -> None:
     web = service("web", labels={"skep.depends_on": dependency})
 
-    (fault,) = shop.plan(stack(web, service("idle", mode=replicas(0)))).Faults
+    (fault,) = shop.plan(stack(web, service("idle", mode=replicas(0)))).Errors
 
     assert problem in fault
 
@@ -161,7 +161,7 @@ def test_dependency_that_can_never_be_met_is_a_fault(
 def test_deploy_does_not_take_a_service_from_outside_the_stack(shop: Shop) -> None:
     shop.call(create_service(shop.env, replace(service("web"), Labels={})))
 
-    assert shop.plan(stack(service("web"))).Faults == [
+    assert shop.plan(stack(service("web"))).Errors == [
         "service shop_web: a service outside the stack has this name"
     ]
 
@@ -170,7 +170,7 @@ def test_host_name_moves_between_services_in_one_deploy(shop: Shop) -> None:
     route = {"skep.http.port": "80", "skep.http.host": "shop.test"}
     shop.deploy(stack(service("new"), service("old", labels=route)))
 
-    assert shop.plan(stack(service("new", labels=route), service("old"))).Faults == []
+    assert shop.plan(stack(service("new", labels=route), service("old"))).Errors == []
 
 
 @pytest.mark.parametrize(
