@@ -10,6 +10,8 @@ from api.errors import Conflict, SkepError, Unavailable
 from manager.loops.agent_sessions import AgentSessions
 from manager.tunnel.core.orders import DialMessage, Order
 
+_MAX_QUEUED_ORDERS = 10_000
+
 
 class NodeNotListening(Unavailable):
     """The node has no session with the leader."""
@@ -56,7 +58,8 @@ class NodeBroker:
     ) -> AsyncIterator[Order]:
         """Yield the orders for a node, while its session lasts.
 
-        Errors:  NoSession when the session ends; NotLeader when leadership is lost.
+        Errors:  NoSession when the session ends; NotLeader when leadership is lost; Unavailable if
+                 too many orders are unread.
         """
         listener = _Listener(session_id, can_dial=can_dial)
         self._sessions.attach(node_id, session_id, listener.close)
@@ -117,6 +120,9 @@ class _Listener:
         self._woken = asyncio.Event()
 
     def send(self, order: Order) -> None:
+        if len(self._orders) >= _MAX_QUEUED_ORDERS:
+            self.close(Unavailable("the node does not read its orders"))
+            return
         self._orders.append(order)
         self._woken.set()
 

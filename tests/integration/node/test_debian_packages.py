@@ -59,6 +59,12 @@ def test_installed_service_runs_containers(machine: SystemdMachine) -> None:
                                     "http://127.0.0.1:8080", is_inside=False)  # fmt: skip
 
 
+def test_package_has_the_libraries_that_read_compose_files(machine: SystemdMachine) -> None:
+    command = "echo 'services: {web: {image: busybox}}' | skep stack config -c - shop"
+
+    assert "shop_web" in machine.run("sh", "-c", command)
+
+
 def test_requests_wait_and_containers_run_on_while_the_daemon_restarts(
     machine: SystemdMachine,
 ) -> None:
