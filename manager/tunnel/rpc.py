@@ -8,6 +8,7 @@ from typing import Any
 
 import grpc.aio
 import structlog
+from google.protobuf.message import DecodeError
 
 from api.errors import Conflict, Expired, Unsupported
 from api.swarm_errors import NoLeader
@@ -54,21 +55,33 @@ class TunnelService(TunnelServicer):
     async def Connect(
         self, packets: AsyncIterator[Packet], context: Context
     ) -> AsyncIterator[Packet]:
-        """Carry the streams to the node that the caller's certificate names."""
+        """Carry the streams to the node that the caller's certificate names.
+
+        Errors:  TunnelProtocolError.
+        """
         with self._tunnels.accept(caller().node_id) as tunnel:
             receiver = asyncio.create_task(_receive(tunnel, packets))
             try:
                 async for packet in tunnel.send(self._idle_timeout_s):
                     yield packet
+                if receiver.done() and (violation := receiver.result()):
+                    log.warning("tunnel.closed", node_id=caller().node_id, error=violation.message)
+                    raise violation
             finally:
                 await cancel(receiver)
 
 
-async def _receive(tunnel: Multiplexer, packets: AsyncIterator[Packet]) -> None:
+async def _receive(
+    tunnel: Multiplexer, packets: AsyncIterator[Packet]
+) -> TunnelProtocolError | None:
+    """Deliver the node's packets; return the violation of the protocol that ended them, if any."""
     try:
         await tunnel.receive(packets)
+    except DecodeError:
+        return TunnelProtocolError("the node sent a malformed packet")
     except TunnelProtocolError as error:
-        log.warning("tunnel.closed", node_id=caller().node_id, error=error.message)
+        return error
+    return None
 
 
 async def order_dial(

@@ -34,6 +34,7 @@ from protos.skep.v1 import (
     membership_pb2,
     overlay_pb2,
     raft_pb2,
+    tunnel_pb2,
 )
 from tests.authority import DAY, Authority
 from tests.integration.managers.joining import get_certificate
@@ -44,6 +45,7 @@ def all_rpc_methods() -> Iterator[str]:
     """Yield the full names of all gRPC methods of a manager."""
     modules = (
         ca_pb2, control_pb2, dispatcher_pb2, logs_pb2, membership_pb2, overlay_pb2, raft_pb2,
+        tunnel_pb2,
     )  # fmt: skip
     for module in modules:
         for service in module.DESCRIPTOR.services_by_name.values():
