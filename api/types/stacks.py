@@ -20,6 +20,9 @@ IMAGE_LABEL = "com.docker.stack.image"
 DEFAULT_DEADLINE_NS = 600 * 10**9
 """How long a deploy may go without progress, unless its request sets another time."""
 
+ABORTED_BY = "aborted by "
+"""The start of a revision's reason if a user rolled back its deploy. The user's name follows."""
+
 
 class StackSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """All objects of a stack, as `docker stack deploy` would send them one by one.

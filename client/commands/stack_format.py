@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
 from api.types.stacks import (
+    ABORTED_BY,
     IMAGE_LABEL,
     DeployState,
     FieldChange,
@@ -32,6 +33,11 @@ _RESULTS = {
     DeployState.ROLLED_BACK: "has failed, and the stack was rolled back",
     DeployState.ROLLBACK_FAILED: "has failed, and so has its rollback",
     DeployState.SUPERSEDED: "was superseded, and not rolled back",
+}
+_ABORTED_RESULTS = _RESULTS | {
+    DeployState.ROLLING_BACK: "is being rolled back",
+    DeployState.ROLLED_BACK: "was rolled back",
+    DeployState.ROLLBACK_FAILED: "could not be rolled back",
 }
 _COMMON_PREFIX = re.compile(r"^TaskTemplate\.(ContainerSpec\.)?|^Mode\.Replicated\.")
 _DIGEST = re.compile(r"(@sha256:[0-9a-f]{12})[0-9a-f]{52}$")
@@ -67,7 +73,8 @@ def format_changes(changes: Sequence[StackChange]) -> Iterator[str]:
 
 def format_result(stack: str, revision: StackHistoryEntry) -> list[str]:
     """Return the state of a revision with its reason, and the errors of its tasks."""
-    text = f"Revision {revision.Number} of stack {stack} {_RESULTS[revision.State]}"
+    results = _ABORTED_RESULTS if revision.Reason.startswith(ABORTED_BY) else _RESULTS
+    text = f"Revision {revision.Number} of stack {stack} {results[revision.State]}"
     headline = f"{text}: {revision.Reason}" if revision.Reason else f"{text}."
     return [headline, *(f"  {error}" for error in revision.Errors)]
 

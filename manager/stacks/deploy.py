@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from api.access.principal import Principal
 from api.errors import Conflict, InvalidArgument, NotFound
 from api.types.stacks import (
+    ABORTED_BY,
     DeployState,
     StackChange,
     StackDeployRequest,
@@ -213,7 +214,7 @@ def _abort(tx: Transaction, stack: str, author: str) -> int:
     if latest is None or latest.state.is_final:
         return 0
     if latest.state is not DeployState.ROLLING_BACK:
-        store_revision(tx, latest, fail(latest, f"aborted by {author or 'a client'}", tx.now_ns))
+        store_revision(tx, latest, fail(latest, ABORTED_BY + (author or "a client"), tx.now_ns))
     return latest.number
 
 

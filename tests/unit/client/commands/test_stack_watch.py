@@ -56,10 +56,16 @@ def test_quiet_wait_prints_only_the_failure_and_escapes_it(
     )
 
 
-def test_rollback_of_a_deploy_in_progress_succeeds_once_that_is_rolled_back() -> None:
-    responses = [(200, []), (200, {"Revision": 2, "IsAborted": True}), status("rolled_back")]
+def test_rollback_of_a_deploy_in_progress_succeeds_once_that_is_rolled_back(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    states = [status(state, reason="aborted by root") for state in ("rolling_back", "rolled_back")]
+    responses = [(200, []), (200, {"Revision": 2, "IsAborted": True}), *states]
 
     assert run_scripted(responses, "stack", "rollback", "shop") == 0
+    output, errors = capsys.readouterr()
+    assert output.endswith("Revision 2 of stack shop was rolled back: aborted by root\n")
+    assert "failed" not in output + errors
 
 
 @pytest.mark.parametrize(("responses", "exit_code"), [([(200, []), None], 5), ([(503, {})], 1)])
