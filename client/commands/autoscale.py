@@ -12,6 +12,7 @@ from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_listing, print_object
 from client.output.table import format_table
 from client.output.terminal import colored
+from client.times import format_time
 
 _HEADINGS = ("SERVICE", "REPLICAS", "MIN", "MAX", "LOAD PER TASK", "STATUS")
 _METRIC_HEADINGS = ("METRIC", "TOTAL", "PER TASK", "TARGET", "REPLICAS", "NOTE")
@@ -68,7 +69,7 @@ def _format_status(status: AutoscalerStatus) -> Iterator[str]:
         for metric in status.Metrics
     ]
     decisions = [
-        (f"{decision.Time[:19]}Z", f"{decision.From} -> {decision.To}", decision.Reason)
+        (format_time(decision.Time), f"{decision.From} -> {decision.To}", decision.Reason)
         for decision in status.Decisions
     ]
     for headings, rows in ((_METRIC_HEADINGS, metrics), (_DECISION_HEADINGS, decisions)):

@@ -64,14 +64,22 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-n",
         "--limit",
-        type=int,
+        type=_parse_count,
         default=0,
         metavar="N",
         help=f"show at most N rows (default: {MAX_PAGE_SIZE}; --since: {MAX_HISTORY_PAGE_SIZE})",
     )
-    parser.add_argument("--offset", type=int, default=0, metavar="N", help="skip the first N rows")
+    parser.add_argument(
+        "--offset", type=_parse_count, default=0, metavar="N", help="skip the first N rows"
+    )
     parser.add_argument("-w", "--watch", action="store_true", help="refresh every five seconds")
     add_format_flags(parser, quiet_help="print only ids")
+
+
+def _parse_count(text: str) -> int:
+    if not text.isdecimal():
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number of rows: write 0 or more")
+    return int(text)
 
 
 def _parse_history(text: str) -> int:

@@ -132,7 +132,17 @@ def test_watch_outlasts_an_election_and_ends_with_the_service(
     assert errors == "skep top: no leader; trying again\nskep top: service web not found\n"
 
 
-@pytest.mark.parametrize("words", [["nodes", "web"], ["--since", "2h"], ["-f", "x"], ["web"]])
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["nodes", "web"],
+        ["--since", "2h"],
+        ["-f", "x"],
+        ["web"],
+        ["tasks", "-n", "-1"],
+        ["--offset", "-1"],
+    ],
+)
 def test_invalid_command_line_is_a_usage_error(api: FakeApi, words: list[str]) -> None:
     assert main(["top", *words]) == 2
     assert api.queries == []
