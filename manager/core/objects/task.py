@@ -82,6 +82,15 @@ class Task(StoredObject, frozen=True, kw_only=True):
         return f"{self.service_name}.{self.api_slot or self.node_id}.{self.id}"
 
     @property
+    def slot_name(self) -> str:
+        """The name by which `docker exec` finds the task's slot: `<service>.<slot or node>`.
+
+        A job's first slot is `<service>.0`. Docker's `name` has the node there, but other tasks of
+        the job may share that node.
+        """
+        return f"{self.service_name}.{self.api_slot if self.slot else self.node_id}"
+
+    @property
     def api_slot(self) -> int:
         """The slot as clients and agents see it: the Docker CLI numbers job slots from 0."""
         return self.slot if self.job_iteration is None else max(self.slot - 1, 0)

@@ -65,7 +65,7 @@ def _summarize(node: Node, remaining: list[DrainTask]) -> str:
 
 
 def _to_drain_task(task: Task, reason: str) -> DrainTask:
-    name = f"{task.service_name}.{task.api_slot}" if task.slot else task.service_name
+    name = task.slot_name if task.slot else task.service_name
     return DrainTask(ID=task.id, Name=name, Reason=reason)
 
 

@@ -92,7 +92,7 @@ def render_task(view: StatsView, task: Task, sample: TimedSample | None) -> Task
         reason = _explain_missing(view, node, view.stats.tasks, task.id)
     return TaskStats(
         ID=task.id,
-        Name=f"{task.service_name}.{task.api_slot or task.node_id}",
+        Name=task.slot_name,
         Usage=None if sample is None else _render_usage(sample.usage),
         Reason=reason,
         Reservation=reservation,

@@ -87,6 +87,27 @@ async def test_job_task_has_the_slot_number_of_its_name() -> None:
 
 
 @pytest.mark.parametrize(
+    ("slots", "job", "names"),
+    [
+        ([(1, "n1"), (2, "n1")], None, ["shop_web.1", "shop_web.2"]),
+        ([(2, "n1"), (1, "n1")], JobRun(), ["shop_web.1", "shop_web.0"]),
+        ([(0, "n1"), (0, "n2")], None, ["shop_web.n1", "shop_web.n2"]),
+        ([(0, "n1"), (0, "n2")], JobRun(), ["shop_web.n1", "shop_web.n2"]),
+    ],
+    ids=["replicated", "replicated job", "global", "global job"],
+)
+async def test_slot_name_finds_its_task(slots: list, job: JobRun | None, names: list[str]) -> None:
+    iteration = None if job is None else job.iteration
+    tasks = [
+        task(f"t{s}{node}", slot=s, node_id=node, job_iteration=iteration) for s, node in slots
+    ]
+    view = await view_of(*tasks, job=job)
+
+    assert [created.slot_name for created in tasks] == names
+    assert [find(view, name) for name in names] == [created.id for created in tasks]
+
+
+@pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
         pytest.param((RUNNING, RUNNING), (RUNNING, RUNNING), "old", id="canary"),
