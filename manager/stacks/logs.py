@@ -17,7 +17,7 @@ from manager.core.logs.selection import LogSelector
 from manager.core.store.query import View
 from manager.stacks.core.members import list_services
 from manager.stacks.status import NoSuchStack
-from manager.stats.scan import iter_batches
+from process.batches import iter_batches
 
 # The timestamp, the ids of the node, the service and the task, and any further details.
 _PREFIX = re.compile(
@@ -92,7 +92,7 @@ def _name_origin(view: View, node_id: str, service_id: str, task_id: str) -> Sta
     return replace(
         _EMPTY_LINE,
         Service=name,
-        Task=f"{name}.{task.api_slot}" if task is not None and task.slot else name,
+        Task=task.slot_name if task is not None and task.slot else name,
         TaskID=task_id,
         Node=node_id if node is None else node.display_name,
     )

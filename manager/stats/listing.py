@@ -28,7 +28,8 @@ from manager.stats.core.render import (
 )
 from manager.stats.core.series import SeriesTable
 from manager.stats.core.sums import sample_running_tasks
-from manager.stats.scan import iter_batches, sum_tasks
+from manager.stats.scan import sum_tasks
+from process.batches import iter_batches
 
 _HISTORY_BATCH_SIZE = 10
 

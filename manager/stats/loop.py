@@ -8,8 +8,9 @@ from api.types.usage import UsageSample
 from manager.core.store.query import Rows
 from manager.stats.core.series import RETENTION_S, SeriesTable
 from manager.stats.core.store import StatsStore
-from manager.stats.scan import iter_batches, sum_tasks
+from manager.stats.scan import sum_tasks
 from manager.store.replicated_store import ReplicatedStore
+from process.batches import iter_batches
 from process.clock import Clock
 
 _SUM_INTERVAL_S = 5.0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Any
 
 import pytest
@@ -11,7 +10,6 @@ from msgspec.structs import replace
 from api.engineless import NO_ENGINE
 from api.types.nodes import EngineDescription, NodeState, NodeStatus
 from api.types.tasks import TaskState, TaskStatus
-from manager.stats.scan import iter_batches
 from tests.unit.manager.stats.harness import StatsHarness, sample
 
 
@@ -156,13 +154,3 @@ async def test_invalid_query_is_refused(
 
     assert actual_status == status
     assert text in message
-
-
-async def test_event_loop_runs_between_batches() -> None:
-    order: list[object] = []
-    asyncio.get_running_loop().call_soon(order.append, "other work")
-
-    async for batch in iter_batches(range(3), size=2):
-        order += batch
-
-    assert order == [0, 1, "other work", 2]
