@@ -24,6 +24,7 @@ from manager.core.features import FeatureUnavailable, WriteRequest, find_missing
 from manager.core.objects.rollout import RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.stack import SavedService
+from manager.core.orchestrator.updater import is_updating
 from manager.core.revisions import record_revision
 from manager.core.rollout.changes import active_rollout, store_rollout, supersede_rollout
 from manager.core.rollout.history import get_strategy_name
@@ -33,7 +34,7 @@ from manager.core.validate.services import check_service_spec
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.diff import diff_specs, keep_equivalent_tasks
 from manager.stacks.core.members import with_network_names
-from manager.stacks.core.progress import has_stalled, is_updating
+from manager.stacks.core.progress import has_stalled
 
 
 def put_service(changeset: Changeset, saved: SavedService) -> None:

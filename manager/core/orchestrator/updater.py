@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from api.types.nodes import NodeAvailability
 from api.types.services import FailureAction, UpdateState, UpdateStatus
 from api.types.tasks import TaskState
+from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import RollBack, SetUpdateStatus
 from manager.core.orchestrator.defaults import UpdateSettings, update_policy
@@ -66,6 +67,12 @@ def update(draft: ServiceDraft) -> None:
     status = _report_blocked(draft, status, reason)
     if not dirty_keys and not progress.busy:
         _complete_update(draft, progress, status)
+
+
+def is_updating(service: Service) -> bool:
+    """Return whether a service's update, rollout or rollback has not ended."""
+    status = service.update_status
+    return service.job is None and status is not None and not status.CompletedAt
 
 
 def get_blocked_reason(status: UpdateStatus | None) -> str:

@@ -18,14 +18,15 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.restart import EARLY_EXIT_NS, is_finished
+from manager.core.orchestrator.slots import group_slot_histories, is_global, list_eligible_node_ids
+from manager.core.orchestrator.updater import is_updating
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
 from manager.core.store.query import View
 from manager.overview.core.finding import FindingSubject
-from manager.stacks.core.progress import is_updating
-from manager.stacks.core.slots import group_slot_histories, is_global, list_eligible_node_ids
 
 SLOW_START_NS: Final = 5 * 60 * 10**9
 """A task that has not started after this time is a problem, even without an error."""
+_SLOW_START: Final = "not started after five minutes"
 _CRASH_LOOP_EXITS: Final = 2
 # Tasks report errors only as text.
 _IMAGE_ERROR: Final = re.compile(r"image|pull|manifest|registry|/v2/", re.IGNORECASE)
@@ -55,11 +56,15 @@ def check_tasks(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
     causes = [_find_cause(view, service, tasks, now_ns) for tasks in unfilled]
     starting = _Cause("starting", "starting", Level.PROGRESS)
     cause = min(causes, key=lambda cause: cause.level is not Level.ERROR, default=starting)
+    # Checked once, and not for each slot, because this visits all tasks of the dependencies.
+    dependencies = describe_unmet_dependencies(view, service)
     if cause.level is Level.PROGRESS:
-        if dependencies := describe_unmet_dependencies(view, service):
+        if dependencies:
             cause = _Cause("dependency", f"waits for {dependencies}", Level.PROGRESS)
         elif service.job is not None or is_updating(service):
             return
+    elif cause.reason == "slow-start" and dependencies:
+        cause = replace(cause, message=f"{_SLOW_START}: waits for {dependencies}")
     name = service.spec.Name
     command = f"docker service ps --no-trunc {name}"
     if cause.log_task_id:
@@ -98,18 +103,16 @@ def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) ->
         if newest.consecutive_early_exits >= _CRASH_LOOP_EXITS:
             return _describe_failure(ended, "crash loop", "crash-loop")
         return _describe_failure(ended, "restarting", "exited")
-    return _describe_start(view, service, newest, now_ns)
+    return _describe_start(view, newest, now_ns)
 
 
-def _describe_start(view: View, service: Service, newest: Task, now_ns: int) -> _Cause:
+def _describe_start(view: View, newest: Task, now_ns: int) -> _Cause:
     if newest.node_id and not is_up(view.nodes.get(newest.node_id)):
         return _Cause("node-down", "a task's node is down")
     state = newest.status.Err or f"a task is {newest.status.State.value}"
     if now_ns - max(newest.meta.created_ns, newest.start_ns) < SLOW_START_NS:
         return _Cause("starting", state, Level.PROGRESS)
-    dependencies = describe_unmet_dependencies(view, service)
-    state = f"waits for {dependencies}" if dependencies else state
-    return _Cause("slow-start", f"not started after five minutes: {state}")
+    return _Cause("slow-start", f"{_SLOW_START}: {state}")
 
 
 def _describe_failure(task: Task, prefix: str, reason: str) -> _Cause:

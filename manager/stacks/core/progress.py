@@ -19,7 +19,7 @@ from manager.core.objects.stack import StackRevision, WatchedService
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS, update_policy
 from manager.core.orchestrator.restart import is_finished
-from manager.core.orchestrator.updater import PAUSED_STATES
+from manager.core.orchestrator.updater import PAUSED_STATES, is_updating
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout, describe
 from manager.core.rollout.failures import died_with_node
@@ -78,12 +78,6 @@ def has_stalled(view: View | Transaction, service: Service, now_ns: int) -> bool
         return active_rollout(view, service.id) is None and _is_update_paused(service)
     slots = group_slots(view, service, now_ns) if count_wanted_tasks(view, service) else {}
     return any(_has_failed_for_good(tasks[-1], now_ns) for tasks in slots.values())
-
-
-def is_updating(service: Service) -> bool:
-    """Return whether a service's update, rollout or rollback has not ended."""
-    status = service.update_status
-    return service.job is None and status is not None and not status.CompletedAt
 
 
 def _assess_service(

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
-from api.types.nodes import NodeAvailability
 from api.types.tasks import TaskState
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dependencies import find_service
@@ -12,31 +9,14 @@ from manager.core.label_values import unquote
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_dirty
-from manager.core.orchestrator.draft import SlotKey, get_slot_key
-from manager.core.orchestrator.global_ import meets_constraints
+from manager.core.orchestrator.draft import SlotKey
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.restart import is_finished
-from manager.core.orchestrator.view import is_up
+from manager.core.orchestrator.slots import group_slot_histories, is_global, list_eligible_node_ids
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 
 _SMOKE_LABEL = "skep.rollout.smoke"
-
-
-def is_global(service: Service) -> bool:
-    """Return whether a service or job has one task on each node."""
-    return service.spec.Mode.Global is not None or service.spec.Mode.GlobalJob is not None
-
-
-def list_eligible_node_ids(view: View | Transaction, service: Service) -> list[str]:
-    """Return the nodes of a global service, also those not yet registered with a new leader."""
-    return [
-        node.id
-        for node in view.nodes
-        if is_up(node)
-        and node.spec.Availability == NodeAvailability.ACTIVE
-        and meets_constraints(service, node)
-    ]
 
 
 def count_wanted_tasks(view: View | Transaction, service: Service) -> int:
@@ -56,23 +36,6 @@ def _runs_on_demand(view: View | Transaction, job: Service) -> bool:
     return SCHEDULE_LABEL in job.spec.Labels or any(
         (test := find_service(view, spec, name)) and test.id == job.id for spec, name in names
     )
-
-
-def group_slot_histories(
-    view: View | Transaction, service: Service, node_ids: Collection[str] | None
-) -> dict[SlotKey, list[Task]]:
-    """Return the tasks of each slot that a service still has, oldest first.
-
-    Earlier runs of a job are left out, and so are nodes outside `node_ids`, unless that is None.
-    """
-    iteration = None if service.job is None else service.job.iteration
-    histories: dict[SlotKey, list[Task]] = {}
-    for task in sorted(view.tasks.by(service=service.id), key=lambda task: task.meta.created_ns):
-        is_eligible = node_ids is None or task.node_id in node_ids
-        is_kept = task.desired_state < TaskState.REMOVE and task.job_iteration == iteration
-        if is_eligible and is_kept:
-            histories.setdefault(get_slot_key(task), []).append(task)
-    return histories
 
 
 def group_slots(

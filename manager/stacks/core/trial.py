@@ -18,19 +18,14 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
 from manager.core.orchestrator.draft import SlotKey, slot_order
 from manager.core.orchestrator.new_task import new_task
+from manager.core.orchestrator.slots import is_global, list_eligible_node_ids
 from manager.core.orchestrator.view import ServiceView
 from manager.core.rollout.changes import active_rollout
 from manager.core.scheduler.place import Unschedulable
 from manager.core.scheduler.scheduler import Scheduler
 from manager.core.store.tables import slot_key
 from manager.core.store.transaction import Transaction
-from manager.stacks.core.slots import (
-    count_wanted_tasks,
-    group_slots,
-    is_global,
-    is_outdated,
-    list_eligible_node_ids,
-)
+from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
 
 
 class _Turnover(Struct, frozen=True, kw_only=True):

@@ -126,6 +126,17 @@ async def test_start_that_takes_too_long_is_an_error() -> None:
     assert findings == ["error slow-start"]
 
 
+async def test_unmet_dependency_is_named_before_and_after_the_start_is_too_slow() -> None:
+    web = replace(WEB, spec=replace(SPEC, Labels={"skep.depends_on": "db"}))
+    objects = web, task(TaskState.READY)
+
+    (change,) = (await inspect(objects)).Changes
+    (problem,) = (await inspect(objects, HOUR_NS)).Problems
+
+    assert change.Message == "0 of 1 tasks run: waits for db to be healthy"
+    assert problem.Message.endswith("not started after five minutes: waits for db to be healthy")
+
+
 @pytest.mark.parametrize(
     ("state", "findings"), [(TaskState.FAILED, ["error job-failed"]), (TaskState.COMPLETE, [])]
 )
