@@ -41,7 +41,9 @@ test-environment:
 	@packaging/environment.sh dev
 	@packaging/docker_plugins.sh >/dev/null || echo "Without docker's plugins buildx and compose, tests of docker build are skipped." >&2
 	@packaging/other_builders.sh docker-26.1
-	@packaging/client_programs.sh traefik || echo "Without Traefik, the tests behind it are skipped." >&2
+	@for part in traefik vault postgresql cosign notation; do \
+		packaging/client_programs.sh $$part || echo "Without $$part, the tests that need it are skipped." >&2; \
+	done
 
 test: test-environment ## run all tests; TESTS=tests/unit for some
 	@$(WITH_DOCKER) timeout --foreground -s INT -k 60 5100 $(BIN)/pytest $(SPREAD) $(TESTS)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Install the third-party programs that `make test-clients` runs into build/clients.
+# Install the third-party programs that the tests run into build/clients.
 #   client_programs.sh [PART...]    default: all parts
 # A part is installed again when its versions or sources change. Go, Maven and Node.js come from
 # conda-forge where the machine lacks them.
@@ -50,8 +50,30 @@ install_conda() { # Nomad's licence is not open source from 1.7 on
         opentofu=1.11.5 redis-server=8.8.0 syft=1.44.0 terraform-provider-docker=4.2.0 traefik=3.7.1
 }
 
-install_traefik() { # for `make test`, which needs none of the other parts
+# `make test` needs only the next five parts.
+
+install_traefik() {
     conda_install "$PWD/env" traefik=3.7.1
+}
+
+install_vault() { # its licence is not open source, so it is only run in tests
+    conda_install "$PWD/env" vault=2.0.1
+}
+
+install_postgresql() {
+    conda_install "$PWD/env" postgresql=18.6
+}
+
+install_cosign() {
+    conda_install "$PWD/env" cosign=3.0.4
+}
+
+install_notation() { # neither Debian nor conda-forge has it
+    need_go
+    local module=github.com/notaryproject/notation@v1.3.2 target=$PWD/env/bin/notation
+    export GOTOOLCHAIN=local CGO_ENABLED=0 GOFLAGS=-buildvcs=false
+    go mod download "$module"
+    go build -C "$(go env GOMODCACHE)/$module" -o "$target" ./cmd/notation
 }
 
 install_prometheus() { # the stable suite keeps this upstream version
