@@ -1,0 +1,1 @@
+"""Verification of image signatures, shared by managers and nodes."""

@@ -1,0 +1,1 @@
+"""A client for Vault and OpenBao, shared by managers and nodes."""
