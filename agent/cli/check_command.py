@@ -25,7 +25,18 @@ from engine.gateway.haproxy.process import find_binary
 from process.version import DISTRIBUTION
 
 _PACKAGE_MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
-_SKEP_PACKAGES = ("process", "api", "client", "agent", "engine", "manager", "protos", "pki")
+_SKEP_PACKAGES = (
+    "process",
+    "api",
+    "client",
+    "agent",
+    "engine",
+    "manager",
+    "protos",
+    "pki",
+    "signatures",
+    "vault",
+)
 
 
 def run(parsed: argparse.Namespace) -> int:

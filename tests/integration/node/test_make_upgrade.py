@@ -24,7 +24,8 @@ from tests.manual.pages import example
 
 REPOSITORY = Path(__file__).parents[3]
 SOURCE = (
-    "agent", "api", "client", "engine", "manager", "pki", "process", "protos", "packaging",
+    "agent", "api", "client", "engine", "manager", "pki", "process", "protos", "signatures",
+    "vault", "packaging",
     "pyproject.toml",
     "Makefile",
 )  # fmt: skip

@@ -16,7 +16,17 @@ from tests.fakes.scripted_daemon import ScriptedDaemon, make_rollout
 
 ROOT = Path(__file__).parents[3]
 _UNIX_MODULES = ("fcntl", "grp", "pty", "pwd", "resource", "termios", "tty")
-_NODE_MODULES = ("agent", "api.http", "engine", "manager", "pki", "process.linux", "protos")
+_NODE_MODULES = (
+    "agent",
+    "api.http",
+    "engine",
+    "manager",
+    "pki",
+    "process.linux",
+    "protos",
+    "signatures",
+    "vault",
+)
 _SLOW_MODULES = {"asyncio", "yaml", "api.templates.execute", "subprocess", "importlib.metadata"}
 
 
