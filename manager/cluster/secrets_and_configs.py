@@ -22,8 +22,6 @@ from api.types.secrets import SecretSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.object_filters import NameFilters
 from manager.cluster.refs import resolve
-from manager.core.content_names import VERSION_OF_LABEL
-from manager.core.content_references import secret_and_config_ids
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
@@ -36,6 +34,8 @@ from manager.gateway.core.certificate_admission import (
     check_certificate_secret,
     list_services_using_certificate,
 )
+from manager.secrets.core.names import VERSION_OF_LABEL
+from manager.secrets.core.references import secret_and_config_ids
 from manager.stacks.core.history import list_referring_revisions
 
 T = TypeVar("T", Secret, Config)

@@ -16,7 +16,6 @@ from api.labels import LabelScope
 from api.types.contents import ContentVersion, RotateResponse
 from api.versions import format_version, get_api_version
 from manager.cluster.configs import CONFIG
-from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import (
     SecretOrConfigKind,
@@ -26,9 +25,10 @@ from manager.cluster.secrets_and_configs import (
     remove_object,
     update_object,
 )
-from manager.core.content_names import ROTATE_LABEL
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
+from manager.secrets.core.names import ROTATE_LABEL
+from manager.secrets.rotate import rotate_secret_or_config
 
 _TEMPLATING_SINCE = (1, 37)
 

@@ -13,10 +13,10 @@ from api.types.stacks import StackDeployRequest
 from manager.cluster.configs import CONFIG
 from manager.cluster.networks.create import add_network, parse_network_request
 from manager.cluster.secrets import SECRET
-from manager.core.content_references import find_newest_versions, with_versions
 from manager.core.objects.network import Network
 from manager.core.objects.stack import SavedService, StackSnapshot
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
+from manager.secrets.core.references import find_newest_versions, with_versions
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
 from manager.stacks.core.admission import iter_hopeless_dependencies

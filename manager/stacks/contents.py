@@ -13,7 +13,6 @@ from api.ids import new_object_id
 from api.labels import LabelScope, check_labels
 from api.types.stacks import FieldChange
 from manager.cluster.configs import CONFIG
-from manager.cluster.secret_rotation import retire_version
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import (
     SecretOrConfigKind,
@@ -21,12 +20,13 @@ from manager.cluster.secrets_and_configs import (
     check_gateway_tls_use,
     find_older_version_ids,
 )
-from manager.core.content_names import ROTATE_LABEL, get_original_name
-from manager.core.content_references import find_newest_versions
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.stack import SavedContent
 from manager.core.secret_labels import check_new_version
+from manager.secrets.core.names import ROTATE_LABEL, get_original_name
+from manager.secrets.core.references import find_newest_versions
+from manager.secrets.rotate import retire_version
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.diff import diff_values
 

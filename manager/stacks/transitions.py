@@ -10,15 +10,15 @@ from msgspec.structs import replace
 from api.errors import SkepError
 from api.types.stacks import DeployState
 from manager.cluster.networks.remove import delete_network
-from manager.cluster.secret_rotation import retire_version
 from manager.cluster.secrets_and_configs import check_unused
 from manager.cluster.services.remove import delete_service
-from manager.core.content_references import secret_and_config_ids
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.acme_settings import check_acme_ca
+from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.rotate import retire_version
 from manager.stacks.apply import apply_baseline
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import get_kind

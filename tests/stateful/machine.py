@@ -36,7 +36,6 @@ from manager.claims.operations import ClaimInUse, release_claim
 from manager.cluster.networks.create import create_network
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.nodes.update import update_node
-from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets_and_configs import create_object, remove_object
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
@@ -48,6 +47,7 @@ from manager.core.revisions import revisions_of
 from manager.core.rollout.machine import RolloutCommand
 from manager.drain.operations import drain_node
 from manager.gateway.core.admission import HostTaken
+from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import DeployInProgress, StackRefused
 from tests.stateful import autoscale, claims, gateway, invariants, stacks
 from tests.stateful.cluster import NODES, Cluster

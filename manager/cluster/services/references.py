@@ -13,7 +13,6 @@ from api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, Publ
 from api.types.services import ServiceSpec
 from manager.cluster.refs import resolve
 from manager.core.cluster_network import find_network
-from manager.core.content_names import get_original_name
 from manager.core.ingress_labels import health_ports
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
@@ -24,6 +23,7 @@ from manager.core.store.tables import NETWORKS
 from manager.core.store.transaction import Transaction
 from manager.core.validate.networks import NODE_LOCAL_DRIVERS
 from manager.gateway.core.admission import check_hosts
+from manager.secrets.core.names import get_original_name
 
 _Port = tuple[str, int]
 """A protocol and a published port number."""

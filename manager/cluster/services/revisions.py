@@ -16,12 +16,12 @@ from manager.cluster.services.update import (
     manual_rollback_status,
     with_new_spec,
 )
-from manager.core.content_references import find_newest_versions, with_versions
 from manager.core.objects.service import Service
 from manager.core.revisions import record_revision, revisions_of
 from manager.core.rollout.changes import active_rollout, supersede_rollout, with_stack_image_label
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_admission import check_certificate
+from manager.secrets.core.references import find_newest_versions, with_versions
 from process.times import to_api_time
 
 

@@ -26,7 +26,6 @@ from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import check_ports, check_references, resolve_networks
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.versions import effective_version
-from manager.core.content_references import describe_older_versions, without_versions
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
@@ -43,6 +42,7 @@ from manager.gateway.core.admission import admit_route_change
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.warnings import iter_gateway_warnings, iter_outage_warnings
+from manager.secrets.core.references import describe_older_versions, without_versions
 from process.times import to_api_time
 
 

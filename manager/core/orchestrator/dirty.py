@@ -10,12 +10,12 @@ from api.types.services import ServiceSpec
 from api.types.tasks import Placement, TaskSpec, TaskState
 from manager.claims.core.labels import is_stateful, is_stateful_task
 from manager.core.allocator.vips import needs_ingress_for_gateway
-from manager.core.content_references import secret_and_config_ids, without_versions
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.new_task import NO_ENDPOINT
 from manager.core.scheduler.constraint import is_met, parse_constraints
+from manager.secrets.core.references import secret_and_config_ids, without_versions
 
 _NO_PLACEMENT = Placement()
 

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from api.types.nodes import NodeAvailability
 from api.types.services import ServiceSpec, UpdateState, UpdateStatus
 from api.types.tasks import TaskState
-from manager.core.content_references import describe_older_versions
 from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Analysis, Rollout, RolloutState
 from manager.core.objects.service import Service
@@ -31,6 +30,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS, SERVICES
 from manager.core.store.transaction import Transaction
 from manager.notifications.core.queue import with_notification
+from manager.secrets.core.references import describe_older_versions
 from process.times import to_api_time
 
 _FULL_SHARE = 100

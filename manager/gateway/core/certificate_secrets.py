@@ -14,13 +14,13 @@ from typing import Final
 from msgspec import Struct
 
 from api.types.services import ServiceSpec
-from manager.core.content_names import VERSION_OF_LABEL
 from manager.core.objects.secret import Secret
 from manager.core.secret_labels import find_secret
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import CertificateSettings
 from manager.gateway.core.pem import CertificateBundle, KeyMismatch, UnusablePem, read_bundle
+from manager.secrets.core.names import VERSION_OF_LABEL
 from process.times import to_api_time
 
 _MAX_LISTED_NAMES: Final = 5

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from api.types.services import ServiceSpec
 from api.types.stacks import FieldChange
-from manager.core.content_references import without_versions
 from manager.core.service_spec import with_defaults
+from manager.secrets.core.references import without_versions
 
 _LIST_KEYS: Final = {"Secrets": "SecretName", "Configs": "ConfigName", "Networks": "Target"}
 """The field that identifies an item of these lists better than its position."""

@@ -8,10 +8,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from api.types.stacks import DeployState
-from manager.core.content_references import secret_and_config_ids
 from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from manager.secrets.core.references import secret_and_config_ids
 from manager.stacks.core.diff import is_same_release
 from manager.stacks.core.members import list_services
 

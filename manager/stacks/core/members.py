@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from api.types.cluster_networks import NetworkAttachmentConfig
 from api.types.services import ServiceSpec
 from api.types.stacks import NAMESPACE_LABEL
-from manager.core.content_names import VERSION_OF_LABEL
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
 from manager.core.objects.secret import Secret
@@ -18,6 +17,7 @@ from manager.core.objects.stack import SavedContent, SavedService, StackSnapshot
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from manager.secrets.core.names import VERSION_OF_LABEL
 
 
 def list_services(view: View | Transaction, stack: str) -> list[Service]:

@@ -9,11 +9,11 @@ from api.access.principal import SYSTEM
 from api.cluster_errors import InvalidSpec, UsedByServices
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
-from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object, remove_object
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
+from manager.secrets.rotate import rotate_secret_or_config
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 from tests.unit.manager.loops.test_rollouts import rollout_spec
 

@@ -12,7 +12,6 @@ from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.nodes import NodeState
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import Placement, RestartPolicy, TaskState
-from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.cluster.services.rollout import inspect_rollout, retry_rollout
 from manager.cluster.services.update import update_service
@@ -21,6 +20,7 @@ from manager.core.objects.rollout import RolloutState
 from manager.core.rollout import reasons
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.traffic import compute_target_weights
+from manager.secrets.rotate import rotate_secret_or_config
 from tests.fakes.service_cluster import ServiceCluster, SimulatedAgent, service_cluster
 from tests.fakes.small_cluster import worker_node
 from tests.stateful.specs import toggle_reference

@@ -13,7 +13,6 @@ from api.types.services import UpdateConfig
 from api.types.stacks import DeployState, ServiceState
 from api.types.tasks import Placement, RestartPolicy
 from manager.cluster.nodes.update import update_node
-from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object, remove_object
 from manager.cluster.services.create import create_service
@@ -21,6 +20,7 @@ from manager.cluster.services.remove import remove_service
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.store.tables import STACK_REVISIONS
 from manager.core.store.watch import WatchFilter
+from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.core.events import to_stack_event
 from manager.stacks.deploy import StackRefused
 from manager.stacks.status import inspect_stack, list_history, list_stacks

@@ -7,7 +7,6 @@ import pytest
 from api.access.principal import SYSTEM
 from api.errors import InvalidArgument
 from api.types.swarm import SwarmSpec
-from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object
 from manager.core.features import WriteRequest, find_missing_feature
@@ -18,6 +17,7 @@ from manager.gateway.core.acme_settings import (
     AcmeSettings,
     load_acme_settings,
 )
+from manager.secrets.rotate import rotate_secret_or_config
 from tests.fakes.acme import https_cluster
 from tests.fakes.web_certificates import make_certificate
 

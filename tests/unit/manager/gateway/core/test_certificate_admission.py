@@ -6,12 +6,12 @@ import pytest
 
 from api.access.principal import SYSTEM
 from api.errors import InvalidArgument
-from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.update import roll_back_service
+from manager.secrets.rotate import rotate_secret_or_config
 from tests.fakes.acme import https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
 from tests.fakes.web_certificates import make_certificate

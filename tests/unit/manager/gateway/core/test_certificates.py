@@ -9,7 +9,6 @@ from api.access.principal import SYSTEM
 from api.types.gateway import HostCertificate, HttpRoute
 from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from api.types.secrets import SecretSpec
-from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.services.remove import remove_service
@@ -17,6 +16,7 @@ from manager.core.store.tables import SECRETS
 from manager.core.store.watch import WatchFilter
 from manager.gateway.core.certificates import find_affected_services
 from manager.rpc.overlay import split_update
+from manager.secrets.rotate import rotate_secret_or_config
 from pki.channels import MESSAGE_LIMIT_BYTES
 from tests.fakes.acme import https_spec
 from tests.fakes.web_certificates import make_certificate

@@ -24,8 +24,6 @@ from manager.cluster.secrets_and_configs import (
     find_older_version_ids,
 )
 from manager.cluster.services.update import next_spec_version, with_new_spec
-from manager.core.content_names import VERSION_OF_LABEL, format_old_version_name, get_original_name
-from manager.core.content_references import secret_and_config_ids, with_versions
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
@@ -34,6 +32,8 @@ from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, record_service_change, stable_service
 from manager.core.secret_labels import check_new_version, find_label_referrers
 from manager.core.store.transaction import EditableRows, Transaction
+from manager.secrets.core.names import VERSION_OF_LABEL, format_old_version_name, get_original_name
+from manager.secrets.core.references import secret_and_config_ids, with_versions
 
 _UNFINISHED_STATES = (UpdateState.UPDATING, UpdateState.PAUSED)
 

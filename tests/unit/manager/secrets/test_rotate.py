@@ -28,7 +28,6 @@ from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import TaskState
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.remove import remove_network
-from manager.cluster.secret_rotation import rotate_secret_or_config
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object, remove_object, update_object
 from manager.cluster.services.create import create_service
@@ -41,6 +40,7 @@ from manager.core.rollout.changes import record_service_change
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.traffic import compute_target_weights
 from manager.core.store.transaction import Transaction
+from manager.secrets.rotate import rotate_secret_or_config
 from tests.fakes.access import user
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec

@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from api.types.tasks import TaskSpec
-from manager.core.content_names import VERSION_OF_LABEL
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from manager.secrets.core.names import VERSION_OF_LABEL
 
 
 def secret_and_config_ids(spec: TaskSpec) -> list[str]:
