@@ -1,1 +1,12 @@
-"""A client for Vault and OpenBao, shared by managers and nodes."""
+"""A client for Vault and OpenBao, shared by managers and nodes.
+
+    client.py    the HTTP calls; import it lazily, because aiohttp is slow to import
+    errors.py    failures, by what the caller can do about them
+    core/        pure code: responses and settings
+
+Invariants:
+- No message or `repr` contains a token, a request body or the data of a response.
+- Redirects are not followed, so a token reaches no other host.
+
+Source:  OpenBao's API documentation, and its concepts "lease" and "seal".
+"""

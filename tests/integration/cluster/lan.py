@@ -20,6 +20,7 @@ from tests.integration.node.node import wait_until
 _PREFIX = "10.231.0."
 _PREFIX6 = "fd23:1::"
 _FIRST_HOST = 11
+_SERVER_ADDRESS = f"{_PREFIX}250"
 _DISABLE_BRIDGE_NETFILTER = """
 setting=/proc/sys/net/bridge/bridge-nf-call-{family}
 [ ! -e $setting ] || echo 0 >$setting
@@ -77,6 +78,17 @@ class Lan:
     def address6(self, number: int) -> str:
         """Return a host's IPv6 address."""
         return f"{_PREFIX6}{_FIRST_HOST + number}"
+
+    def add_server_address(self) -> tuple[str, tuple[str, ...]]:
+        """Give the switch an address, for servers that outlive the reboot of any host.
+
+        Returns the address, and the command that enters the switch's namespace.
+        """
+        self._in_switch("ip", "link", "set", "lo", "up")
+        # Otherwise the bridge takes the lowest MAC of its ports, which can change.
+        self._in_switch("ip", "link", "set", "lan", "address", "02:00:0a:e7:00:fa")
+        self._in_switch("ip", "addr", "replace", f"{_SERVER_ADDRESS}/24", "dev", "lan")
+        return _SERVER_ADDRESS, ("nsenter", f"--net=/run/netns/{self._switch}")
 
     def processes(self, number: int) -> list[int]:
         """Return a host's PIDs: the processes in its namespace, its gateway, and their children."""

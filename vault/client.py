@@ -1,0 +1,196 @@
+"""The HTTP calls to Vault. Every method may raise a subclass of `VaultError`."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import os
+import ssl
+from collections.abc import Mapping
+from typing import Final, Self
+from urllib.parse import quote, urlencode, urlsplit
+
+import aiohttp
+import msgspec
+
+from api.exact_url import exact_url
+from api.trust import add_ca_certificates, allow_partial_chain
+from vault.core.responses import VaultResponse, VaultToken, decode_response
+from vault.errors import VaultRefused, VaultUnavailable
+
+_TIMEOUT_S: Final = 10.0
+_MAX_RESPONSE_BYTES: Final = 2 << 20
+_MAX_CONNECTIONS: Final = 16
+_REASONS: Final = (
+    (TimeoutError, "no response in time"),
+    (ssl.SSLError, "the TLS handshake failed"),
+    (aiohttp.ClientConnectorDNSError, "the name does not resolve"),
+    (aiohttp.ServerDisconnectedError, "it closed the connection"),
+)
+
+
+class VaultClient:
+    """A pool of connections to one Vault. Close it, or use it with `async with`.
+
+    ca_pem: the CAs of Vault's certificate; if empty, the system's CAs.
+    """
+
+    def __init__(
+        self, address: str, ca_pem: bytes = b"", namespace: str = "", timeout_s: float = _TIMEOUT_S
+    ) -> None:
+        self._address = address.rstrip("/")
+        self._ca_pem = ca_pem
+        self._headers = {"X-Vault-Request": "true"}  # Vault's agent and proxy may require it
+        if namespace:
+            self._headers["X-Vault-Namespace"] = namespace
+        self._timeout_s = timeout_s
+        self._session: aiohttp.ClientSession | None = None
+        self._ssl_context: ssl.SSLContext | None = None
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Close the connections. A later request opens new ones."""
+        session, self._session = self._session, None
+        if session is not None:
+            await session.close()
+
+    async def read(
+        self, token: str, path: str, query: Mapping[str, str] | None = None
+    ) -> VaultResponse:
+        """Read a path, such as `secret/data/web`."""
+        return await self._request("GET", token, path, None, query)
+
+    async def write(self, token: str, path: str, body: Mapping[str, object]) -> VaultResponse:
+        """Write to a path, such as `pki/issue/web`."""
+        return await self._request("POST", token, path, body, None)
+
+    async def login(self, path: str, body: Mapping[str, object]) -> VaultToken:
+        """Log in at a path, such as `auth/approle/login`."""
+        return _require_token(path, await self.write("", path, body))
+
+    async def login_jwt(self, auth_path: str, role: str, jwt: str) -> VaultToken:
+        """Log in with the JWT method that is mounted at `auth/<auth_path>`."""
+        return await self.login(f"auth/{auth_path}/login", {"role": role, "jwt": jwt})
+
+    async def renew_self(self, token: str) -> VaultToken:
+        """Renew a token. Near the token's maximum age, Vault grants less time."""
+        path = "auth/token/renew-self"
+        return _require_token(path, await self.write(token, path, {}))
+
+    async def revoke_self(self, token: str) -> None:
+        """Revoke a token with all its leases. Errors: VaultDenied if it is already invalid."""
+        await self.write(token, "auth/token/revoke-self", {})
+
+    async def renew_lease(self, token: str, lease_id: str, increment_s: int = 0) -> VaultResponse:
+        """Renew a lease, by default for its original time. Vault may grant less."""
+        body = {"lease_id": lease_id, "increment": increment_s}
+        return await self.write(token, "sys/leases/renew", body)
+
+    async def revoke_lease(self, token: str, lease_id: str) -> None:
+        """Revoke a lease. Vault's default policy does not allow this, unlike `revoke_self`."""
+        await self.write(token, "sys/leases/revoke", {"lease_id": lease_id})
+
+    async def encrypt(self, token: str, mount: str, key: str, plaintext: bytes) -> str:
+        """Encrypt with a key of the transit engine."""
+        path, body = f"{mount}/encrypt/{key}", {"plaintext": base64.b64encode(plaintext).decode()}
+        return _require_field(path, await self.write(token, path, body), "ciphertext")
+
+    async def decrypt(self, token: str, mount: str, key: str, ciphertext: str) -> bytes:
+        """Decrypt with a key of the transit engine."""
+        path = f"{mount}/decrypt/{key}"
+        response = await self.write(token, path, {"ciphertext": ciphertext})
+        try:
+            return base64.b64decode(_require_field(path, response, "plaintext"))
+        except ValueError:
+            raise VaultRefused(f"Vault's response for {path} is not in base64") from None
+
+    async def _request(
+        self,
+        method: str,
+        token: str,
+        path: str,
+        body: Mapping[str, object] | None,
+        query: Mapping[str, str] | None,
+    ) -> VaultResponse:
+        url = f"{self._address}/v1/{quote(path)}" + (f"?{urlencode(query)}" if query else "")
+        try:
+            session = await self._open_session()
+            async with session.request(
+                method,
+                exact_url(url),
+                data=None if body is None else msgspec.json.encode(body),
+                headers={"X-Vault-Token": token} if token else None,
+                ssl=self._ssl_context or True,
+                allow_redirects=False,
+            ) as response:
+                status, content = response.status, await _read_body(path, response)
+        except (aiohttp.ClientError, OSError, ValueError) as error:
+            # The error's own text may contain the request's headers.
+            host = urlsplit(self._address).netloc.rpartition("@")[2]
+            raise VaultUnavailable(f"cannot reach Vault at {host}: {_describe(error)}") from None
+        return decode_response(path, status, content)
+
+    async def _open_session(self) -> aiohttp.ClientSession:
+        if self._ssl_context is None and self._address.lower().startswith("https:"):
+            self._ssl_context = await asyncio.to_thread(_create_ssl_context, self._ca_pem)
+        if self._session is None:
+            self._session = aiohttp.ClientSession(
+                connector=aiohttp.TCPConnector(limit=_MAX_CONNECTIONS),
+                cookie_jar=aiohttp.DummyCookieJar(),
+                headers=self._headers,
+                timeout=aiohttp.ClientTimeout(total=self._timeout_s),
+            )
+            # aiohttp repeats a GET on a broken connection, and each read may create a lease.
+            self._session._retry_connection = False  # noqa: SLF001 - it has no public switch
+        return self._session
+
+
+def _create_ssl_context(ca_pem: bytes) -> ssl.SSLContext:
+    if not ca_pem:
+        return ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if not add_ca_certificates(context, ca_pem):
+        raise VaultRefused("the CA for Vault contains no certificate in PEM format")
+    allow_partial_chain(context)
+    return context
+
+
+async def _read_body(path: str, response: aiohttp.ClientResponse) -> bytes:
+    content = bytearray()
+    async for chunk in response.content.iter_any():
+        content += chunk
+        if len(content) > _MAX_RESPONSE_BYTES:
+            raise VaultRefused(
+                f"Vault's response for {path} is larger than {_MAX_RESPONSE_BYTES} bytes"
+            )
+    return bytes(content)
+
+
+def _describe(error: Exception) -> str:
+    if isinstance(error, aiohttp.ClientConnectorCertificateError):
+        reason = getattr(error.certificate_error, "verify_message", "invalid")
+        return f"its certificate is not trusted ({reason})"
+    for kind, reason in _REASONS:
+        if isinstance(error, kind):
+            return reason
+    if isinstance(error, OSError) and error.errno:
+        return os.strerror(error.errno).lower()
+    return f"invalid address or response ({type(error).__name__})"
+
+
+def _require_token(path: str, response: VaultResponse) -> VaultToken:
+    if response.auth is None:
+        raise VaultRefused(f"Vault's response for {path} has no token")
+    return response.auth
+
+
+def _require_field(path: str, response: VaultResponse, name: str) -> str:
+    value = (response.data or {}).get(name)
+    if not isinstance(value, str):
+        raise VaultRefused(f"Vault's response for {path} has no {name}")
+    return value
