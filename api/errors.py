@@ -88,6 +88,13 @@ class Unavailable(SkepError):
     grpc = "UNAVAILABLE"
 
 
+class NoSpaceLeft(Internal):
+    """The disk is full. Callers delete partial results instead of keeping them for a retry."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__(f"no space left on device: {detail}")
+
+
 class NoSuchContainer(NotFound):
     """No container has this id, name or unique id prefix."""
 

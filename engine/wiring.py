@@ -28,7 +28,6 @@ from engine.adapters.overlay.overlays import KernelOverlayNamespaces
 from engine.adapters.overlay.sandbox_nft import SandboxNft
 from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.adapters.pinned_paths import BindMountPinner
-from engine.adapters.registry.registry import LazyRegistry
 from engine.adapters.runtime.bundles import BundleDirectories
 from engine.adapters.runtime.chroot_archiver import ChrootArchiver
 from engine.adapters.runtime.conmon import Conmon
@@ -50,7 +49,6 @@ from engine.containers.restore import restore as restore_containers
 from engine.containers.restore import shutdown as shut_down_containers
 from engine.containers.store import ContainerStore
 from engine.core.containers.container_state import Status
-from engine.core.images.manifest import OciPlatform
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.images.release import release_unused_layers
@@ -94,6 +92,8 @@ from engine.volumes.restore import restore as restore_volumes
 from engine.volumes.store import VolumeStore
 from process.clock import Clock, SystemClock
 from process.version import installed_version
+from registry.core.manifest import OciPlatform
+from registry.lazy import LazyRegistry
 
 log = structlog.get_logger(__name__)
 

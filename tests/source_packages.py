@@ -9,6 +9,7 @@ PACKAGES = (
     "pki",
     "process",
     "protos",
+    "registry",
     "signatures",
     "vault",
 )

@@ -34,6 +34,7 @@ _SKEP_PACKAGES = (
     "manager",
     "protos",
     "pki",
+    "registry",
     "signatures",
     "vault",
 )

@@ -24,9 +24,9 @@ from agent.startup.origin import Origin, read_origin
 from agent.startup.tls import choose_tls
 from api.errors import InvalidArgument
 from api.http.listeners import Address, ListenerAccess, TcpAddress, UnixAddress, parse_address
-from engine.core.images.registry_settings import registry_warnings
 from engine.core.runtime.seccomp import parse_profile
 from engine.settings import Settings
+from registry.core.settings import registry_warnings
 
 DEFAULT_FILE = Path("/etc/skep/daemon.json")
 DEFAULT_HOST = "unix:///run/skep.sock"

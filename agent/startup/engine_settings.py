@@ -16,9 +16,9 @@ from agent.startup.builder_options import to_builder_settings
 from agent.startup.options import DaemonOptions
 from api.errors import InvalidArgument
 from api.types.containers import LogConfig
-from engine.core.images.registry_settings import parse_insecure_registries, parse_mirrors
 from engine.core.logs.log_options import check_log_config
 from engine.settings import AddressPool, RuntimeBinary, Settings
+from registry.core.settings import parse_insecure_registries, parse_mirrors
 
 _INTERFACE_NAME = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 _NFTABLES_TABLE_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,31}")

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Protocol
 
 from api.types.registry import AuthConfig
-from engine.ports.registry import AuthProvider, DelegatedAuth, Registry
+from registry.port import AuthProvider, DelegatedAuth, Registry
 
 SMALL_FILE_BYTES = 16 << 20
 """The size limit for files read into memory, such as a Dockerfile or a `.dockerignore` file."""

@@ -33,7 +33,6 @@ from engine.core.containers import create_checks
 from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.merge import command_line, merge
 from engine.core.containers.names import check_name, random_name
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.runtime.bind_defaults import (
     check_data_root_propagation,
@@ -54,6 +53,7 @@ from engine.volumes.acquire import acquire
 from engine.volumes.create import create as create_volume
 from engine.volumes.release import release
 from engine.volumes.remove import remove as remove_volume
+from registry.core.manifest import OciPlatform
 
 log = structlog.get_logger(__name__)
 

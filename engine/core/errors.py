@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.errors import Internal, InvalidArgument
+from api.errors import InvalidArgument
 
 
 class RuntimeFailed(InvalidArgument):
@@ -15,10 +15,3 @@ class RuntimeFailed(InvalidArgument):
     def __init__(self, message: str, exit_code: int = 128) -> None:
         super().__init__(message)
         self.exit_code = exit_code
-
-
-class NoSpaceLeft(Internal):
-    """The disk is full. Callers delete partial results instead of keeping them for a retry."""
-
-    def __init__(self, detail: str) -> None:
-        super().__init__(f"no space left on device: {detail}")

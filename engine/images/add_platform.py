@@ -9,12 +9,12 @@ from msgspec.structs import replace
 
 from api.references import parse_normalized
 from engine.core.images.index_document import attested_digest
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import matches_platform, normalize_platform
 from engine.images.create_index import store_image_entry, store_index
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexEntry
 from engine.images.tag_index import tag_index
+from registry.core.manifest import OciPlatform
 
 
 async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str]) -> ImageRecord:

@@ -13,10 +13,12 @@ from api.errors import InvalidArgument
 from api.go_json import Normalizer, build_normalizer
 from api.references import InvalidReference, parse_normalized
 from api.types.images import LoadManifestItem
-from engine.core.images.digest import layout_blob_path
 from engine.core.images.image_names import check_not_ambiguous
 from engine.core.images.index_document import REFERENCE_TYPE
-from engine.core.images.manifest import (
+from engine.core.images.platform import best_match
+from engine.ports.storage import StagedArchive
+from registry.core.digest import layout_blob_path
+from registry.core.manifest import (
     MAX_MANIFEST_BYTES,
     Descriptor,
     ImageIndex,
@@ -24,9 +26,7 @@ from engine.core.images.manifest import (
     OciPlatform,
     parse_manifest,
 )
-from engine.core.images.media_types import INDEX_MEDIA_TYPES, is_config
-from engine.core.images.platform import best_match
-from engine.ports.storage import StagedArchive
+from registry.core.media_types import INDEX_MEDIA_TYPES, is_config
 
 
 @dataclass(frozen=True, slots=True)

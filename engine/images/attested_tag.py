@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from api.errors import SkepError
 from engine.core.images.index_document import attested_digest
-from engine.core.images.manifest import ImageIndex, parse_manifest
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.upload import PushTarget
+from registry.core.manifest import ImageIndex, parse_manifest
 
 
 async def fetch_attested_index(

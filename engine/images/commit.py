@@ -19,7 +19,6 @@ from engine.core.images.image_config import (
     parse_image_config,
 )
 from engine.core.images.image_names import parse_new_tag
-from engine.core.images.manifest import MAX_LAYERS
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord
@@ -27,6 +26,7 @@ from engine.images.register import LayerBlob, register_image, single_chunk, unpa
 from engine.images.release import release
 from engine.ports.storage import Layer
 from process.times import to_api_time
+from registry.core.manifest import MAX_LAYERS
 
 # The digest of an empty tar. As in Docker, such a layer is omitted and marked `empty_layer`.
 _EMPTY_TAR_DIGEST = "sha256:5f70bf18a086007016e948b04aed3b82103a36bea41755b6cddfaf10ace3c6ef"

@@ -12,14 +12,14 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from engine.core.images.digest import digest_of
 from engine.core.images.index_document import as_attestation, create_descriptor, encode_index
-from engine.core.images.manifest import OCI_INDEX, OCI_MANIFEST, Descriptor, Manifest, OciPlatform
 from engine.core.images.push_plan import encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from engine.images.register import single_chunk
+from registry.core.digest import digest_of
+from registry.core.manifest import OCI_INDEX, OCI_MANIFEST, Descriptor, Manifest, OciPlatform
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

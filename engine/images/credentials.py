@@ -5,7 +5,7 @@ from __future__ import annotations
 import structlog
 
 from api.types.registry import AuthConfig
-from engine.core.images.auth import MalformedAuth, auth_from_header
+from registry.core.auth import MalformedAuth, auth_from_header
 
 log = structlog.get_logger(__name__)
 

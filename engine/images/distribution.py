@@ -9,11 +9,11 @@ from msgspec import Struct, field
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
 from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
-from engine.core.images.manifest import Descriptor, ImageIndex, OciPlatform, parse_manifest
-from engine.core.images.media_types import is_config
 from engine.core.images.pull_plan import check_media_type
-from engine.core.images.registry_errors import RegistryUnreachable
 from engine.images.env import ImagesEnv
+from registry.core.errors import RegistryUnreachable
+from registry.core.manifest import Descriptor, ImageIndex, OciPlatform, parse_manifest
+from registry.core.media_types import is_config
 
 TIMEOUT_S = 20.0
 """Timeout for the whole lookup. `docker service create` blocks until the lookup finishes.

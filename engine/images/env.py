@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from engine.core.images.manifest import OciPlatform
 from engine.events.bus import EventBus
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers
-from engine.ports.registry import Registry
 from engine.ports.storage import BlobStore, Snapshotter
 from engine.settings import LiveSettings
 from process.clock import Clock
+from registry.core.manifest import OciPlatform
+from registry.port import Registry
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,13 +8,13 @@ from api.errors import InvalidArgument
 from api.ids import short_id
 from api.references import Reference
 from api.types.registry import AuthConfig
-from engine.core.images.manifest import Descriptor
 from engine.core.images.pull_plan import LayerPlan
 from engine.images.env import ImagesEnv
 from engine.images.progress import ProgressBar, ProgressOutput
 from engine.images.register import LayerBlob, unpack_layer
 from engine.images.transfers import ReportBytes
 from engine.ports.storage import Layer
+from registry.core.manifest import Descriptor
 
 
 async def fetch_layer(

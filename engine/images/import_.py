@@ -11,13 +11,13 @@ from api.errors import InvalidArgument, Unsupported
 from api.types.containers import ContainerConfig
 from engine.core.images.image_config import ConfigRootFS, History, ImageConfigFile, encode_config
 from engine.core.images.image_names import parse_new_tag
-from engine.core.images.manifest import OciPlatform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, register_image, single_chunk, unpack_layer
 from engine.images.release import release
 from process.times import to_api_time
+from registry.core.manifest import OciPlatform
 
 _BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
 

@@ -8,12 +8,12 @@ from msgspec.structs import replace
 from api.references import parse_normalized
 from api.types.containers import ContainerConfig, DriverData
 from api.types.images import FullImageConfig, ImageConfig, ImageInspect, ImageMetadata, RootFS
-from engine.core.images.manifest import OciPlatform
 from engine.images.env import ImagesEnv
 from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
 from process.times import to_api_time
+from registry.core.manifest import OciPlatform
 
 _OCI_CONFIG_SINCE = (1, 50)
 _LEGACY_BUILDER_FIELDS_REMOVED_IN = (1, 52)

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from engine.core.images.digest import is_canonical
 from engine.images.env import ImagesEnv
 from engine.images.register import LayerBlob
 from engine.images.upload import detect_layer_compression
+from registry.core.digest import is_canonical
 
 
 def select_layers_to_decompress(env: ImagesEnv, layers: Iterable[LayerBlob]) -> dict[str, str]:

@@ -8,9 +8,7 @@ from dataclasses import dataclass
 from api.errors import InvalidArgument, NotFound
 from api.ids import short_id
 from engine.core.images.chain import chain_ids
-from engine.core.images.digest import layout_blob_path
 from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, matches_platform
 from engine.images.archive_plan import PlannedImage, PlannedIndex, plan_archive
 from engine.images.env import ImagesEnv
@@ -22,6 +20,8 @@ from engine.images.register import LayerBlob, register_image, unpack_layers
 from engine.images.release import release
 from engine.images.tag_index import rollback_on_failure, tag_index
 from engine.ports.storage import StagedArchive
+from registry.core.digest import layout_blob_path
+from registry.core.manifest import OciPlatform
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from api.types.registry import AuthConfig, AuthResponse
-from engine.core.images.auth import expand_auth_field
 from engine.images.env import ImagesEnv
+from registry.core.auth import expand_auth_field
 
 
 async def login(env: ImagesEnv, auth: AuthConfig) -> AuthResponse:

@@ -15,7 +15,10 @@ from api.types.images import (
     UnpackedSize,
 )
 from engine.core.images.index_document import attested_digest, create_descriptor
-from engine.core.images.manifest import (
+from engine.core.images.push_plan import detect_compression, encode_manifest
+from engine.images.env import ImagesEnv
+from engine.images.record import ImageRecord, IndexRecord
+from registry.core.manifest import (
     OCI_CONFIG,
     OCI_LAYER,
     OCI_MANIFEST,
@@ -23,9 +26,6 @@ from engine.core.images.manifest import (
     Manifest,
     parse_manifest,
 )
-from engine.core.images.push_plan import detect_compression, encode_manifest
-from engine.images.env import ImagesEnv
-from engine.images.record import ImageRecord, IndexRecord
 
 _MAGIC_BYTES = 4
 

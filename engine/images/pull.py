@@ -5,21 +5,12 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 
-from api.errors import InvalidArgument, NotFound
+from api.errors import InvalidArgument, NoSpaceLeft, NotFound
 from api.ids import short_id
 from api.references import Reference, is_digest, parse_normalized
 from api.types.registry import AuthConfig
-from engine.core.errors import NoSpaceLeft
-from engine.core.images.digest import algorithm_of, digest_of
 from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
 from engine.core.images.image_names import check_not_ambiguous
-from engine.core.images.manifest import (
-    Descriptor,
-    ImageIndex,
-    Manifest,
-    OciPlatform,
-    parse_manifest,
-)
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.images.pull_plan import (
     LayerPlan,
@@ -36,9 +27,17 @@ from engine.images.record import ImageRecord
 from engine.images.register import register_image, single_chunk
 from engine.images.release import release
 from engine.images.tag_index import rollback_on_failure
-from engine.ports.registry import FetchedManifest
 from engine.ports.storage import Layer
 from process.error_groups import unwrap_group
+from registry.core.digest import algorithm_of, digest_of
+from registry.core.manifest import (
+    Descriptor,
+    ImageIndex,
+    Manifest,
+    OciPlatform,
+    parse_manifest,
+)
+from registry.port import FetchedManifest
 
 
 class PlatformMismatch(NotFound):

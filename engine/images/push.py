@@ -10,14 +10,6 @@ from api.errors import InvalidArgument, NotFound
 from api.ids import short_id
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
-from engine.core.images.digest import digest_of
-from engine.core.images.manifest import (
-    DOCKER_MANIFEST,
-    OCI_MANIFEST,
-    Manifest,
-    OciPlatform,
-    parse_manifest,
-)
 from engine.core.images.platform import format_platform
 from engine.core.images.push_plan import build_manifest, encode_manifest, find_repository_references
 from engine.images.attested_tag import fetch_attested_index
@@ -35,6 +27,14 @@ from engine.images.upload import (
     push_layer,
 )
 from process.error_groups import unwrap_group
+from registry.core.digest import digest_of
+from registry.core.manifest import (
+    DOCKER_MANIFEST,
+    OCI_MANIFEST,
+    Manifest,
+    OciPlatform,
+    parse_manifest,
+)
 
 
 class NoLocalImage(NotFound):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct, field
 
 from api.types.containers import ContainerConfig
-from engine.core.images.manifest import Descriptor, OciPlatform
+from registry.core.manifest import Descriptor, OciPlatform
 
 
 class ImageRecord(Struct, frozen=True, kw_only=True):

@@ -8,13 +8,13 @@ from dataclasses import dataclass
 
 from api.errors import InvalidArgument
 from engine.core.images.chain import chain_id, chain_ids
-from engine.core.images.digest import digest_of
 from engine.core.images.image_config import parse_image_config
-from engine.core.images.manifest import MAX_LAYERS
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, LayerRecord
 from engine.ports.storage import Layer
 from process.error_groups import unwrap_group
+from registry.core.digest import digest_of
+from registry.core.manifest import MAX_LAYERS
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,12 +9,12 @@ from api.ids import short_id
 from api.references import Reference, parse_normalized
 from api.types.images import ImageDeleteItem
 from engine.core.images.image_removal import ContainerUse, plan_removal
-from engine.core.images.manifest import OciPlatform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord
 from engine.images.release import release
 from engine.images.select_platform import check_platform, is_id_or_digest, match_entries
+from registry.core.manifest import OciPlatform
 
 
 async def remove(

@@ -15,9 +15,7 @@ from msgspec.structs import replace
 
 from api.errors import NoSuchImage
 from api.references import Reference, parse_normalized
-from engine.core.images.digest import hex_of, is_canonical, layout_blob_path
 from engine.core.images.index_document import attested_digest, create_descriptor, filter_index
-from engine.core.images.manifest import OCI_INDEX, OCI_LAYER, Descriptor, OciPlatform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.layer_compression import select_layers_to_decompress
@@ -25,6 +23,8 @@ from engine.images.manifests import generate_manifest, read_stored_manifest
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.register import LayerBlob
 from engine.images.select_platform import choose_image, is_id_or_digest, match_entries
+from registry.core.digest import hex_of, is_canonical, layout_blob_path
+from registry.core.manifest import OCI_INDEX, OCI_LAYER, Descriptor, OciPlatform
 
 _TAR_BLOCK_BYTES = 512
 

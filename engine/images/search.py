@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from api.types.registry import AuthConfig
-from engine.core.images.registry_search import (
+from engine.images.env import ImagesEnv
+from registry.core.search import (
     SearchResult,
     build_search_query,
     check_filters,
     matches_filters,
     split_term,
 )
-from engine.images.env import ImagesEnv
 
 
 async def search(

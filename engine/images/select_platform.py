@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from api.errors import NotFound
-from engine.core.images.digest import is_canonical
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import best_match, format_platform, matches_platform
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
+from registry.core.digest import is_canonical
+from registry.core.manifest import OciPlatform
 
 
 def choose_image(env: ImagesEnv, ref: str, *platforms: OciPlatform) -> ImageRecord:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from engine.core.images.digest import digest_of
 from engine.images.upload import PushTarget
-from engine.ports.registry import Registry
+from registry.core.digest import digest_of
+from registry.port import Registry
 
 
 class BytesBlobSource:

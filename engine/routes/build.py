@@ -12,7 +12,6 @@ from engine.builder.cache.core.usage import sum_reclaimed_bytes
 from engine.builder.cache.prune import prune
 from engine.builder.classic.build import ClassicBuildSpec, ContextSource, build_classic
 from engine.builder.client import RegistryCredentials
-from engine.core.images.auth import MalformedAuth, auths_from_header
 from engine.routes.build_query import (
     parse_build_request,
     parse_context_source,
@@ -21,6 +20,7 @@ from engine.routes.build_query import (
 )
 from engine.routes.envs import BuildKit, Builds
 from engine.routes.progress import ProgressFeed, stream_progress
+from registry.core.auth import MalformedAuth, auths_from_header
 
 log = structlog.get_logger(__name__)
 

@@ -30,8 +30,8 @@ from engine.builder.plan.options import (
 from engine.builder.requests import BuildRequest, CacheEntry, Export
 from engine.core.images.image_filters import parse_until_filter
 from engine.core.images.image_names import check_not_ambiguous
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import parse_platform
+from registry.core.manifest import OciPlatform
 
 T = TypeVar("T")
 

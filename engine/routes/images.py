@@ -24,7 +24,6 @@ from api.references import parse_normalized
 from api.types.registry import AuthConfig
 from api.versions import effective_version, get_api_version
 from engine.builder.dockerfile.changes import apply_changes
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import normalize_platform, parse_platform
 from engine.images.credentials import parse_credentials
 from engine.images.env import ImagesEnv
@@ -43,6 +42,7 @@ from engine.images.search import search
 from engine.images.tag import tag
 from engine.routes.envs import Images
 from engine.routes.progress import ProgressFeed, stream_progress
+from registry.core.manifest import OciPlatform
 
 router = APIRouter()
 

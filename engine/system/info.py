@@ -22,13 +22,13 @@ from api.types.system import (
     SystemInfo,
 )
 from api.versions import DOCKER_RELEASE, Version
-from engine.core.images.registry_endpoints import is_cidr
 from engine.core.logs.log_options import DRIVERS as LOG_DRIVERS
 from engine.core.networks.network_options import DRIVERS as NETWORK_DRIVERS
 from engine.ports.host import HostInfo
 from engine.settings import DEFAULT_POOLS, Settings
 from engine.system.env import SystemEnv
 from process.times import to_api_time
+from registry.core.endpoints import is_cidr
 
 _RUNTIME_FEATURES_KEY = "org.opencontainers.runtime-spec.features"
 _LOCAL_REGISTRIES = ["::1/128", "127.0.0.0/8"]

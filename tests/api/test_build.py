@@ -34,8 +34,8 @@ from engine.builder.progress.events import Vertex, VertexLog, VertexStatus
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, BuildResult, Export
 from engine.builder.sources.uploaded_contexts import UploadedClient
-from engine.core.images.manifest import OciPlatform
 from engine.routes import build
+from registry.core.manifest import OciPlatform
 from tests.api.served import Client, Reply, serve
 from tests.fakes.build_client import FakeBuildClient
 from tests.fakes.clock import FakeClock

@@ -15,11 +15,11 @@ from aiohttp import web
 from api.errors import Forbidden, InvalidArgument, NotFound, SkepError, Unsupported
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
-from engine.adapters.registry.registry import LazyRegistry
-from engine.core.images.manifest import Descriptor
-from engine.core.images.registry_errors import LoginFailed, RegistryRefused
-from engine.ports.registry import Registry
 from engine.settings import LiveSettings, Settings
+from registry.core.errors import LoginFailed, RegistryRefused
+from registry.core.manifest import Descriptor
+from registry.lazy import LazyRegistry
+from registry.port import Registry
 from tests.fakes.token_server import TokenRegistry, serve_tokens
 from tests.ports import free_port
 

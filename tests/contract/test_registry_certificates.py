@@ -12,10 +12,10 @@ import pytest_asyncio
 from aiohttp import ClientConnectorCertificateError, ClientSession, web
 
 from api.references import parse_normalized
-from engine.adapters.registry.registry import LazyRegistry
-from engine.adapters.registry.registry_certificates import RegistryCertificates, UnusableCertificate
-from engine.core.images.registry_errors import RegistryUnreachable
 from engine.settings import LiveSettings, Settings
+from registry.certificates import RegistryCertificates, UnusableCertificate
+from registry.core.errors import RegistryUnreachable
+from registry.lazy import LazyRegistry
 from tests.certificates import make_certificates
 
 MANIFEST = b'{"schemaVersion":2}'
@@ -30,7 +30,7 @@ def keys(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture
 def certs_d(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Return an empty certs.d that the client reads."""
-    monkeypatch.setattr("engine.adapters.registry.registry_session.CERTS_DIRECTORIES", (tmp_path,))
+    monkeypatch.setattr("registry.session.CERTS_DIRECTORIES", (tmp_path,))
     return tmp_path
 
 

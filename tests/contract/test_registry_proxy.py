@@ -16,8 +16,8 @@ import pytest_asyncio
 from api.errors import SkepError
 from api.references import parse_normalized
 from api.types.registry import AuthConfig
-from engine.adapters.registry.registry import LazyRegistry
 from engine.settings import LiveSettings, Settings
+from registry.lazy import LazyRegistry
 from tests.certificates import make_certificates
 from tests.fakes.token_server import TokenRegistry, serve_tokens
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from api.errors import NotFound
 from engine.builder.client import LocalFilesRequest, RegistryCredentials
-from engine.ports.registry import Registry
+from registry.port import Registry
 
 
 @dataclass

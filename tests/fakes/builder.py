@@ -25,7 +25,7 @@ from engine.builder.progress.events import CANCELED, Vertex, VertexLog
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, BuildResult, BuiltImage, Export
 from engine.core.images.image_config import ImageConfigFile
-from engine.core.images.manifest import OciPlatform
+from registry.core.manifest import OciPlatform
 
 MACHINE = OciPlatform(os="linux", architecture="amd64")
 DIGEST = f"sha256:{'5' * 64}"

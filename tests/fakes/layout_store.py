@@ -11,16 +11,16 @@ from pathlib import Path
 from api.errors import NotFound
 from api.references import Reference
 from api.types.registry import AuthConfig
-from engine.core.images.digest import digest_of, layout_blob_path
-from engine.core.images.manifest import (
+from engine.core.images.push_plan import encode_manifest
+from registry.core.digest import digest_of, layout_blob_path
+from registry.core.manifest import (
     OCI_CONFIG,
     OCI_LAYER,
     OCI_MANIFEST,
     Descriptor,
     Manifest,
 )
-from engine.core.images.push_plan import encode_manifest
-from engine.ports.registry import BlobSource, FetchedManifest
+from registry.port import BlobSource, FetchedManifest
 from tests.integration.node.images import ImageSpec, image_config
 
 

@@ -14,7 +14,6 @@ from engine.containers.in_use import create_image_ref_lister
 from engine.containers.live import LiveContainers
 from engine.containers.store import ContainerStore
 from engine.core.errors import RuntimeFailed
-from engine.core.images.manifest import OciPlatform
 from engine.core.runtime.cdi import CdiSpec
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.events.bus import EventBus
@@ -33,6 +32,7 @@ from engine.ports.runtime import MonitoredProcess, MonitorExit, MonitorSpec, Mon
 from engine.settings import LiveSettings, RuntimeBinary, Settings
 from engine.volumes.env import VolumesEnv
 from engine.volumes.store import VolumeStore
+from registry.core.manifest import OciPlatform
 from tests.fakes.clock import FakeClock
 from tests.fakes.monitor_stream import FakeMonitorStream
 from tests.fakes.overlay import (

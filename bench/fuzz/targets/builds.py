@@ -21,7 +21,7 @@ from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.plan import plan_build
 from engine.builder.plan.steps import BaseImage, ImageRequest, MissingImages
 from engine.core.images.image_config import ImageConfigFile
-from engine.core.images.manifest import OciPlatform
+from registry.core.manifest import OciPlatform
 
 _MACHINE = OciPlatform(os="linux", architecture="amd64")
 _IMAGE = BaseImage(

@@ -16,16 +16,15 @@ import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from pathlib import Path
 
-from api.errors import Internal, InvalidArgument, NotFound
+from api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound
 from api.references import DIGEST_HEX_LENGTHS, is_digest
 from engine.adapters.images.archive_staging import DiskStagedArchive, stage_archive
 from engine.adapters.images.byte_queue import read_in_thread
 from engine.adapters.images.gzip_stream import GzipStream
 from engine.adapters.unpacking.source import decompress_stream
 from engine.adapters.unpacking.tar import TarError
-from engine.core.errors import NoSpaceLeft
-from engine.core.images.digest import algorithm_of, hex_of
 from process.tasks import cancel, finish_in_thread
+from registry.core.digest import algorithm_of, hex_of
 
 _CHUNK_BYTES = 1 << 20
 _HASH_POLL_INTERVAL_S = 0.05

@@ -35,7 +35,7 @@ from typing import TypeVar, TypeVarTuple
 
 import structlog
 
-from api.errors import Internal, InvalidArgument, NotFound, SkepError
+from api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound, SkepError
 from engine.adapters.ext4_topdir import set_topdir_flag
 from engine.adapters.images import docker_layout
 from engine.adapters.images.disk_usage import measure_usage
@@ -45,7 +45,6 @@ from engine.adapters.images.unpack_process import UnpackPool
 from engine.adapters.mounts import detach, unshare_mounts, unshare_working_directory
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.trash import Trash
-from engine.core.errors import NoSpaceLeft
 from engine.core.images.chain import chain_id
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.storage import Layer

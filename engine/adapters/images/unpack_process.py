@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from api.errors import Internal, InvalidArgument, SkepError, Unsupported
+from api.errors import Internal, InvalidArgument, NoSpaceLeft, SkepError, Unsupported
 from engine.adapters.unpacking.source import detect_compression
 from engine.adapters.worker_launcher import (
     ProcessRunner,
@@ -21,7 +21,6 @@ from engine.adapters.worker_launcher import (
     run_with_processes,
     worker_command,
 )
-from engine.core.errors import NoSpaceLeft
 from engine.core.runtime.id_maps import IdMaps
 
 _TIMEOUT_S = 3600.0

@@ -15,7 +15,7 @@ from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncIterator, Callable
 from typing import TypeVar
 
-from api.errors import Conflict, Internal, InvalidArgument, SkepError
+from api.errors import Conflict, Internal, InvalidArgument, NoSpaceLeft, SkepError
 from engine.adapters.mounts import unshare_working_directory
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime.mount_namespace import ContainerGone, RootfsHandle, open_rootfs
@@ -32,7 +32,6 @@ from engine.adapters.worker_launcher import (
     worker_command,
 )
 from engine.core.containers.container_path import NotADirectoryPath, PathNotFound, TargetReadOnly
-from engine.core.errors import NoSpaceLeft
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.archiver import (
     ByteStream,

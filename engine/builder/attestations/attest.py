@@ -24,8 +24,8 @@ from engine.builder.plan.sbom_scan import SBOM_OUTPUT_DIR
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles
 from engine.builder.requests import BuildResult, BuiltImage
 from engine.builder.snapshots.views import view_layers
-from engine.core.images.manifest import Descriptor
 from process.tasks import run_to_completion
+from registry.core.manifest import Descriptor
 
 _PROVENANCE_FILE = "provenance.json"
 _STATEMENT_MODE = 0o600

@@ -16,19 +16,19 @@ from engine.builder.attestations.core.statement import to_subject
 from engine.builder.env import BuildEnv
 from engine.builder.requests import BuildResult, BuiltImage
 from engine.core.images.index_document import as_attestation, create_descriptor, encode_index
-from engine.core.images.manifest import (
-    OCI_INDEX,
-    OCI_MANIFEST,
-    Descriptor,
-    Manifest,
-    parse_manifest,
-)
 from engine.core.images.push_plan import encode_manifest
 from engine.images.create_index import store_attestation, store_document
 from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord, IndexEntry
 from engine.images.upload import PushTarget
 from engine.images.upload_document import upload_document
+from registry.core.manifest import (
+    OCI_INDEX,
+    OCI_MANIFEST,
+    Descriptor,
+    Manifest,
+    parse_manifest,
+)
 
 _UNNAMED_SUBJECT = "_"
 

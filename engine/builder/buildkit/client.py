@@ -20,11 +20,11 @@ from engine.builder.buildkit.small_files import read_files
 from engine.builder.cache.directories import CacheDirectories
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.plan.options import CONTEXT
-from engine.ports.registry import Registry
 from process.tasks import cancel
 from protos.buildkit.secrets_pb2 import GetSecretRequest, GetSecretResponse
 from protos.buildkit.session_pb2 import BytesMessage
 from protos.buildkit.ssh_pb2 import CheckAgentRequest, CheckAgentResponse
+from registry.port import Registry
 
 _FILE_SYNC = "/moby.filesync.v1.FileSync/DiffCopy"
 _FILE_SEND = "/moby.filesync.v1.FileSend/DiffCopy"

@@ -9,10 +9,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from api.errors import Internal, Unavailable
+from api.errors import Internal, NoSpaceLeft, Unavailable
 from engine.builder.buildkit.file_sync import DirectorySync
 from engine.builder.buildkit.http2.call import Call
-from engine.core.errors import NoSpaceLeft
 from process.tasks import finish_in_thread
 
 T = TypeVar("T")

@@ -20,8 +20,8 @@ from api.errors import Forbidden, Unavailable, Unsupported
 from api.types.registry import AuthConfig
 from engine.builder.buildkit.sessions import Session
 from engine.builder.client import RegistryCredentials
-from engine.core.images.auth import BearerToken, new_token
 from protos.buildkit import session_pb2 as wire
+from registry.core.auth import BearerToken, new_token
 
 _SERVICE = "/moby.filesync.v1.Auth"
 _CREDENTIALS = f"{_SERVICE}/Credentials"

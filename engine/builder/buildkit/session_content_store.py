@@ -13,14 +13,14 @@ from api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailab
 from api.ids import new_id
 from api.references import Reference
 from api.types.registry import AuthConfig
-from engine.adapters.registry.registry_download import BlobFile
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.sessions import Session
-from engine.core.images.digest import algorithm_of, digest_of
-from engine.core.images.manifest import MAX_MANIFEST_BYTES, Descriptor
-from engine.core.images.registry_search import SearchResult
-from engine.ports.registry import BlobSource, FetchedManifest
 from protos.buildkit import content_pb2 as wire
+from registry.core.digest import algorithm_of, digest_of
+from registry.core.manifest import MAX_MANIFEST_BYTES, Descriptor
+from registry.core.search import SearchResult
+from registry.download import BlobFile
+from registry.port import BlobSource, FetchedManifest
 
 _SERVICE = "/containerd.services.content.v1.Content"
 _INFO, _READ, _WRITE, _ABORT = (f"{_SERVICE}/{name}" for name in ("Info", "Read", "Write", "Abort"))

@@ -10,7 +10,7 @@ from typing import Protocol
 
 from engine.builder.buildkit.lazy_server import TraceEncoder
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
-from engine.ports.registry import Registry
+from registry.port import Registry
 
 
 class BuildSessions(Protocol):

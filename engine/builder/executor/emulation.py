@@ -17,8 +17,8 @@ from engine.core.images.binfmt import (
     emulated_platforms,
     parse_handlers,
 )
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, matches_platform
+from registry.core.manifest import OciPlatform
 
 _STDERR = 2
 _TAIL_BYTES = 300

@@ -24,7 +24,6 @@ from engine.builder.plan.export_options import (
 )
 from engine.builder.requests import BuildResult, BuiltImage, Export
 from engine.builder.sources.blob_stores import open_client_store
-from engine.core.images.manifest import Descriptor
 from engine.images.env import ImagesEnv
 from engine.images.layer_compression import select_layers_to_decompress
 from engine.images.manifests import get_manifest
@@ -32,6 +31,7 @@ from engine.images.record import ImageRecord
 from engine.images.release import release
 from engine.images.save import SavedImage, select_index, write_archive
 from engine.images.upload import StoredBlobSource
+from registry.core.manifest import Descriptor
 
 _STORE_NAME = "export"  # the name of the client's content store
 

@@ -31,9 +31,9 @@ from engine.builder.progress.report import StatusLines, compute_vertex_id, repor
 from engine.builder.requests import STAGE_IDS, BuildResult, Export
 from engine.builder.sources.credentials import get_registry_auth
 from engine.core.images.image_names import parse_new_tag
-from engine.core.images.manifest import OCI_MANIFEST, OciPlatform
 from engine.images.push import ManifestHook, push
 from engine.images.upload import PushTarget
+from registry.core.manifest import OCI_MANIFEST, OciPlatform
 
 _TITLES = {
     "moby": "image",

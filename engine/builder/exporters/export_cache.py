@@ -29,14 +29,14 @@ from engine.builder.sources.blob_stores import (
     open_client_store,
     open_registry_store,
 )
-from engine.core.images.digest import digest_of
-from engine.core.images.manifest import OCI_LAYER, OCI_MANIFEST, Descriptor, Manifest
 from engine.core.images.push_plan import encode_manifest
 from engine.images.progress import NO_PROGRESS
 from engine.images.register import LayerBlob
 from engine.images.release import release
 from engine.images.upload import LayerToPush, PushTarget, detect_layer_compression, push_layer
 from engine.images.upload_document import BytesBlobSource
+from registry.core.digest import digest_of
+from registry.core.manifest import OCI_LAYER, OCI_MANIFEST, Descriptor, Manifest
 
 INLINE, _LOCAL = "inline", "local"
 _MANIFEST_RESPONSE_KEY = "cache.manifest"

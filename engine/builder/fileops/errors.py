@@ -33,8 +33,8 @@ def encode_error(error: Exception) -> str:
 
 def decode_error(text: str) -> SkepError:
     """Convert an encoded error to the exception that the builder raises."""
+    from api.errors import NoSpaceLeft  # noqa: PLC0415 as above
     from engine.builder.dockerfile.errors import NoSuchSource  # noqa: PLC0415 slow to import
-    from engine.core.errors import NoSpaceLeft  # noqa: PLC0415 as above
 
     kind, _, rest = text.partition(" ")
     match kind:

@@ -29,8 +29,8 @@ from engine.builder.plan.steps import (
 )
 from engine.builder.plan.unset import apply_reset
 from engine.core.images.image_config import ConfigRootFS, ImageConfigFile
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import normalize_platform
+from registry.core.manifest import OciPlatform
 
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 

@@ -20,7 +20,7 @@ from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.scope import PlatformScope, create_scopes
 from engine.builder.plan.steps import BaseImage, ImageRequest, MissingImages, RunCommand
 from engine.builder.plan.walk_stages import PlannedStages, plan_stages
-from engine.core.images.manifest import OciPlatform
+from registry.core.manifest import OciPlatform
 
 Row = dict[str, Any]
 

@@ -14,8 +14,8 @@ from engine.builder.plan.steps import (
     RemoteFile,
     Source,
 )
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform
+from registry.core.manifest import OciPlatform
 
 SCRATCH = "scratch"
 

@@ -31,8 +31,8 @@ from engine.builder.plan.steps import (
     UseImage,
 )
 from engine.builder.plan.walk_stages import PlannedStages
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform
+from registry.core.manifest import OciPlatform
 
 SBOM_OUTPUT_DIR = "/run/out"
 MAIN_SBOM_NAME = "sbom"

@@ -14,8 +14,8 @@ from engine.builder.linter.warnings import Linter
 from engine.builder.plan.export_options import parse_epoch_s
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import BaseImage, ImageRequest
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, normalize_platform
+from registry.core.manifest import OciPlatform
 
 _EPOCH_ARG = "SOURCE_DATE_EPOCH"
 

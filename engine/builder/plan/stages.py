@@ -13,8 +13,8 @@ from engine.builder.dockerfile.instructions import Copy, Dockerfile, Instruction
 from engine.builder.dockerfile.suggest import suggest
 from engine.builder.plan.resolve_name import FromTarget, find_named_context, resolve_external_name
 from engine.builder.plan.scope import PlatformScope
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import parse_platform
+from registry.core.manifest import OciPlatform
 
 _STAGE_BYTES = 512  # estimated memory per stage, charged to the expansion budget
 

@@ -11,8 +11,8 @@ from engine.builder.dockerfile.budget import BudgetExceeded, ExpansionBudget
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.heredocs import find_script_heredoc
 from engine.builder.dockerfile.instructions import Instruction, Run
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform
+from registry.core.manifest import OciPlatform
 
 # Single quotes and the escape character prevent expansion.
 _VARIABLE = re.compile(r"'[^']*'|\\.|\$(?:(\w+)|\{(\w+)\})", re.DOTALL)

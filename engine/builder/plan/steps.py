@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 from engine.builder.dockerfile.instructions import LineRange
 from engine.core.images.image_config import ImageConfigFile
-from engine.core.images.manifest import OciPlatform
+from registry.core.manifest import OciPlatform
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

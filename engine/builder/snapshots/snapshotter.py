@@ -20,9 +20,9 @@ from engine.adapters.images.overlayfs import OverlaySnapshotter, new_staging_pat
 from engine.adapters.mounts import detach
 from engine.builder.fileops.file_tree import NewLayer
 from engine.builder.snapshots.mount_points import MountStub, create_mount_points
-from engine.core.images.manifest import MAX_LAYERS
 from process.linux import mount
 from process.tasks import run_to_completion
+from registry.core.manifest import MAX_LAYERS
 
 _VOLATILE = ",volatile"
 

@@ -29,10 +29,10 @@ from engine.builder.sources.blob_stores import (
     open_registry_store,
 )
 from engine.core.images.chain import chain_id
-from engine.core.images.manifest import Descriptor
 from engine.core.images.pull_plan import LayerPlan
 from engine.images.record import ImageRecord
 from engine.images.release import release
+from registry.core.manifest import Descriptor
 
 
 @dataclass(frozen=True, slots=True)

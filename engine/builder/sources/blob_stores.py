@@ -10,19 +10,19 @@ from api.references import Reference
 from api.types.registry import AuthConfig
 from engine.builder.client import BuildClient
 from engine.builder.sources.credentials import get_registry_auth
-from engine.core.images.digest import algorithm_of, digest_of
-from engine.core.images.manifest import (
+from engine.core.images.pull_plan import LayerPlan, choose_manifest
+from engine.images.env import ImagesEnv
+from engine.images.fetch import fetch_layer
+from engine.images.progress import ProgressOutput
+from engine.ports.storage import Layer
+from registry.core.digest import algorithm_of, digest_of
+from registry.core.manifest import (
     Descriptor,
     ImageIndex,
     Manifest,
     OciPlatform,
     parse_manifest,
 )
-from engine.core.images.pull_plan import LayerPlan, choose_manifest
-from engine.images.env import ImagesEnv
-from engine.images.fetch import fetch_layer
-from engine.images.progress import ProgressOutput
-from engine.ports.storage import Layer
 
 
 @dataclass(frozen=True, slots=True)

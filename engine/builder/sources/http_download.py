@@ -22,14 +22,14 @@ from api.exact_url import exact_url
 from api.references import is_digest
 from api.trust import allow_partial_chain
 from api.url_credentials import redact_credentials
-from engine.adapters.registry.registry_download import BlobFile
-from engine.adapters.registry.registry_session import translate_errors
 from engine.builder.plan.git_url import compute_url_cache_key
 from engine.builder.plan.steps import RemoteFile
 from engine.builder.sources.provider import DownloadProgress, SourceLease
 from engine.builder.sources.source_cache import SourceCache, SourceMetadata
-from engine.core.images.proxies import read_proxies, select_proxy
 from process.tasks import finish_in_thread
+from registry.core.proxies import read_proxies, select_proxy
+from registry.download import BlobFile
+from registry.session import translate_errors
 
 _SOURCE_KIND = "source.http"
 _MAX_BYTES = 100 << 30

@@ -24,10 +24,10 @@ from engine.builder.client import (
 from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.fileops.xattrs import remove_xattrs
 from engine.builder.plan.options import CONTEXT
-from engine.core.images.auth import registry_domain
 from engine.ports.archiver import Archiver, ExtractRequest, StoppedRootfs
-from engine.ports.registry import Registry
 from process.tasks import finish_in_thread
+from registry.core.auth import registry_domain
+from registry.port import Registry
 
 _CONTEXT_NAMES = frozenset({CONTEXT, "dockerfile"})
 _TRASH = ".trash"

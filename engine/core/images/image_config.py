@@ -13,7 +13,7 @@ from msgspec import Struct, field
 from api.errors import InvalidArgument
 from api.go_json import Normalizer, build_normalizer
 from api.types.containers import ContainerConfig
-from engine.core.images.digest import is_canonical
+from registry.core.digest import is_canonical
 
 MAX_CONFIG_BYTES = 8 << 20
 

@@ -10,8 +10,8 @@ from collections.abc import Collection, Mapping, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from engine.core.images.digest import digest_of
-from engine.core.images.manifest import OCI_INDEX, Descriptor, ImageIndex, OciPlatform
+from registry.core.digest import digest_of
+from registry.core.manifest import OCI_INDEX, Descriptor, ImageIndex, OciPlatform
 
 # Annotation keys that link an attestation manifest to its image.
 REFERENCE_TYPE = "vnd.docker.reference.type"

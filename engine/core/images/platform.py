@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
-from engine.core.images.manifest import Descriptor, OciPlatform
+from registry.core.manifest import Descriptor, OciPlatform
 
 _COMPONENT = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 _ARCHITECTURE_ALIASES = {

@@ -7,14 +7,14 @@ from dataclasses import dataclass
 
 from api.errors import InvalidArgument, NotFound
 from engine.core.images.chain import chain_ids
-from engine.core.images.manifest import MAX_LAYERS, Descriptor, ImageIndex, Manifest, OciPlatform
-from engine.core.images.media_types import (
+from engine.core.images.platform import best_match, format_platform
+from registry.core.manifest import MAX_LAYERS, Descriptor, ImageIndex, Manifest, OciPlatform
+from registry.core.media_types import (
     INDEX_MEDIA_TYPES,
     SCHEMA_1_MEDIA_TYPES,
     is_config,
     is_layer,
 )
-from engine.core.images.platform import best_match, format_platform
 
 
 class NoMatchingManifest(NotFound):

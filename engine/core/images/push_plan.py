@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from api.references import Reference, parse_normalized
-from engine.core.images.manifest import (
+from registry.core.manifest import (
     DOCKER_MANIFEST,
     OCI_CONFIG,
     OCI_LAYER,

@@ -12,8 +12,6 @@ import msgspec
 
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.images.overlayfs import OverlaySnapshotter
-from engine.adapters.registry.registry import LazyRegistry
-from engine.core.images.manifest import OciPlatform
 from engine.events.bus import EventBus
 from engine.images.env import ContainerImageRef, ImagesEnv
 from engine.images.store import ImageStore
@@ -21,6 +19,8 @@ from engine.images.transfers import Transfers, get_upload_limit
 from engine.routes.images import stream_load
 from engine.settings import LiveSettings, Settings
 from process.clock import SystemClock
+from registry.core.manifest import OciPlatform
+from registry.lazy import LazyRegistry
 from tests.fakes.records import FakeRecords
 
 

@@ -24,8 +24,8 @@ from tests.manual.pages import example
 
 REPOSITORY = Path(__file__).parents[3]
 SOURCE = (
-    "agent", "api", "client", "engine", "manager", "pki", "process", "protos", "signatures",
-    "vault", "packaging",
+    "agent", "api", "client", "engine", "manager", "pki", "process", "protos", "registry",
+    "signatures", "vault", "packaging",
     "pyproject.toml",
     "Makefile",
 )  # fmt: skip

@@ -21,9 +21,6 @@ from api.errors import Internal, NotFound, SkepError
 from api.types.registry import AuthConfig
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.images.overlayfs import OverlaySnapshotter
-from engine.adapters.registry.registry import LazyRegistry
-from engine.core.images.manifest import OciPlatform
-from engine.core.images.registry_errors import RegistryUnreachable
 from engine.events.bus import EventBus
 from engine.images.distribution import inspect_distribution
 from engine.images.env import ImagesEnv
@@ -33,6 +30,9 @@ from engine.images.transfers import Transfers, get_upload_limit
 from engine.routes.images import stream_pull
 from engine.settings import LiveSettings, Settings
 from process.clock import SystemClock
+from registry.core.errors import RegistryUnreachable
+from registry.core.manifest import OciPlatform
+from registry.lazy import LazyRegistry
 from tests.fakes.records import FakeRecords
 from tests.fakes.token_server import serve_tokens
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer

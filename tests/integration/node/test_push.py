@@ -19,10 +19,10 @@ from aiohttp import web
 
 from api.errors import InvalidArgument
 from api.types.registry import AuthConfig
-from engine.core.images.manifest import OciPlatform
 from engine.images.remove import remove
 from engine.images.tag import tag
 from engine.routes.images import stream_pull, stream_push
+from registry.core.manifest import OciPlatform
 from tests.integration.node.image_store import ImageStoreHarness, decode_lines
 from tests.integration.node.images import (
     ImageFile,

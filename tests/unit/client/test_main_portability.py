@@ -24,6 +24,7 @@ _NODE_MODULES = (
     "pki",
     "process.linux",
     "protos",
+    "registry",
     "signatures",
     "vault",
 )

@@ -12,8 +12,9 @@ import msgspec
 from msgspec.structs import replace
 
 from engine.builder.attestations.core.statement import Attestation, Subject, encode_statement
-from engine.core.images.digest import digest_of
-from engine.core.images.manifest import (
+from engine.core.images.push_plan import encode_manifest
+from registry.core.digest import digest_of
+from registry.core.manifest import (
     DOCKER_MANIFEST,
     OCI_CONFIG,
     OCI_LAYER,
@@ -22,7 +23,6 @@ from engine.core.images.manifest import (
     Manifest,
     parse_manifest,
 )
-from engine.core.images.push_plan import encode_manifest
 
 IN_TOTO_MEDIA_TYPE = "application/vnd.in-toto+json"
 PREDICATE_TYPE_ANNOTATION = "in-toto.io/predicate-type"

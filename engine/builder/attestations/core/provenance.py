@@ -15,9 +15,9 @@ from engine.builder.attestations.core.capture import ProvenanceCapture
 from engine.builder.attestations.core.materials import Materials, collect_materials, to_digest_set
 from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.plan.steps import BuildTarget
-from engine.core.images.manifest import Descriptor
 from engine.core.images.platform import format_platform, normalize_platform
 from engine.core.timestamps import format_utc
+from registry.core.manifest import Descriptor
 
 _BUILD_TYPE_V1 = (
     "https://github.com/moby/buildkit/blob/master/docs/attestations/slsa-definitions.md"

@@ -8,8 +8,8 @@ from __future__ import annotations
 from urllib.parse import quote
 
 from api.references import parse_normalized
-from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, normalize_platform
+from registry.core.manifest import OciPlatform
 
 
 def format_image_purl(reference: str, platform: OciPlatform | None) -> str:

@@ -21,9 +21,9 @@ from engine.builder.progress.events import VertexWarning
 from engine.builder.requests import Export
 from engine.builder.snapshots.views import view_layers
 from engine.builder.subrequests import run_subrequest
-from engine.core.images.digest import layout_blob_path
 from engine.images.load import load
 from engine.images.remove import remove
+from registry.core.digest import layout_blob_path
 from tests.fakes.layout_store import LayoutStore
 from tests.integration.node.builder.harness import BuildHarness, running_builder
 from tests.integration.node.image_store import stream_chunks

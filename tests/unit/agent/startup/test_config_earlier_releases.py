@@ -14,8 +14,8 @@ from agent.startup.config import DaemonConfig, read_config
 from agent.startup.origin import write_origin
 from api.http.listeners import build_tls_context, check_access
 from client.main import main
-from engine.adapters.registry.registry_hosts import RegistryHosts
 from engine.settings import LiveSettings
+from registry.hosts import RegistryHosts
 from tests.certificates import make_certificates
 
 # The entries by which a release's data root is recognized.

@@ -17,10 +17,10 @@ from engine.builder.attestations.core.capture import ProvenanceCapture
 from engine.builder.attestations.core.options import AttestationOptions, ProvenanceOptions
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.requests import BuildResult, BuiltImage
-from engine.core.images.manifest import DOCKER_MANIFEST, OCI_INDEX
 from engine.core.images.push_plan import build_manifest, encode_manifest
 from engine.images.upload import PushTarget
-from engine.ports.registry import BlobSource
+from registry.core.manifest import DOCKER_MANIFEST, OCI_INDEX
+from registry.port import BlobSource
 from tests.fakes.clock import FakeClock
 from tests.unit.engine.builder.plan.plans import MACHINE, make_plan_with_images
 

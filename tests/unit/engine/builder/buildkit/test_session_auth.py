@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from api.errors import Forbidden, Unavailable
 from engine.builder.buildkit.session_auth import find_credentials
-from engine.ports.registry import DelegatedAuth
 from protos.buildkit import session_pb2 as wire
+from registry.port import DelegatedAuth
 
 
 @dataclass

@@ -11,7 +11,7 @@ from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.plan import plan_build
 from engine.builder.plan.steps import BaseImage, BuildPlan, BuildTarget, ImageRequest, MissingImages
 from engine.core.images.image_config import History, ImageConfigFile
-from engine.core.images.manifest import OciPlatform
+from registry.core.manifest import OciPlatform
 
 MACHINE = OciPlatform(os="linux", architecture="amd64")
 

@@ -6,7 +6,15 @@ import pytest
 
 from api.errors import InvalidArgument
 from engine.core.images.chain import chain_ids
-from engine.core.images.manifest import (
+from engine.core.images.pull_plan import (
+    NoMatchingManifest,
+    Schema1Unsupported,
+    check_image,
+    check_media_type,
+    choose_manifest,
+    plan_layers,
+)
+from registry.core.manifest import (
     DOCKER_LIST,
     DOCKER_MANIFEST,
     OCI_INDEX,
@@ -16,15 +24,7 @@ from engine.core.images.manifest import (
     Manifest,
     OciPlatform,
 )
-from engine.core.images.media_types import SCHEMA_1_MEDIA_TYPES, is_layer
-from engine.core.images.pull_plan import (
-    NoMatchingManifest,
-    Schema1Unsupported,
-    check_image,
-    check_media_type,
-    choose_manifest,
-    plan_layers,
-)
+from registry.core.media_types import SCHEMA_1_MEDIA_TYPES, is_layer
 
 CONFIG = "application/vnd.oci.image.config.v1+json"
 LAYER = "application/vnd.oci.image.layer.v1.tar+gzip"

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from api.references import parse_normalized
-from engine.core.images.manifest import DOCKER_MANIFEST, OCI_MANIFEST, Manifest, parse_manifest
-from engine.core.images.media_types import is_config, is_layer
 from engine.core.images.push_plan import (
     build_manifest,
     detect_compression,
@@ -12,6 +10,8 @@ from engine.core.images.push_plan import (
     find_repository_references,
     list_mount_sources,
 )
+from registry.core.manifest import DOCKER_MANIFEST, OCI_MANIFEST, Manifest, parse_manifest
+from registry.core.media_types import is_config, is_layer
 
 A, B = f"sha256:{'a' * 64}", f"sha256:{'b' * 64}"
 

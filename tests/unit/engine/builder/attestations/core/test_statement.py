@@ -15,8 +15,8 @@ from engine.builder.attestations.core.statement import (
     parse_sboms,
     to_subject,
 )
-from engine.core.images.digest import digest_of
 from engine.core.images.push_plan import build_manifest
+from registry.core.digest import digest_of
 
 SBOM = b'{"spdxVersion":"SPDX-2.3","packages":[]}'
 

@@ -13,19 +13,11 @@ import aiohttp
 from api.errors import Forbidden, NotFound, SkepError
 from api.references import Reference
 from api.types.registry import AuthConfig
-from engine.adapters.registry.registry_auth import Authorizer
-from engine.adapters.registry.registry_hosts import RegistryHosts
-from engine.adapters.registry.registry_retry import with_retry_after
-from engine.adapters.registry.registry_session import (
-    READ_TIMEOUT_S,
-    RegistrySession,
-    read_body_prefix,
-    translate_errors,
-)
-from engine.adapters.ttl_cache import TtlCache
-from engine.core.images.auth import is_local_host
-from engine.core.images.registry_endpoints import RegistryEndpoint
-from engine.core.images.registry_errors import (
+from process.ttl_cache import TtlCache
+from registry.authorizer import Authorizer
+from registry.core.auth import is_local_host
+from registry.core.endpoints import RegistryEndpoint
+from registry.core.errors import (
     NoCredentials,
     RegistryBusy,
     RegistryRefused,
@@ -34,8 +26,16 @@ from engine.core.images.registry_errors import (
     push_error,
     registry_error,
 )
-from engine.ports.registry import DelegatedAuth
-from engine.settings import LiveSettings
+from registry.hosts import RegistryHosts
+from registry.port import DelegatedAuth
+from registry.retry import with_retry_after
+from registry.session import (
+    READ_TIMEOUT_S,
+    RegistrySession,
+    read_body_prefix,
+    translate_errors,
+)
+from registry.settings import LiveRegistrySettings
 
 _MAX_ERROR_BODY_BYTES = 64 << 10
 _MAX_REDIRECTS = 5
@@ -65,7 +65,7 @@ class RegistryRequest:
 class RegistryRequests:
     """Sends authenticated requests. It must be created while the event loop is running."""
 
-    def __init__(self, settings: LiveSettings) -> None:
+    def __init__(self, settings: LiveRegistrySettings) -> None:
         self.session = RegistrySession()
         self.hosts = RegistryHosts(settings, self.session.addresses)
         self.authorizer = Authorizer(self.session)

@@ -16,16 +16,16 @@ import structlog
 from api.errors import Forbidden, SkepError
 from api.references import Reference
 from api.types.registry import AuthConfig
-from engine.adapters.registry.registry_requests import RegistryRequest, RegistryRequests
-from engine.adapters.registry.registry_retry import with_retries
-from engine.core.images.registry_errors import (
+from registry.core.errors import (
     NoCredentials,
     RegistryRefused,
     RegistryUnreachable,
     TokenRequestDenied,
 )
-from engine.core.images.registry_retry import is_temporary
-from engine.ports.registry import BlobSource
+from registry.core.retry import is_temporary
+from registry.port import BlobSource
+from registry.requests import RegistryRequest, RegistryRequests
+from registry.retry import with_retries
 
 log = structlog.get_logger(__name__)
 

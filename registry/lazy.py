@@ -13,24 +13,22 @@ from typing import cast
 
 from api.references import Reference
 from api.types.registry import AuthConfig
-from engine.core.images.manifest import Descriptor
-from engine.core.images.registry_search import SearchResult
-from engine.ports.registry import BlobSource, FetchedManifest, Registry
-from engine.settings import LiveSettings
+from registry.core.manifest import Descriptor
+from registry.core.search import SearchResult
+from registry.port import BlobSource, FetchedManifest, Registry
+from registry.settings import LiveRegistrySettings
 
 
 class LazyRegistry:
     """Implements `Registry` through a client that is created at the first call."""
 
-    def __init__(self, settings: LiveSettings) -> None:
+    def __init__(self, settings: LiveRegistrySettings) -> None:
         self._settings = settings
         self._delegate: Registry | None = None
 
     async def _get_client(self) -> Registry:
         if self._delegate is None:
-            module = await asyncio.to_thread(
-                importlib.import_module, "engine.adapters.registry.registry_http"
-            )
+            module = await asyncio.to_thread(importlib.import_module, "registry.client")
             if self._delegate is None:
                 self._delegate = cast("Registry", module.HttpRegistry(self._settings))
         return self._delegate

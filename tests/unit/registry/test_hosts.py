@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from engine.adapters.registry.registry_hosts import RegistryHosts
 from engine.settings import LiveSettings, Settings
+from registry.hosts import RegistryHosts
 
 ADDRESSES = {"r.lan:5000": ["10.1.2.3"], "k3d.localhost:5000": ["127.0.0.1"]}
 

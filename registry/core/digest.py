@@ -1,6 +1,6 @@
 """Content digests: `algorithm:hex`.
 
-Digests that the engine computes are canonical (sha256). Pulled or loaded content keeps its original
+Digests that Skep computes are canonical (sha256). Pulled or loaded content keeps its original
 digest.
 Source:  OCI image spec, descriptor.md, "Digests".
 """

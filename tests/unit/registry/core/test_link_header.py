@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from engine.core.images.link_header import parse_next_page_query
+from registry.core.link_header import parse_next_page_query
 
 
 @pytest.mark.parametrize(

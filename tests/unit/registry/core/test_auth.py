@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from api.errors import Forbidden, InvalidArgument
 from api.types.registry import AuthConfig
-from engine.core.images.auth import (
+from registry.core.auth import (
     Challenge,
     MalformedAuth,
     auth_from_header,

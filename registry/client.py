@@ -14,30 +14,30 @@ import msgspec
 from api.errors import InvalidArgument
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
-from engine.adapters.registry.registry_download import BlobFile
-from engine.adapters.registry.registry_requests import RegistryRequests
-from engine.adapters.registry.registry_retry import with_retries
-from engine.adapters.registry.registry_session import read_limited, translate_errors
-from engine.adapters.registry.registry_upload import Uploader
-from engine.core.images.auth import basic_auth_header, registry_domain
-from engine.core.images.digest import algorithm_of, digest_of
-from engine.core.images.link_header import parse_next_page_query
-from engine.core.images.manifest import MAX_MANIFEST_BYTES, Descriptor
-from engine.core.images.media_types import ACCEPTED_MANIFESTS, parse_media_type
-from engine.core.images.registry_endpoints import RegistryEndpoint
-from engine.core.images.registry_errors import (
+from registry.core.auth import basic_auth_header, registry_domain
+from registry.core.digest import algorithm_of, digest_of
+from registry.core.endpoints import RegistryEndpoint
+from registry.core.errors import (
     LoginFailed,
     RegistryRefused,
     RegistryUnreachable,
 )
-from engine.core.images.registry_retry import is_temporary, is_temporary_for_manifest
-from engine.core.images.registry_search import (
+from registry.core.link_header import parse_next_page_query
+from registry.core.manifest import MAX_MANIFEST_BYTES, Descriptor
+from registry.core.media_types import ACCEPTED_MANIFESTS, parse_media_type
+from registry.core.retry import is_temporary, is_temporary_for_manifest
+from registry.core.search import (
     SearchNotSupported,
     SearchResult,
     parse_search_results,
 )
-from engine.ports.registry import FetchedManifest
-from engine.settings import LiveSettings
+from registry.download import BlobFile
+from registry.port import FetchedManifest
+from registry.requests import RegistryRequests
+from registry.retry import with_retries
+from registry.session import read_limited, translate_errors
+from registry.settings import LiveRegistrySettings
+from registry.upload import Uploader
 
 Result = TypeVar("Result")
 
@@ -54,7 +54,7 @@ class _TagList(msgspec.Struct):
 class HttpRegistry:
     """Implements `Registry`. It must be created while the event loop is running."""
 
-    def __init__(self, settings: LiveSettings) -> None:
+    def __init__(self, settings: LiveRegistrySettings) -> None:
         self._settings = settings
         self._requests = RegistryRequests(settings)
         uploader = Uploader(self._requests)

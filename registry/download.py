@@ -10,8 +10,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Self
 
-from api.errors import Internal, InvalidArgument
-from engine.core.errors import NoSpaceLeft
+from api.errors import Internal, InvalidArgument, NoSpaceLeft
 from process.tasks import finish_in_thread, run_to_completion
 
 _BATCH_BYTES = 1 << 20

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from api.references import parse_normalized
-from engine.core.images.registry_errors import registry_error
+from registry.core.errors import registry_error
 
 REFERENCE = parse_normalized("busybox:1")
 

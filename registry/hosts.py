@@ -7,14 +7,14 @@ from collections.abc import Awaitable, Callable
 import structlog
 
 from api.references import DEFAULT_DOMAIN
-from engine.adapters.ttl_cache import TtlCache
-from engine.core.images.registry_endpoints import (
+from process.ttl_cache import TtlCache
+from registry.core.endpoints import (
     RegistryEndpoint,
     is_insecure,
     list_endpoints,
     list_hosts,
 )
-from engine.settings import LiveSettings
+from registry.settings import LiveRegistrySettings
 
 log = structlog.get_logger(__name__)
 
@@ -26,7 +26,7 @@ class RegistryHosts:
     """Tracks each registry's last working endpoint, and skips failed mirrors for five minutes."""
 
     def __init__(
-        self, settings: LiveSettings, lookup: Callable[[str], Awaitable[list[str]]]
+        self, settings: LiveRegistrySettings, lookup: Callable[[str], Awaitable[list[str]]]
     ) -> None:
         self._settings = settings
         self._resolve_host = lookup

@@ -1,8 +1,8 @@
-"""The media types that the engine requests from registries and accepts in images."""
+"""The media types that Skep requests from registries and accepts in images."""
 
 from __future__ import annotations
 
-from engine.core.images.manifest import (
+from registry.core.manifest import (
     DOCKER_LIST,
     DOCKER_MANIFEST,
     OCI_CONFIG,

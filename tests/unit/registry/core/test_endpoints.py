@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.images.registry_endpoints import (
+from registry.core.endpoints import (
     RegistryEndpoint,
     is_insecure,
     list_endpoints,

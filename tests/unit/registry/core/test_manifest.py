@@ -7,7 +7,7 @@ import json
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.images.manifest import ImageIndex, Manifest, parse_manifest
+from registry.core.manifest import ImageIndex, Manifest, parse_manifest
 
 DIGEST = f"sha256:{'a' * 64}"
 BLOB = {"digest": DIGEST, "size": 1, "mediaType": "x"}

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.images.registry_errors import RegistryBusy
-from engine.core.images.registry_retry import parse_retry_after, retry_delay_s
+from registry.core.errors import RegistryBusy
+from registry.core.retry import parse_retry_after, retry_delay_s
 
 
 @pytest.mark.parametrize(

@@ -9,14 +9,8 @@ from urllib.parse import urlsplit, urlunsplit
 
 from api.errors import InvalidArgument
 from api.types.registry import AuthConfig
-from engine.adapters.registry.registry_retry import with_retry_after
-from engine.adapters.registry.registry_session import (
-    RegistrySession,
-    read_limited,
-    translate_errors,
-)
-from engine.adapters.ttl_cache import TtlCache
-from engine.core.images.auth import (
+from process.ttl_cache import TtlCache
+from registry.core.auth import (
     BearerToken,
     Challenge,
     basic_auth_header,
@@ -27,15 +21,21 @@ from engine.core.images.auth import (
     parse_token_response,
     select_scopes,
 )
-from engine.core.images.registry_endpoints import RegistryEndpoint
-from engine.core.images.registry_errors import (
+from registry.core.endpoints import RegistryEndpoint
+from registry.core.errors import (
     NoCredentials,
     RegistryBusy,
     RegistryRefused,
     RegistryUnauthorized,
     TokenRequestDenied,
 )
-from engine.ports.registry import DelegatedAuth
+from registry.port import DelegatedAuth
+from registry.retry import with_retry_after
+from registry.session import (
+    RegistrySession,
+    read_limited,
+    translate_errors,
+)
 
 _MAX_RESPONSE_BYTES = 1 << 20
 _EXPIRY_MARGIN_S = 5

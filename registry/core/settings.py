@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from api.errors import InvalidArgument
 from api.references import is_domain
-from engine.core.images.registry_endpoints import is_cidr
+from registry.core.endpoints import is_cidr
 
 _SCHEMES = ("http", "https")
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from api.errors import SkepError
-from engine.core.images.registry_errors import RegistryBusy, RegistryUnreachable, TooManyRequests
+from registry.core.errors import RegistryBusy, RegistryUnreachable, TooManyRequests
 
 _BACKOFF_S = (0.2, 1.0, 3.0, 6.0)
 _MAX_DELAY_S = 60

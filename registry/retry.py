@@ -11,8 +11,8 @@ import aiohttp
 import structlog
 
 from api.errors import SkepError
-from engine.core.images.registry_errors import RegistryBusy
-from engine.core.images.registry_retry import parse_retry_after, retry_delay_s
+from registry.core.errors import RegistryBusy
+from registry.core.retry import parse_retry_after, retry_delay_s
 
 log = structlog.get_logger(__name__)
 

@@ -15,11 +15,11 @@ import aiohttp
 from api.errors import InvalidArgument
 from api.exact_url import exact_url
 from api.url_credentials import redact_credentials
-from engine.adapters.registry.registry_certificates import CERTS_DIRECTORIES, RegistryCertificates
-from engine.adapters.ttl_cache import TtlCache
-from engine.core.images.proxies import read_proxies, select_proxy
-from engine.core.images.registry_endpoints import RegistryEndpoint
-from engine.core.images.registry_errors import RegistryRefused, RegistryUnreachable
+from process.ttl_cache import TtlCache
+from registry.certificates import CERTS_DIRECTORIES, RegistryCertificates
+from registry.core.endpoints import RegistryEndpoint
+from registry.core.errors import RegistryRefused, RegistryUnreachable
+from registry.core.proxies import read_proxies, select_proxy
 
 READ_TIMEOUT_S = 60
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.adapters.ttl_cache import TtlCache
+from process.ttl_cache import TtlCache
 
 
 def test_entries_expire_after_the_default_or_their_own_ttl() -> None:

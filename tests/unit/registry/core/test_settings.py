@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.images.registry_settings import (
+from registry.core.settings import (
     parse_insecure_registries,
     parse_mirrors,
     registry_warnings,

@@ -9,9 +9,9 @@ from typing import Protocol
 
 from api.references import Reference
 from api.types.registry import AuthConfig
-from engine.core.images.auth import BearerToken
-from engine.core.images.manifest import Descriptor
-from engine.core.images.registry_search import SearchResult
+from registry.core.auth import BearerToken
+from registry.core.manifest import Descriptor
+from registry.core.search import SearchResult
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.images.registry_search import (
+from registry.core.search import (
     SearchResult,
     build_search_query,
     check_filters,

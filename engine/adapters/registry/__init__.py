@@ -1,1 +1,0 @@
-"""The HTTP client for image registries."""

@@ -1,0 +1,1 @@
+"""The client for image registries, which engines and managers share."""

@@ -1,0 +1,1 @@
+"""Manifests, endpoints, authentication and errors of registries, without I/O."""
