@@ -1,9 +1,10 @@
 """Versioning of the API types that managers and nodes exchange, for mixed-version clusters.
 
 VERSION is the newest version that this release supports. A new version only adds fields with
-defaults. Each value is sent in the oldest version that can represent it, so older nodes accept all
-values that use no new field. A node advertises its version in its plugin list, because managers of
-all releases store that field. The scheduler places a task only on nodes that support its version.
+defaults, or task labels (task_labels.py). Each value is sent in the oldest version that can
+represent it, so older nodes accept all values that use no new field. A node advertises its version
+in its plugin list, because managers of all releases store that field. The scheduler places a task
+only on nodes that support its version.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from msgspec import Struct
 from api.additions import compute_min_version
 from api.types.nodes import NodeDescription, PluginDescription
 
-VERSION: Final = 1
+VERSION: Final = 2
 
 ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {}
 """The fields added after version 1, by Struct, with the version that introduced them."""

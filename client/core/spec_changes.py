@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 
+from api.task_labels import select_task_labels
 from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceSpec
 
@@ -24,6 +25,7 @@ def _flatten_spec(spec: ServiceSpec) -> Mapping[str, object]:
         **{f"secret {secret.SecretName}": secret for secret in container.Secrets},
         **{f"config {config.ConfigName}": config for config in container.Configs},
         **dict(_iter_fields(spec.TaskTemplate, "ContainerSpec")),
+        **{f"label {key}": value for key, value in select_task_labels(spec.Labels).items()},
         "EndpointSpec": spec.EndpointSpec,
     }
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from api.task_labels import has_same_tasks
 from manager.core.objects.revision import Revision
 from manager.core.objects.service import Service
 from manager.core.store.additions import KINDS
@@ -33,7 +34,7 @@ def record_revision(
     if not revisions and before is not None:
         revisions.append(tx.revisions.create(_build_revision(before, 0, "")))
     newest = revisions[-1] if revisions else None
-    if newest is not None and _has_same_task_spec(newest, after):
+    if newest is not None and has_same_tasks(newest.spec, after.spec):
         return
     revisions.append(
         tx.revisions.create(_build_revision(after, newest.number if newest else 0, author))
@@ -52,11 +53,6 @@ def delete_revisions(tx: Transaction, service_id: str) -> None:
         tx.revisions.remove(revision.id)
     if service_id in tx.rollouts:
         tx.rollouts.remove(service_id)
-
-
-def _has_same_task_spec(revision: Revision, service: Service) -> bool:
-    old, new = revision.spec, service.spec
-    return (old.TaskTemplate, old.EndpointSpec) == (new.TaskTemplate, new.EndpointSpec)
 
 
 def _build_revision(service: Service, last_number: int, author: str) -> Revision:

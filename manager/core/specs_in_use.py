@@ -5,9 +5,11 @@ The secrets, configs and networks that these specs refer to cannot be removed.
 
 from __future__ import annotations
 
+from api.task_labels import has_same_task_labels
 from api.types.services import FailureAction, ServiceSpec, UpdateState
 from api.types.tasks import TaskSpec, TaskState
 from manager.core.objects.service import Service
+from manager.core.objects.task import Task
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
@@ -32,18 +34,19 @@ def specs_in_use(view: View | Transaction, service: Service) -> list[ServiceSpec
 def task_specs_in_use(view: View | Transaction, service: Service) -> list[TaskSpec]:
     """Return the task templates of `specs_in_use`, and the specs of older live tasks."""
     specs = [spec.TaskTemplate for spec in specs_in_use(view, service)]
-    return [*specs, *_older_task_specs(view, service)] if specs else []
+    return [*specs, *(task.spec for task in _older_tasks(view, service))] if specs else []
 
 
-def _older_task_specs(view: View | Transaction, service: Service) -> list[TaskSpec]:
+def _older_tasks(view: View | Transaction, service: Service) -> list[Task]:
+    """Return one live task of each older spec."""
     if service.previous_spec is None and service.update_status is None:
         return []  # never updated
     by_version = {
-        task.spec_version: task.spec
+        task.spec_version: task
         for task in view.tasks.by(service=service.id)
         if task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
     }
-    return [spec for version, spec in by_version.items() if version != service.spec_version]
+    return [task for version, task in by_version.items() if version != service.spec_version]
 
 
 def _may_roll_back(view: View | Transaction, service: Service) -> bool:
@@ -51,5 +54,9 @@ def _may_roll_back(view: View | Transaction, service: Service) -> bool:
     if config is None or config.FailureAction != FailureAction.ROLLBACK:
         return False
     if status is None:  # the updater has not seen the change yet
-        return any(spec != service.spec.TaskTemplate for spec in _older_task_specs(view, service))
+        return any(
+            task.spec != service.spec.TaskTemplate
+            or not has_same_task_labels(task.service_labels, service.spec.Labels)
+            for task in _older_tasks(view, service)
+        )
     return status.State == UpdateState.UPDATING

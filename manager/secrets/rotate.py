@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from api.access.principal import Principal
 from api.ids import new_object_id
+from api.task_labels import has_same_tasks
 from api.types.contents import RotateResponse
 from api.types.services import ServiceSpec, UpdateState
 from manager.cluster.env import ClusterEnv
@@ -180,7 +181,7 @@ def _rotate_both_sides(
             continue
         spec, spec_version = _with_new_ids(revision.spec, new_ids), spec_versions[revision.number]
         tx.revisions.update(replace(revision, spec=spec, spec_version=spec_version))
-        if previous_spec is not None and _has_same_tasks(previous_spec, revision.spec):
+        if previous_spec is not None and has_same_tasks(previous_spec, revision.spec):
             rotated = _with_new_ids(previous_spec, new_ids)
             updated = replace(updated, previous_spec=rotated, previous_spec_version=spec_version)
     tx.services.update(updated)
@@ -192,10 +193,6 @@ def _secondary_spec_version(spec_version: int) -> int:
     It is negative, so that it cannot collide with ordinary versions, which are log indexes.
     """
     return -spec_version
-
-
-def _has_same_tasks(first: ServiceSpec, second: ServiceSpec) -> bool:
-    return (first.TaskTemplate, first.EndpointSpec) == (second.TaskTemplate, second.EndpointSpec)
 
 
 def _with_new_ids(spec: ServiceSpec, new_ids: Mapping[str, str]) -> ServiceSpec:

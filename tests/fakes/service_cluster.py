@@ -11,9 +11,10 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from api.types.assignments import AssignedTask
-from api.types.nodes import NodeDescription
+from api.types.nodes import EngineDescription, NodeDescription
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState, TaskStatus
+from api.wire_version import version_plugins
 from manager.cluster.services.create import create_service
 from manager.cluster.services.update import update_service
 from manager.core.dispatcher.assign import AssignedObject, AssignmentChange, AssignmentKey
@@ -63,7 +64,9 @@ class SimulatedAgent:
 
     async def connect(self) -> None:
         """Register, and listen from then on."""
-        description = NodeDescription(Hostname=f"host-{self.node_id}")
+        description = NodeDescription(
+            Hostname=f"host-{self.node_id}", Engine=EngineDescription(Plugins=version_plugins())
+        )
         arrival = Registration(description=description, address="10.0.1.1")
         self.session_id = await self.cluster.sessions.register(self.node_id, arrival)
         self._running = asyncio.create_task(self._listen(self.session_id))

@@ -10,9 +10,10 @@ from dataclasses import dataclass, field
 from api.errors import SkepError
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
-from api.types.nodes import NodeDescription
+from api.types.nodes import EngineDescription, NodeDescription
 from api.types.resources import ResourceObject
 from api.types.tasks import ContainerStatus, TaskState, TaskStatus
+from api.wire_version import version_plugins
 from manager.core.dispatcher.assign import AssignedObject, AssignmentKey
 from manager.core.dispatcher.node_status import Registration
 from process.tasks import wait_first
@@ -82,7 +83,11 @@ class Agent:
 
     async def _run_session(self, leader: Leader) -> None:
         with suppress(SkepError):  # the term has ended
-            description = NodeDescription(Hostname=f"host-{self.node_id}", Resources=self.resources)
+            description = NodeDescription(
+                Hostname=f"host-{self.node_id}",
+                Resources=self.resources,
+                Engine=EngineDescription(Plugins=version_plugins()),
+            )
             registration = Registration(
                 description=description, address=f"10.9.0.{self.node_id[1:]}"
             )

@@ -41,9 +41,9 @@ def _with_version_hint(description: NodeDescription) -> NodeDescription:
 
     The engine version is the only free-form text of a node that `docker node ls` shows.
     """
-    if supported_version(description) >= VERSION:
-        return description
     engine = description.Engine
+    if not engine.EngineVersion or supported_version(description) >= VERSION:
+        return description
     annotated = replace(engine, EngineVersion=f"{engine.EngineVersion} (too old for some tasks)")
     return replace(description, Engine=annotated)
 

@@ -18,7 +18,7 @@ from manager.cluster.services.update import (
 )
 from manager.core.objects.service import Service
 from manager.core.revisions import record_revision, revisions_of
-from manager.core.rollout.changes import active_rollout, supersede_rollout, with_stack_image_label
+from manager.core.rollout.changes import active_rollout, supersede_rollout, with_revision_labels
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.secrets.core.references import find_newest_versions, with_versions
@@ -63,7 +63,7 @@ async def roll_back_to_revision(
 ) -> ServiceUpdateResponse:
     """Roll a service back to an earlier revision, following its rollback config.
 
-    The replica count and the service's labels are preserved.
+    The replica count and the service's labels, other than task labels, are preserved.
     Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken.
     """
 
@@ -103,7 +103,7 @@ def with_revision(
         service.spec,
         TaskTemplate=template,
         EndpointSpec=revision.spec.EndpointSpec,
-        Labels=with_stack_image_label(service, revision),
+        Labels=with_revision_labels(service, revision),
     )
     check_references(tx, spec)
     check_ports(tx, spec, service.id)

@@ -13,10 +13,11 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
+from api.task_labels import required_task_version
 from api.types.assignments import AssignedConfig, AssignedNetwork, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork, PortConfig
 from api.types.tasks import TaskSpec, TaskState
-from api.wire_version import VERSION, required_version
+from api.wire_version import VERSION
 from manager.core.cluster_network import find_network, network_to_api
 from manager.core.objects.task import Task, TaskNetwork
 from manager.core.rollout.changes import active_rollout, stable_service
@@ -90,8 +91,8 @@ class NodeAssignments:
         """Return the task if it must be sent to the node."""
         if task is None or task.node_id != self._node_id or not task.service_id:
             return None  # a task without a service is a standalone container's attachment
-        if required_version(task.spec) > self._wire_version:
-            return None  # the agent could not decode this task, or any message after it
+        if required_task_version(task.spec, task.service_labels) > self._wire_version:
+            return None  # the agent would ignore a label, or fail to decode this and later messages
         return task if task.status.State >= TaskState.ASSIGNED else None
 
     def _count_dependencies(

@@ -25,6 +25,7 @@ from manager.core.orchestrator.actions import (
 from manager.core.revisions import delete_revisions, record_revision
 from manager.core.store.transaction import Transaction
 from manager.core.task_state import apply_status
+from manager.core.task_version import with_wire_version
 from process.times import to_api_time
 
 REJECTED_MESSAGE = "task rejected by constraint enforcer"
@@ -63,7 +64,7 @@ def _create_task(tx: Transaction, task: Task) -> None:
     service = tx.services.get(task.service_id)
     if service is not None:
         adopt_slot(tx, task)
-        tx.tasks.create(allocate_task(task, service))
+        tx.tasks.create(allocate_task(with_wire_version(tx, task), service))
 
 
 def _apply_service_action(

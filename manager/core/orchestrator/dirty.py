@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from api.publish_address import LABEL as ADDRESS_LABEL
 from api.publish_address import list_host_mode_subnets
+from api.task_labels import has_same_task_labels
 from api.types.services import ServiceSpec
 from api.types.tasks import Placement, TaskSpec, TaskState
 from manager.claims.core.labels import is_stateful, is_stateful_task
@@ -21,16 +22,20 @@ _NO_PLACEMENT = Placement()
 
 
 def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
-    """Return whether a task must be replaced: the task template or the endpoint changed.
+    """Return whether a task must be replaced: its template, task labels or endpoint changed.
 
-    Changes of the service's mode, and of most labels, do not matter. Changed placement matters only
-    if the task's node no longer meets the constraints.
+    Changes of the service's mode, and of other labels, do not matter. Changed placement matters
+    only if the task's node no longer meets the constraints.
     """
     if task.spec_version == service.spec_version:
         return False
     # With the label `skep.stateful`, a slot gets or loses its claim and its DNS name.
     has_stateful_changed = is_stateful_task(task) != is_stateful(service.spec)
-    if has_stateful_changed or task.endpoint.Spec != (service.spec.EndpointSpec or NO_ENDPOINT):
+    if (
+        has_stateful_changed
+        or not has_same_task_labels(task.service_labels, service.spec.Labels)
+        or task.endpoint.Spec != (service.spec.EndpointSpec or NO_ENDPOINT)
+    ):
         return True
     if (
         not task.networks
@@ -83,6 +88,7 @@ def has_older_versions(service: Service, task: Task) -> bool:
         secret_and_config_ids(task.spec) != secret_and_config_ids(template)
         and task.endpoint.Spec == (service.spec.EndpointSpec or NO_ENDPOINT)
         and without_versions(task.spec) == without_versions(template)
+        and has_same_task_labels(task.service_labels, service.spec.Labels)
     )
 
 
@@ -92,6 +98,8 @@ def differs_beyond_versions(canary: ServiceSpec, stable: ServiceSpec) -> bool:
     Placement is ignored, because a task can meet the constraints of both specs.
     """
     if (canary.EndpointSpec or NO_ENDPOINT) != (stable.EndpointSpec or NO_ENDPOINT):
+        return True
+    if not has_same_task_labels(canary.Labels, stable.Labels):
         return True
     canary_spec, stable_spec = (
         without_versions(canary.TaskTemplate),

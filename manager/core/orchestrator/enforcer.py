@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from api.task_labels import required_task_version
 from api.types.tasks import Placement, TaskState
-from api.wire_version import required_version, supported_version
+from api.wire_version import supported_version
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -35,7 +36,9 @@ def enforce_constraints(
     for task in sorted(tasks, key=lambda task: (task.meta.created_ns, task.id)):
         if not _is_active(task):
             continue
-        if required_version(task.spec) > supported_version(node.description):
+        if required_task_version(task.spec, task.service_labels) > supported_version(
+            node.description
+        ):
             rejected.append(RejectTask(task.id, AGENT_TOO_OLD))
             continue
         service = get_service(task.service_id)

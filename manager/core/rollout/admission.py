@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from api.cluster_errors import InvalidSpec
+from api.task_labels import has_same_template
 from api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from api.types.services import ServiceSpec
 from manager.autoscale.core.count import is_scaled_automatically
@@ -55,8 +56,7 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
 def _retries_aborted_revision(tx: Transaction, service: Service, previous: Rollout) -> bool:
     """Return whether a service has the same task template as its aborted rollout."""
     return previous.state is RolloutState.ABORTED and any(
-        revision.number == previous.canary
-        and revision.spec.TaskTemplate == service.spec.TaskTemplate
+        revision.number == previous.canary and has_same_template(revision.spec, service.spec)
         for revision in revisions_of(tx, service.id)
     )
 

@@ -10,8 +10,9 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from api.task_labels import has_same_tasks, with_task_labels
 from api.types.nodes import NodeAvailability
-from api.types.services import ServiceSpec, UpdateState, UpdateStatus
+from api.types.services import UpdateState, UpdateStatus
 from api.types.tasks import TaskState
 from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Analysis, Rollout, RolloutState
@@ -46,32 +47,32 @@ def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
 def stable_service(view: View | Transaction, service: Service, rollout: Rollout) -> Service:
     """Return the service with the task template of the stable revision.
 
-    The number of replicas and the labels remain those of the current spec.
+    The number of replicas and the labels, other than task labels, remain those of the current spec.
     """
     return as_revision(service, _get_revision(view, service, rollout.stable))
 
 
 def as_revision(service: Service, revision: Revision) -> Service:
-    """Return a service with the task template and endpoint spec of a revision."""
+    """Return a service with the task template, task labels and endpoint spec of a revision."""
     return replace(
         service,
         spec=replace(
             service.spec,
             TaskTemplate=revision.spec.TaskTemplate,
             EndpointSpec=revision.spec.EndpointSpec,
-            Labels=with_stack_image_label(service, revision),
+            Labels=with_revision_labels(service, revision),
         ),
         spec_version=revision.spec_version,
         registry_auth=revision.registry_auth,
     )
 
 
-def with_stack_image_label(service: Service, revision: Revision) -> dict[str, str]:
-    """Return a service's labels, with `com.docker.stack.image` taken from a revision.
+def with_revision_labels(service: Service, revision: Revision) -> dict[str, str]:
+    """Return a service's labels, with the task labels and `com.docker.stack.image` of a revision.
 
-    `docker stack deploy` keeps a service's image if this label equals the image in the file.
+    `docker stack deploy` keeps a service's image if the latter equals the image in the file.
     """
-    labels = service.spec.Labels
+    labels = with_task_labels(service.spec.Labels, revision.spec.Labels)
     image = revision.spec.Labels.get(_STACK_IMAGE_LABEL)
     if image == labels.get(_STACK_IMAGE_LABEL):
         return labels
@@ -131,7 +132,7 @@ def supersede_rollout(tx: Transaction, service: Service, rollout: Rollout) -> in
     Returns the stable revision for the next rollout: the canary revision if it had all traffic,
     otherwise the old stable revision. Returns 0 if the service was reverted to its stable spec.
     """
-    if _has_same_task_spec(service.spec, _get_revision(tx, service, rollout.stable).spec):
+    if has_same_tasks(service.spec, _get_revision(tx, service, rollout.stable).spec):
         _end_rollout(tx, service, rollout, RolloutState.ABORTED, "the service was changed back")
         _report_rollback_completed(tx, service.id)
         return 0
@@ -140,10 +141,6 @@ def supersede_rollout(tx: Transaction, service: Service, rollout: Rollout) -> in
     _stop_discarded_tasks(tx, service, rollout, state)
     _save(tx, service, _mark_ended(tx, rollout, state, "another update replaced it"))
     return rollout.canary if has_all_traffic else rollout.stable
-
-
-def _has_same_task_spec(first: ServiceSpec, second: ServiceSpec) -> bool:
-    return (first.TaskTemplate, first.EndpointSpec) == (second.TaskTemplate, second.EndpointSpec)
 
 
 def _start_rollout(tx: Transaction, service: Service, stable: int, canary: int) -> None:

@@ -53,7 +53,7 @@ class ReadyFilter(Filter):
 
 
 class VersionFilter(Filter):
-    """The node's agent is recent enough to decode all fields of the task, and to bind its ports."""
+    """The node's agent is recent enough for all fields and labels of the task, and its ports."""
 
     is_static = True
     reason = "this task is too new for the Skep version of {nodes}"

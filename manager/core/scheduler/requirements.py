@@ -7,11 +7,11 @@ from collections.abc import Iterable
 from msgspec import Struct, UnsetType
 
 from api.publish_address import list_host_mode_subnets
+from api.task_labels import required_task_version
 from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.containers import Mount
 from api.types.nodes import Platform
 from api.types.tasks import Placement
-from api.wire_version import required_version
 from manager.core.objects.task import Task
 from manager.core.scheduler.constraint import Constraint, parse_constraints
 from manager.core.scheduler.resources import Reservation, get_reservation
@@ -35,7 +35,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
 
     plugins:       the required plugins, as (type, name) pairs.
     preferences:   the `--placement-pref` spread labels, most important first.
-    wire_version:  the minimum agent protocol version that can decode the task.
+    wire_version:  the minimum agent protocol version that can run the task.
     binds_address: a host-mode port is limited to some addresses, which older nodes would ignore.
     """
 
@@ -82,7 +82,7 @@ def build_requirements(task: Task) -> Requirements:
         plugins=tuple(_iter_required_plugins(task, mounts)),
         needs_cluster_volume=any(mount.Type == "cluster" for mount in mounts),
         preferences=list_spread_labels(placement),
-        wire_version=required_version(spec),
+        wire_version=required_task_version(spec, task.service_labels),
         binds_address=any(subnets is not None for subnets in host_mode_subnets),
     )
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from api.errors import Conflict
+from api.task_labels import has_same_template
 from api.types.gateway import HTTP_PORT, HTTPS_PORT
 from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
@@ -77,7 +78,7 @@ def admit_route_change(tx: Transaction, previous_spec: ServiceSpec, service: Ser
     if (
         previous is None
         or previous.port == current.port
-        or previous_spec.TaskTemplate == service.spec.TaskTemplate
+        or has_same_template(previous_spec, service.spec)
     ):
         return []
     if rollout is not None:

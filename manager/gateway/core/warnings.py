@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
+from api.task_labels import has_same_template
 from api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability
@@ -69,7 +70,7 @@ def iter_outage_warnings(previous: ServiceSpec, spec: ServiceSpec) -> Iterator[s
     if parse_rollout_policy(spec).strategy is not Strategy.ROLLING:
         return
     is_http = PORT in spec.Labels or traefik_labels(spec.Labels) is not None
-    is_replacing = previous.TaskTemplate != spec.TaskTemplate
+    is_replacing = not has_same_template(previous, spec)
     policy = update_policy(spec, is_rollback=False)
     is_replacing_all = not 0 < policy.parallelism < get_replicas(spec)
     if is_http and is_replacing and is_replacing_all and not policy.is_start_first:

@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from api.task_labels import has_same_task_labels
 from api.types.services import ServiceSpec
 from api.types.stacks import FieldChange
 from manager.core.service_spec import with_defaults
@@ -61,7 +62,7 @@ def is_same_release(first: ServiceSpec, second: ServiceSpec) -> bool:
     def select(spec: ServiceSpec) -> object:
         return replace(without_versions(spec.TaskTemplate), ForceUpdate=0), spec.EndpointSpec
 
-    return select(first) == select(second)
+    return select(first) == select(second) and has_same_task_labels(first.Labels, second.Labels)
 
 
 def _drop_equal_fields(old: Any, new: Any) -> tuple[Any, Any]:

@@ -1,0 +1,34 @@
+"""Mark new tasks that need a newer node because of one of their secrets."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.task_labels import WIRE_VERSION_LABEL
+from api.types.secrets import SecretSpec
+from manager.core.objects.task import Task
+from manager.core.store.transaction import Transaction
+
+_SECRET_KINDS: Final[Mapping[Callable[[SecretSpec], bool], int]] = {}
+"""Tests for the kinds of secrets that older nodes cannot use, with the wire version they need."""
+
+
+def with_wire_version(tx: Transaction, task: Task) -> Task:
+    """Return a task with the wire version that its secrets need, which the scheduler honours."""
+    container = task.spec.ContainerSpec
+    if container is None or not container.Secrets:
+        return task
+    versions = [
+        version
+        for reference in container.Secrets
+        if (secret := tx.secrets.get(reference.SecretID)) is not None
+        for is_kind, version in _SECRET_KINDS.items()
+        if is_kind(secret.spec)
+    ]
+    if not versions:
+        return task
+    labels = {**task.service_labels, WIRE_VERSION_LABEL: str(max(versions))}
+    return replace(task, service_labels=labels)
