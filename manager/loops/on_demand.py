@@ -1,0 +1,24 @@
+"""Start a control loop only once it has work, so that an unused feature is never imported."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+from manager.core.store.errors import LaggedBehind
+from manager.core.store.tables import T, Table
+from manager.core.store.watch import WatchFilter
+from manager.store.replicated_store import ReplicatedStore
+
+
+async def run_on_demand(
+    store: ReplicatedStore,
+    table: Table[T],
+    is_relevant: Callable[[T], bool],
+    run: Callable[[], Awaitable[None]],
+) -> None:
+    """Wait until a table has a relevant object, and then call `run`."""
+    while not any(map(is_relevant, store.view().rows(table).scan())):
+        with suppress(LaggedBehind), store.watch(WatchFilter(table, where=is_relevant)) as changes:
+            await anext(changes)
+    await run()
