@@ -5,12 +5,12 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.errors import Conflict, SkepError
+from api.signals import KILL
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.removal import delete_files, unregister
 from engine.containers.stop import terminate
 from engine.core.containers.container_state import LifecycleEvent, apply_event, transition_error
-from engine.core.containers.signals import KILL
 
 _KILL_TIMEOUT_S = 10
 

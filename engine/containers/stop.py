@@ -8,12 +8,12 @@ import structlog
 from msgspec.structs import replace
 
 from api.errors import Expired, NotModified
+from api.signals import KILL, TERM, parse_signal
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import LifecycleEvent, Status, apply_event
-from engine.core.containers.signals import KILL, TERM, parse_signal
 from engine.core.errors import RuntimeFailed
 
 log = structlog.get_logger(__name__)

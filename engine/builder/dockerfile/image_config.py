@@ -12,8 +12,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
+from api.signals import parse_signal
 from api.types.containers import ContainerConfig
-from engine.core.containers.signals import parse_signal
 
 _DEFAULT_SHELL = ["/bin/sh", "-c"]
 _MAX_PORTS = 2 * 65535

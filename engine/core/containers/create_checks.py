@@ -6,9 +6,9 @@ Limits and mounts have their own rules (oci_limits, mount_points). Messages are 
 from __future__ import annotations
 
 from api.errors import InvalidArgument
+from api.signals import parse_signal
 from api.types.containers import ContainerConfig, HostConfig
 from engine.core.containers import restart
-from engine.core.containers.signals import parse_signal
 from engine.core.logs.log_options import check_log_config
 
 _MAX_HOSTNAME_BYTES = 64  # sethostname(2)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.containers.signals import parse_signal
+from api.signals import parse_signal
 
 
 @pytest.mark.parametrize(
