@@ -1,6 +1,6 @@
 """Operations that secrets and configs share: create, list, inspect, update labels, remove.
 
-A rotation (secret_rotation.py) creates a new version of an object under the same name. The older
+A rotation (manager/secrets) creates a new version of an object under the same name. The older
 versions are renamed, and carry the original name in their `VERSION_OF_LABEL` label.
 """
 
@@ -9,7 +9,7 @@ from __future__ import annotations
 import hmac
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, Generic, TypeAlias
 
 from msgspec.structs import replace
 
@@ -34,11 +34,11 @@ from manager.gateway.core.certificate_admission import (
     check_certificate_secret,
     list_services_using_certificate,
 )
+from manager.secrets.core.history import T, list_older_versions
 from manager.secrets.core.names import VERSION_OF_LABEL
 from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.core.versions import create_first_version, remove_version
 from manager.stacks.core.history import list_referring_revisions
-
-T = TypeVar("T", Secret, Config)
 
 Spec: TypeAlias = SecretSpec | ConfigSpec
 
@@ -61,12 +61,14 @@ class SecretOrConfigKind(Generic[T]):
     is_hidden: Callable[[T], bool]
 
 
-async def create_object(env: ClusterEnv, kind: SecretOrConfigKind[T], spec: Spec) -> IDResponse:
+async def create_object(
+    env: ClusterEnv, kind: SecretOrConfigKind[T], spec: Spec, author: str = ""
+) -> IDResponse:
     """Create a secret or config. Errors: InvalidSpec, a NameConflict subclass."""
     kind.check(spec)
     created = kind.factory(new_object_id(), spec)
     await env.store.update(
-        lambda tx: check_gateway_tls_use(tx, tx.rows(kind.table).create(created))
+        lambda tx: check_gateway_tls_use(tx, create_first_version(tx, kind.table, created, author))
     )
     return IDResponse(created.id)
 
@@ -134,9 +136,9 @@ async def remove_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) 
     def change(tx: Transaction) -> None:
         rows = tx.rows(kind.table)
         stored: T = resolve(kind.table, rows, ref)
-        ids = {stored.id, *find_older_version_ids(tx, kind, stored.spec.Name)}
+        ids = {stored.id, *_find_older_version_ids(tx, kind, stored.spec.Name)}
         check_unused(tx, kind, stored, list_referring_revisions(tx, ids))
-        rows.remove(stored.id)
+        remove_version(tx, kind.table, stored)
         check_acme_ca(tx, stored.spec.Name)
 
     await env.store.update(change)
@@ -146,16 +148,16 @@ def check_unused(
     tx: Transaction, kind: SecretOrConfigKind[T], stored: T, other_referrers: Sequence[str] = ()
 ) -> None:
     """Reject the removal of an object that is in use. Errors: UsedByServices."""
-    ids = {stored.id, *find_older_version_ids(tx, kind, stored.spec.Name)}
+    ids = {stored.id, *_find_older_version_ids(tx, kind, stored.spec.Name)}
     referrers = [service.spec.Name for service in tx.services if _uses_any(tx, service, ids)]
     referrers += sorted(_find_referrer_names(tx, stored).difference(referrers))
     if referrers or other_referrers:
         raise UsedByServices(kind.table.kind, stored.spec.Name, referrers or other_referrers)
 
 
-def find_older_version_ids(tx: Transaction, kind: SecretOrConfigKind[T], name: str) -> list[str]:
+def _find_older_version_ids(tx: Transaction, kind: SecretOrConfigKind[T], name: str) -> list[str]:
     """Return the ids of the versions of a secret or config that rotations have replaced."""
-    return [version.id for version in tx.rows(kind.table).by(label=f"{VERSION_OF_LABEL}={name}")]
+    return [version.id for version in list_older_versions(tx.rows(kind.table), name)]
 
 
 def _find_referrer_names(tx: Transaction, stored: Secret | Config) -> set[str]:

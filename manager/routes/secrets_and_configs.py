@@ -54,7 +54,8 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
                 f"{resource} templating is not supported on the specified API version: "
                 f"{format_version(get_api_version(request))}"
             )
-        return JsonResponse(await create_object(env, kind, spec), status=201)
+        author = get_principal(request.scope).author
+        return JsonResponse(await create_object(env, kind, spec, author), status=201)
 
     @router.get(f"{prefix}/{{ref}}")
     async def get_one(ref: str, env: Cluster) -> JsonResponse:

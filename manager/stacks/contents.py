@@ -11,6 +11,7 @@ from api.cluster_errors import InvalidSpec
 from api.errors import Conflict, InvalidArgument
 from api.ids import new_object_id
 from api.labels import LabelScope, check_labels
+from api.types.contents import Cause
 from api.types.stacks import FieldChange
 from manager.cluster.configs import CONFIG
 from manager.cluster.secrets import SECRET
@@ -18,15 +19,15 @@ from manager.cluster.secrets_and_configs import (
     SecretOrConfigKind,
     Spec,
     check_gateway_tls_use,
-    find_older_version_ids,
 )
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.stack import SavedContent
 from manager.core.secret_labels import check_new_version
+from manager.secrets.core.history import get_current_since_ns, list_older_versions
 from manager.secrets.core.names import ROTATE_LABEL, get_original_name
 from manager.secrets.core.references import find_newest_versions
-from manager.secrets.rotate import retire_version
+from manager.secrets.core.versions import make_current
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.diff import diff_values
 
@@ -54,11 +55,12 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
         raise Conflict("it exists outside the stack with other content: mark it as external")
     if current is not None and not is_same and spec.Labels.get(ROTATE_LABEL, "auto") != "auto":
         raise Conflict(f"its content has changed, but its label {ROTATE_LABEL} forbids that")
-    older = map(rows.require, find_older_version_ids(changeset.tx, kind, spec.Name))
+    older = list_older_versions(rows, spec.Name)
     reusable = (
         current if is_same else next((v for v in older if _has_same_content(v.spec, spec)), None)
     )
-    _make_newest(changeset, reusable or kind.factory(new_object_id(), spec), spec.Labels)
+    version = reusable or kind.factory(new_object_id(), spec)
+    _make_newest(changeset, version, spec.Labels, Cause.STACK_DEPLOY)
 
 
 def restore_content(changeset: Changeset, saved: SavedContent, since_ns: int) -> None:
@@ -68,8 +70,8 @@ def restore_content(changeset: Changeset, saved: SavedContent, since_ns: int) ->
     current = tx.rows(get_kind(version).table).find(name=get_original_name(version))
     if current is not None and not changeset.owns(current.spec.Labels):
         raise Conflict(f"{current.spec.Name} now exists outside the stack")
-    if current is None or current.meta.created_ns <= since_ns:
-        _make_newest(changeset, version, saved.labels)
+    if current is None or get_current_since_ns(current) <= since_ns:
+        _make_newest(changeset, version, saved.labels, Cause.ROLLBACK)
 
 
 def check_new_contents(changeset: Changeset) -> None:
@@ -95,21 +97,23 @@ def check_new_contents(changeset: Changeset) -> None:
                 changeset.warn(*key, [f"service {service.spec.Name} keeps the old content"])
 
 
-def _make_newest(changeset: Changeset, version: Secret | Config, labels: dict[str, str]) -> None:
+def _make_newest(
+    changeset: Changeset, version: Secret | Config, labels: dict[str, str], cause: Cause
+) -> None:
     """Give a new or stored version its original name and these labels."""
     table, name = get_kind(version).table, get_original_name(version)
     rows = changeset.tx.rows(table)
     current = rows.find(name=name)
     fields = [] if current is None else diff_values(current.spec.Labels, labels, "Labels")
-    if current is not None and current.id != version.id:
-        retire_version(rows, current)
-        fields.append(_DATA_CHANGE)
-    elif current is not None and not fields:
+    if current is None or current.id != version.id:
+        if current is None or version.id not in rows:
+            changeset.created_ids.append(version.id)
+        make_current(changeset.tx, table, version, labels, author=changeset.author, cause=cause)
+        fields += [] if current is None else [_DATA_CHANGE]
+    elif fields:
+        rows.update(replace(current, spec=replace(current.spec, Labels=labels)))
+    else:
         return
-    newest = replace(version, spec=replace(version.spec, Name=name, Labels=labels))
-    if current is None or version.id not in rows:
-        changeset.created_ids.append(version.id)
-    (rows.update if version.id in rows else rows.create)(newest)
     changeset.record(table.kind, name, "create" if current is None else "update", fields)
 
 

@@ -17,8 +17,9 @@ from manager.core.objects.secret import Secret
 from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.acme_settings import check_acme_ca
+from manager.secrets.core.names import is_older_version
 from manager.secrets.core.references import secret_and_config_ids
-from manager.secrets.rotate import retire_version
+from manager.secrets.core.versions import remove_version, retire_version
 from manager.stacks.apply import apply_baseline
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import get_kind
@@ -31,7 +32,6 @@ from manager.stacks.core.history import (
 )
 from manager.stacks.core.machine import advance, fail
 from manager.stacks.core.members import (
-    is_older_version,
     list_contents,
     list_services,
     take_snapshot,
@@ -171,7 +171,7 @@ def _remove_content(tx: Transaction, content: Secret | Config) -> None:
     kind = get_kind(content)
     check_unused(tx, kind, content)
     if not list_referring_revisions(tx, {content.id}):
-        tx.rows(kind.table).remove(content.id)
+        remove_version(tx, kind.table, content)
     elif not is_older_version(content):
-        retire_version(tx.rows(kind.table), content)
+        retire_version(tx, kind.table, content)
     check_acme_ca(tx, content.spec.Name)

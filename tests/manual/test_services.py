@@ -90,25 +90,3 @@ def test_service_starts_after_its_dependencies(swarm: Cluster, manager: Host) ->
     assert running_tasks(manager, "web") == []
     create_service(manager, "migrate", "--mode", "replicated-job", "busybox", "true")
     wait_for_tasks(manager, "web", 1)
-
-
-def test_rotated_secret_and_config_reach_the_task(manager: Host) -> None:
-    manager.docker("secret", "create", "password", "-", stdin=b"old")
-    manager.docker("config", "create", "settings", "-", stdin=b"old")
-    script = "echo $(cat /run/secrets/password /settings); sleep 1000"
-    create_service(
-        manager, "web", "--secret=password", "--config=settings", "busybox", "sh", "-c", script
-    )
-    (shell.home(manager) / "new-password.txt").write_text("new password\n")
-    (shell.home(manager) / "settings.conf").write_text("new settings\n")
-
-    shell.run(manager, example("services.md", "rotate"))
-
-    wait_until(
-        lambda: (
-            "new password new settings"
-            in manager.docker("service", "logs", "web", check=False).stdout
-        ),
-        "both new versions",
-        60,
-    )

@@ -6,9 +6,12 @@ from msgspec import field
 
 from api.types.configs import ConfigSpec
 from manager.core.objects.meta import StoredObject
+from manager.core.objects.version_record import VersionRecord
 
 
 class Config(StoredObject, frozen=True, kw_only=True):
-    """A config."""
+    """A config. Its versions are numbered like those of a `Secret`."""
 
     spec: ConfigSpec = field(default_factory=ConfigSpec)
+    records: list[VersionRecord] = field(default_factory=list)
+    last_removed_number: int = 0

@@ -6,16 +6,21 @@ from msgspec import field
 
 from api.types.secrets import SecretSpec
 from manager.core.objects.meta import StoredObject
+from manager.core.objects.version_record import VersionRecord
 
 
 class Secret(StoredObject, frozen=True, kw_only=True):
     """A secret.
 
     is_internal: the managers created it for their own use, and it is hidden from users.
+    records: its lines in the history of its name, oldest first.
+    last_removed_number: the number of a later version that was removed, and is not given again.
     """
 
     spec: SecretSpec = field(default_factory=SecretSpec)
     is_internal: bool = False
+    records: list[VersionRecord] = field(default_factory=list)
+    last_removed_number: int = 0
 
     def __repr__(self) -> str:
         return f"Secret(id={self.id!r}, name={self.spec.Name!r})"  # omits the secret data

@@ -12,8 +12,10 @@ from typing import Any, Final
 from msgspec import Struct
 
 from api.additions import Additions, compute_min_version
+from manager.core.objects.config import Config
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Analysis, Rollout
+from manager.core.objects.secret import Secret
 from manager.core.objects.service import JobRun, Service
 from manager.core.objects.task import Task
 from manager.core.store.tables import Table
@@ -30,6 +32,8 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     },
     JobRun: {"is_waiting": 2, "considered_ns": 2},
     Service: {"scaling_decisions": 3},
+    Secret: {"records": 3, "last_removed_number": 3},
+    Config: {"records": 3, "last_removed_number": 3},
     Node: {"gateway_networks": 3, "drain": 3},
     Task: {"drained_node_id": 3},
 }

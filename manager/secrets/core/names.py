@@ -29,3 +29,8 @@ def format_old_version_name(name: str, object_id: str) -> str:
 def get_original_name(version: Secret | Config) -> str:
     """Return the name by which services refer to a version."""
     return version.spec.Labels.get(VERSION_OF_LABEL, version.spec.Name)
+
+
+def is_older_version(version: Secret | Config) -> bool:
+    """Return whether a newer version has replaced a secret or config."""
+    return VERSION_OF_LABEL in version.spec.Labels

@@ -17,7 +17,7 @@ from manager.core.objects.stack import SavedContent, SavedService, StackSnapshot
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
-from manager.secrets.core.names import VERSION_OF_LABEL
+from manager.secrets.core.names import is_older_version
 
 
 def list_services(view: View | Transaction, stack: str) -> list[Service]:
@@ -37,11 +37,6 @@ def list_contents(view: View | Transaction, stack: str) -> list[Secret | Config]
     label = f"{NAMESPACE_LABEL}={stack}"
     contents: list[Secret | Config] = [*view.secrets.by(label=label), *view.configs.by(label=label)]
     return sorted(contents, key=lambda content: content.spec.Name)
-
-
-def is_older_version(content: Secret | Config) -> bool:
-    """Return whether a newer version has replaced a secret or config."""
-    return VERSION_OF_LABEL in content.spec.Labels
 
 
 def take_snapshot(

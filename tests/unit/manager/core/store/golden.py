@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from api.types.cluster_networks import NetworkSpec
 from api.types.configs import ConfigSpec
+from api.types.contents import Cause
 from api.types.nodes import NodeRole, NodeSpec
 from api.types.objects import Annotations, Driver
 from api.types.secrets import SecretSpec
@@ -37,6 +38,7 @@ from manager.core.objects.rollout import Rollout, Step
 from manager.core.objects.secret import Secret
 from manager.core.objects.stack import SavedService, StackRevision, StackSnapshot
 from manager.core.objects.task import TaskNetwork
+from manager.core.objects.version_record import VersionRecord
 from manager.core.objects.volume import Volume
 from manager.core.store.migrate import SCHEMA
 from manager.core.store.snapshot import encode_snapshot
@@ -91,6 +93,8 @@ def _create(tx: Transaction, schema: int) -> None:
         )
         tx.rollouts.create(Rollout(id="s1", stable=1, canary=2, steps=[Step(10, 5), Step(100)]))
     if schema >= 3:
+        record = VersionRecord(number=2, created_ns=1, author="root", cause=Cause.ROTATED)
+        tx.configs.update(replace(tx.configs.require("config1"), records=[record]))
         _create_certificate(tx)
         tx.claims.create(
             Claim(id="cl1", service_name="web", slot=1, node_id="n1", volumes=["data"])

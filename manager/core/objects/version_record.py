@@ -1,0 +1,20 @@
+"""The record of how a version of a secret or config came to be the current one."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from api.types.contents import Cause
+
+
+class VersionRecord(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+    """One line of a history. An object has several if rollbacks have made it current again.
+
+    restored_number: the number that the object had before, if it is not new.
+    """
+
+    number: int
+    created_ns: int
+    author: str = ""
+    cause: Cause = Cause.UNKNOWN
+    restored_number: int = 0

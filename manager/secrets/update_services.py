@@ -1,0 +1,119 @@
+"""Update the services that use an older version of a secret or config.
+
+A service in a canary or blue-green rollout has two sides, stable and canary, and both are updated.
+`new_ids` maps the id of each older version to the id of the current version.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from api.task_labels import has_same_tasks
+from api.types.services import ServiceSpec, UpdateState
+from manager.cluster.services.update import next_spec_version, with_new_spec
+from manager.core.objects.rollout import Rollout
+from manager.core.objects.service import Service
+from manager.core.orchestrator.dirty import differs_beyond_versions
+from manager.core.revisions import revisions_of
+from manager.core.rollout.changes import active_rollout, record_service_change, stable_service
+from manager.core.store.transaction import Transaction
+from manager.secrets.core.references import secret_and_config_ids, with_versions
+
+_UNFINISHED_STATES = (UpdateState.UPDATING, UpdateState.PAUSED)
+
+
+def update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -> list[Service]:
+    """Update each service by its own policy, and return these services as they were before."""
+    services = [service for service in tx.services if _uses_old_version(tx, service, new_ids)]
+    for service in services:
+        _rotate_service(tx, service, new_ids, author)
+    return services
+
+
+def _uses_old_version(tx: Transaction, service: Service, new_ids: Mapping[str, str]) -> bool:
+    """Return whether the service, or the stable side of its rollout, has a version to replace."""
+    if service.is_removed:
+        return False
+    specs = [service.spec]
+    rollout = active_rollout(tx, service.id)
+    if rollout is not None and _has_distinct_sides(tx, service, rollout):
+        specs.append(stable_service(tx, service, rollout).spec)
+    return any(id_ in new_ids for spec in specs for id_ in secret_and_config_ids(spec.TaskTemplate))
+
+
+def _has_distinct_sides(tx: Transaction, service: Service, rollout: Rollout) -> bool:
+    return differs_beyond_versions(service.spec, stable_service(tx, service, rollout).spec)
+
+
+def _rotate_service(
+    tx: Transaction, service: Service, new_ids: Mapping[str, str], author: str
+) -> None:
+    rollout = active_rollout(tx, service.id)
+    if rollout is not None and _has_distinct_sides(tx, service, rollout):
+        _rotate_both_sides(tx, service, rollout, new_ids)
+        return
+    # Do not run a job again: repeating a migration or a restore could destroy data.
+    updated = replace(
+        with_new_spec(service, _with_new_ids(service.spec, new_ids), tx.now_ns), job=service.job
+    )
+    status = service.update_status
+    if rollout is None and status is not None and status.State in _UNFINISHED_STATES:
+        updated = _keep_rollback_target(service, updated, new_ids)
+    record_service_change(tx, service, tx.services.update(updated), author)
+
+
+def _keep_rollback_target(
+    original: Service, updated: Service, new_ids: Mapping[str, str]
+) -> Service:
+    """Make a rollback undo the unfinished update, and not the rotation that interrupted it."""
+    if original.previous_spec is None:
+        return updated
+    previous_spec, previous_version = (
+        _with_new_ids(original.previous_spec, new_ids),
+        _secondary_spec_version(updated.spec_version),
+    )
+    if previous_spec == updated.spec:  # the unfinished update is a rotation too
+        previous_spec, previous_version = original.previous_spec, original.previous_spec_version
+    return replace(
+        updated,
+        previous_spec=previous_spec,
+        previous_spec_version=previous_version,
+        previous_registry_auth=original.previous_registry_auth,
+    )
+
+
+def _rotate_both_sides(
+    tx: Transaction, service: Service, rollout: Rollout, new_ids: Mapping[str, str]
+) -> None:
+    """Update a rollout's stable and canary revisions in place.
+
+    The rollout continues, and the new version stays in use even if it is aborted. The orchestrator
+    then replaces the tasks of both sides.
+    """
+    version = next_spec_version(service)
+    spec_versions = {rollout.canary: version, rollout.stable: _secondary_spec_version(version)}
+    updated = replace(service, spec=_with_new_ids(service.spec, new_ids), spec_version=version)
+    previous_spec = service.previous_spec
+    for revision in revisions_of(tx, service.id):
+        if revision.number not in spec_versions:
+            continue
+        spec, spec_version = _with_new_ids(revision.spec, new_ids), spec_versions[revision.number]
+        tx.revisions.update(replace(revision, spec=spec, spec_version=spec_version))
+        if previous_spec is not None and has_same_tasks(previous_spec, revision.spec):
+            rotated = _with_new_ids(previous_spec, new_ids)
+            updated = replace(updated, previous_spec=rotated, previous_spec_version=spec_version)
+    tx.services.update(updated)
+
+
+def _secondary_spec_version(spec_version: int) -> int:
+    """Return a spec version for a second spec that is written in the same transaction.
+
+    It is negative, so that it cannot collide with ordinary versions, which are log indexes.
+    """
+    return -spec_version
+
+
+def _with_new_ids(spec: ServiceSpec, new_ids: Mapping[str, str]) -> ServiceSpec:
+    return replace(spec, TaskTemplate=with_versions(spec.TaskTemplate, new_ids))
