@@ -14,9 +14,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
+from api.label_values import unquote
 from api.types.services import ServiceSpec
 from manager.core.cron_syntax import normalize_cron
-from manager.core.label_values import unquote
 from manager.core.objects.service import JobRun
 
 LABEL: Final = "skep.schedule"

@@ -11,8 +11,8 @@ from typing import Final, TypeAlias
 
 from api.cluster_errors import InvalidSpec
 from api.errors import InvalidArgument
+from api.label_values import unquote
 from manager.core.credentials import NO_CREDENTIALS, HttpCredentials, parse_credentials
-from manager.core.label_values import unquote
 from manager.core.objects.secret import Secret
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction

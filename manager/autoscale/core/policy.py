@@ -10,9 +10,9 @@ from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
 from api.go_text import parse_size
+from api.label_values import parse_boolean, parse_duration, unquote
 from api.types.services import ServiceSpec
 from manager.core.credentials import is_http_url
-from manager.core.label_values import parse_boolean, parse_duration, unquote
 
 PREFIX: Final = "skep.autoscale."
 MAX_LABEL: Final = f"{PREFIX}max"

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from api.container_templates import TemplateContext, expand_container
+from api.label_values import parse_boolean, unquote
 from api.templates.limits import Budget
 from api.types.claims import list_claimable_volumes
 from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec
-from manager.core.label_values import parse_boolean, unquote
 from manager.core.objects.task import Task
 
 LABEL: Final = "skep.stateful"

@@ -15,10 +15,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
+from api.label_values import parse_duration, unquote
 from api.types.gateway import PORT_LABEL
 from api.types.services import ServiceSpec
 from manager.core.credentials import is_http_url
-from manager.core.label_values import parse_duration, unquote
 from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Analysis, ConnectionLimit, Step
 from manager.core.rollout.checks import parse_check, validate_check
 

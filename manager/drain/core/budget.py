@@ -12,8 +12,8 @@ from contextlib import suppress
 from typing import Final
 
 from api.cluster_errors import InvalidSpec
+from api.label_values import unquote
 from api.types.services import ServiceSpec
-from manager.core.label_values import unquote
 from manager.core.objects.task import Task
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.move import MOVE_TIMEOUT_NS

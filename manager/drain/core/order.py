@@ -6,13 +6,13 @@ from contextlib import suppress
 from typing import Final
 
 from api.cluster_errors import InvalidSpec
+from api.label_values import unquote
 from api.types.containers import Mount
 from api.types.gateway import PORT_LABEL
 from api.types.services import ServiceSpec, UpdateOrder
 from api.types.tasks import TaskSpec
 from manager.claims.core.labels import is_stateful
 from manager.core.allocator.vips import get_network_attachments
-from manager.core.label_values import unquote
 from manager.core.validate.names import quoted
 
 LABEL: Final = "skep.drain.order"

@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
 from api.errors import InvalidArgument
-from manager.core.label_values import unquote
+from api.label_values import unquote
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import SECRET_OR_CONFIG_NAME

@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
-from manager.core.label_values import unquote
+from api.label_values import unquote
 from manager.gateway.core.labels import HOST, PREFIX, http_settings, label_error
 
 CERTIFICATE: Final = f"{PREFIX}certificate"

@@ -11,9 +11,9 @@ from typing import Any, Final
 from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
+from api.label_values import parse_duration, unquote
 from api.types.gateway import LATENCY_BOUNDS_MS
 from api.types.services import ServiceSpec
-from manager.core.label_values import parse_duration, unquote
 from manager.gateway.core.labels import MAX_ENTRIES, PORT, label_error
 
 COMPARE: Final = "skep.rollout.compare"

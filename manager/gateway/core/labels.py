@@ -10,8 +10,8 @@ from typing import Final
 from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
+from api.label_values import parse_duration, unquote
 from api.types.gateway import PORT_LABEL, HostRule, TaskProtocol
-from manager.core.label_values import parse_duration, unquote
 
 PREFIX: Final = "skep.http."
 PORT: Final = PORT_LABEL

@@ -13,8 +13,8 @@ from typing import Final
 from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
+from api.label_values import unquote
 from api.types.gateway import RequestField, Split
-from manager.core.label_values import unquote
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import is_kept_for_inspection, needs_smoke_test
 from manager.gateway.core.labels import label_error

@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Final
 
 from api.cluster_errors import InvalidSpec
+from api.label_values import parse_duration, unquote
 from api.types.services import ServiceSpec
-from manager.core.label_values import parse_duration, unquote
 from manager.gateway.core.labels import label_error
 from manager.gateway.core.traefik_labels import traefik_labels
 

@@ -11,8 +11,8 @@ from enum import StrEnum
 from typing import Final
 
 from api.cluster_errors import InvalidSpec
+from api.label_values import unquote
 from manager.core.credentials import HttpCredentials, is_http_url, parse_credentials
-from manager.core.label_values import unquote
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from api.label_values import unquote
 from api.types.tasks import TaskState
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dependencies import find_service
-from manager.core.label_values import unquote
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_dirty
