@@ -167,6 +167,9 @@ def _initial_state() -> TaskState:
 UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 
+LEASE_ENDING = "a leased secret expires soon"
+"""The message of a running task that must be replaced to get new credentials."""
+
 PORT_TIMEOUT_LABEL = "internal.skep.port-timeout"
 """A label of canaries and moved tasks: how long the node waits for the task's ports to open."""
 

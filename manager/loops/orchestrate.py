@@ -13,7 +13,7 @@ import structlog
 from api.errors import Unavailable
 from api.ids import new_object_id
 from api.types.services import UpdateState
-from api.types.tasks import TaskState
+from api.types.tasks import LEASE_ENDING, TaskState
 from manager.core.dependencies import LABEL as DEPENDS_ON_LABEL
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.claim import Claim
@@ -183,6 +183,8 @@ class OrchestrateLoop:
         has_new_state = state is not (TaskState.NEW if old is None else old.status.State)
         has_new_error = old is not None and task.status.Err != old.status.Err
         if (has_new_error or has_new_state) and self._is_being_drained(task.service_id):
+            return True
+        if task.status.Message == LEASE_ENDING or task.ending_task_id:
             return True
         if has_new_error and state <= TaskState.ASSIGNED and self._is_updating(task.service_id):
             return True  # the update may have become blocked, or unblocked

@@ -51,6 +51,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
     and had ended, 0 until then. Updates use these times, since the agents' clocks may be skewed.
 
     `drained_node_id` is set if the task replaces a task on that node because of its drain.
+    `ending_task_id` is set if it replaces that task because a leased secret expires.
     """
 
     spec: TaskSpec = field(default_factory=TaskSpec)
@@ -75,6 +76,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
     running_ns: int = 0
     ended_ns: int = 0
     drained_node_id: str = ""
+    ending_task_id: str = ""
 
     @property
     def name(self) -> str:

@@ -8,7 +8,7 @@ Invariants:
   rollback, which changes the spec.
 - A slot has one runnable task. An old task and its successor overlap only when an update
   starts the new one first, or when a task moves to balance the load (rebalance.py, move.py) or to
-  leave a drained node (manager/drain).
+  leave a drained node (manager/drain), or when a leased secret expires (ending_leases.py).
 - A replacement is scheduled and pulls its image, then waits in READY until the restart delay has
   elapsed and the old task has stopped.
 - A displaced task (node down, gone, or drained past its deadline) is replaced immediately whatever

@@ -150,6 +150,7 @@ class ServiceDraft:
         restart_times_ns: Iterable[int] = (),
         consecutive_early_exits: int = 0,
         drained_node_id: str = "",
+        ending_task_id: str = "",
     ) -> None:
         """Plan a new task in a slot or on a node, from the given `version` of the service.
 
@@ -179,6 +180,7 @@ class ServiceDraft:
             restart_times_ns=list(restart_times_ns),
             consecutive_early_exits=consecutive_early_exits,
             drained_node_id=drained_node_id,
+            ending_task_id=ending_task_id,
         )
 
     def set_desired_state(self, task: Task, state: TaskState) -> None:

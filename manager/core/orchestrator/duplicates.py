@@ -14,12 +14,14 @@ def stop_duplicates(draft: ServiceDraft) -> None:
     """Stop all but one of a slot's running tasks.
 
     An old task and its replacement are not duplicates. They overlap during a start-first update,
-    and while a task moves to another node for a drain or to balance the load.
+    while a task moves to another node for a drain or to balance the load, and when a lease ends.
     """
     for tasks in draft.slots().values():
         runnable = [task for task in tasks if draft.is_runnable(task)]
         if len(runnable) < 2:
             continue
+        ending_ids = {task.ending_task_id for task in runnable}
+        runnable = [task for task in runnable if task.id not in ending_ids]
         dirty = [task for task in runnable if _is_dirty(draft, task)]
         clean = [
             task

@@ -5,6 +5,7 @@ from __future__ import annotations
 from manager.core.orchestrator.actions import DeleteService, ReconcilePlan
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.duplicates import stop_duplicates
+from manager.core.orchestrator.ending_leases import replace_ending_tasks
 from manager.core.orchestrator.global_ import add_global_tasks, stop_ineligible_tasks
 from manager.core.orchestrator.jobs import (
     reconcile_global_job,
@@ -47,6 +48,8 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     else:
         _create_missing_tasks(draft)
         _replace_outdated_tasks(draft)
+    if view.service.job is None:
+        replace_ending_tasks(draft)
     if not is_global and view.service.job is None:
         move_drained_tasks(draft)
     start_waiting_tasks(draft)

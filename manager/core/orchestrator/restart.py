@@ -220,6 +220,7 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
         attempt=task.attempt + 1 if has_same_spec else 0,
         restart_times_ns=restart_times_ns if policy.window_ns else [],
         consecutive_early_exits=consecutive_early_exits,
+        ending_task_id=task.ending_task_id if consecutive_early_exits else "",
     )
 
 

@@ -66,7 +66,7 @@ def _start_first(draft: ServiceDraft, tasks: list[Task]) -> Task | None:
     if old is None:
         return None
     if new is not None:
-        return old if _has_no_node(draft, new) else None
+        return old if has_no_node(draft, new) else None
     if explain_stop_first(draft.service_for(old).spec, old.spec):
         return old
     retry_ns = tasks[-1].ended_ns + RETRY_DELAY_NS if tasks[-1].ended_ns else 0
@@ -77,7 +77,7 @@ def _start_first(draft: ServiceDraft, tasks: list[Task]) -> Task | None:
     return None
 
 
-def _has_no_node(draft: ServiceDraft, task: Task) -> bool:
+def has_no_node(draft: ServiceDraft, task: Task) -> bool:
     """Return whether no node can run a replacement, and none is expected to.
 
     After a leader change or a daemon's restart, the scheduler refuses nodes until they reconnect.
