@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from fractions import Fraction
-from typing import Final
+from typing import Final, NamedTuple
 
+from api.cluster_errors import InvalidSpec
 from process.durations import parse_duration_ns
 
 _MAX_DURATION_NS: Final = 100 * 365 * 24 * 3600 * 10**9
@@ -20,6 +22,34 @@ _BOOLEANS: Final = {
     **dict.fromkeys(("true", "yes", "on", "1"), True),
     **dict.fromkeys(("false", "no", "off", "0"), False),
 }
+
+
+class LabelSyntax(NamedTuple):
+    """The pattern of a label's value, and the hint for a value that does not match it."""
+
+    pattern: re.Pattern[str]
+    hint: str
+
+
+SECRET_OR_CONFIG_NAME: Final = LabelSyntax(
+    re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}"), "write the name of a secret or config"
+)
+
+
+def label_error(label: str, reason: str) -> InvalidSpec:
+    """Return the error for an invalid label."""
+    return InvalidSpec(f"label {label}: {reason}")
+
+
+def parse_label(labels: Mapping[str, str], label: str, syntax: LabelSyntax) -> str:
+    """Return a label's value, or "" if it has none.
+
+    Errors:  InvalidSpec, which does not quote the value, since that may contain a password.
+    """
+    value = unquote(labels.get(label, ""))
+    if value and not syntax.pattern.fullmatch(value):
+        raise label_error(label, syntax.hint)
+    return value
 
 
 def unquote(text: str) -> str:

@@ -41,6 +41,8 @@ class Label:
 
 
 _CHECK_PREFIX: Final = "skep.rollout.check."
+# The labels under these prefixes end with a name that the user chooses.
+_NAME_PREFIXES: Final = (_CHECK_PREFIX, "skep.vault.param.")
 
 LABELS: Final[Mapping[str, Label]] = {
     "skep.acme.ca": Label((LabelScope.SWARM,)),
@@ -71,6 +73,8 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.http.preview-host": Label(),
     "skep.http.protocol": Label(),
     "skep.http.trusted-proxies": Label(),
+    "skep.identity.issuer": Label((LabelScope.SWARM,)),
+    "skep.identity.key-rotation": Label((LabelScope.SWARM,)),
     "skep.ingress.health-port": Label(),
     "skep.ingress.policy": Label(),
     "skep.max-unavailable": Label(),
@@ -113,6 +117,19 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.schedule.timezone": Label(),
     "skep.stateful": Label(),
     "skep.stop-delay": Label(),
+    "skep.vault.address": Label((LabelScope.SWARM,)),
+    "skep.vault.auth-path": Label((LabelScope.SWARM,)),
+    "skep.vault.ca": Label((LabelScope.SWARM,)),
+    "skep.vault.field": Label((LabelScope.SECRET,)),
+    "skep.vault.grace": Label((LabelScope.SECRET,)),
+    "skep.vault.interval": Label((LabelScope.SECRET,)),
+    "skep.vault.mode": Label((LabelScope.SECRET,)),
+    "skep.vault.namespace": Label((LabelScope.SWARM,)),
+    "skep.vault.param.NAME": Label((LabelScope.SECRET,)),
+    "skep.vault.path": Label((LabelScope.SECRET,)),
+    "skep.vault.role": Label((LabelScope.SECRET, LabelScope.SWARM)),
+    "skep.vault.sync-role": Label((LabelScope.SWARM,)),
+    "skep.vault.template": Label((LabelScope.SECRET,)),
     "skep.version-of": Label((LabelScope.SECRET,), is_internal=True),
 }
 
@@ -123,6 +140,7 @@ _RESERVED_PREFIXES: Final = (
     "skep.http.",
     "skep.rollout.",
     "skep.schedule.",
+    "skep.vault.",
 )
 _OFF_VALUES: Final = frozenset(
     {"off", "false", "no", "0", "never", "none", "manual", "disabled", ""}
@@ -180,7 +198,7 @@ def check_network_labels(request: NetworkCreateRequest) -> str:
 
 
 def _to_registry_key(key: str) -> str:
-    return f"{_CHECK_PREFIX}NAME" if key.startswith(_CHECK_PREFIX) else key
+    return next((f"{prefix}NAME" for prefix in _NAME_PREFIXES if key.startswith(prefix)), key)
 
 
 def _has_effect(key: str, value: str, scope: LabelScope) -> bool:

@@ -29,7 +29,7 @@ from manager.core.secret_labels import find_label_referrers
 from manager.core.specs_in_use import task_specs_in_use
 from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
-from manager.gateway.core.acme_settings import check_acme_ca
+from manager.gateway.core.ca_labels import check_ca_labels
 from manager.gateway.core.certificate_admission import (
     check_certificate_secret,
     list_services_using_certificate,
@@ -80,7 +80,7 @@ def check_gateway_tls_use(tx: Transaction, stored: Secret | Config) -> tuple[lis
 
     Errors:  InvalidArgument.
     """
-    check_acme_ca(tx, stored.spec.Name)
+    check_ca_labels(tx, stored.spec.Name)
     return check_certificate_secret(tx, stored) if isinstance(stored, Secret) else ([], [])
 
 
@@ -139,7 +139,7 @@ async def remove_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) 
         ids = {stored.id, *_find_older_version_ids(tx, kind, stored.spec.Name)}
         check_unused(tx, kind, stored, list_referring_revisions(tx, ids))
         remove_version(tx, kind.table, stored)
-        check_acme_ca(tx, stored.spec.Name)
+        check_ca_labels(tx, stored.spec.Name)
 
     await env.store.update(change)
 

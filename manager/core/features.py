@@ -59,6 +59,13 @@ class Feature(Struct, frozen=True, kw_only=True):
 
 
 NOTIFICATIONS: Final = Feature(name="notifications", schema=3, label="skep.rollout.notify")
+IDENTITY: Final = Feature(
+    name="identity tokens",
+    schema=3,
+    label="skep.identity",
+    spec_types=(ServiceSpec, SwarmSpec),
+    routes=("/cluster/identity/*",),
+)
 
 FEATURES: Final = (
     Feature(name="rollouts", schema=2, label="skep.rollout", routes=("/services/*/rollout/*",)),
@@ -102,6 +109,10 @@ FEATURES: Final = (
     Feature(name="ports on one address", schema=3, label="skep.publish.address"),
     Feature(name="HTTP routes", schema=3, label="skep.http"),
     Feature(name="ACME settings", schema=3, label="skep.acme", spec_types=(SwarmSpec,)),
+    Feature(
+        name="secrets from Vault", schema=3, label="skep.vault", spec_types=(SecretSpec, SwarmSpec)
+    ),
+    IDENTITY,
     Feature(name="canaries by header", schema=3, label="skep.rollout.header"),
     Feature(name="canaries by cookie", schema=3, label="skep.rollout.cookie"),
     Feature(name="sticky canaries", schema=3, label="skep.rollout.sticky"),

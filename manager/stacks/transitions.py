@@ -16,7 +16,7 @@ from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.store.transaction import Transaction
-from manager.gateway.core.acme_settings import check_acme_ca
+from manager.gateway.core.ca_labels import check_ca_labels
 from manager.secrets.core.names import is_older_version
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.core.versions import remove_version, retire_version
@@ -174,4 +174,4 @@ def _remove_content(tx: Transaction, content: Secret | Config) -> None:
         remove_version(tx, kind.table, content)
     elif not is_older_version(content):
         retire_version(tx, kind.table, content)
-    check_acme_ca(tx, content.spec.Name)
+    check_ca_labels(tx, content.spec.Name)

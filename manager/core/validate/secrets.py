@@ -16,6 +16,7 @@ from api.types.secrets import SecretSpec
 from manager.core.validate.containers import SAMPLE_CONTEXT
 from manager.core.validate.names import check_file_name
 from manager.core.validate.storable import check_storable
+from vault.core.sources import Mode, parse_source
 
 SECRET_LIMIT_BYTES = 500 * 1024
 CONFIG_LIMIT_BYTES = 1000 * 1024
@@ -25,7 +26,15 @@ def check_secret_spec(spec: SecretSpec) -> None:
     """Reject an invalid secret. Errors: InvalidSpec, Unimplemented."""
     check_file_name(spec.Name)
     _check_templating(spec.Templating, spec.Data)
-    if spec.Driver is not None:
+    if (source := parse_source(spec)) is not None:
+        if source.mode is Mode.LEASED:
+            if spec.Data:
+                raise InvalidSpec(
+                    "a leased secret takes no data: each task gets its own from Vault"
+                )
+            check_storable(spec)
+            return
+    elif spec.Driver is not None:
         if not spec.Driver.Name:
             raise InvalidSpec("secret driver must have a name")
         raise Unimplemented(

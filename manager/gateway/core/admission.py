@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from api.errors import Conflict
+from api.label_values import label_error
 from api.task_labels import has_same_template
 from api.types.gateway import HTTP_PORT, HTTPS_PORT
 from api.types.services import ServiceSpec
@@ -17,7 +18,7 @@ from manager.core.specs_in_use import specs_in_use
 from manager.core.store.transaction import Transaction
 from manager.gateway.core import split
 from manager.gateway.core.certificate_label import parse_certificate_label
-from manager.gateway.core.labels import HOST, PORT, http_settings, label_error, parse_http_labels
+from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels
 
 _ROLLING_UPDATE_HINT = "make this change with the label skep.rollout.strategy=rolling"
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from api.errors import InvalidArgument
+from api.label_values import label_error
 from api.types.services import ServiceSpec
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
@@ -21,7 +22,7 @@ from manager.gateway.core.certificate_secrets import (
     load_secret_certificate,
 )
 from manager.gateway.core.certificates import list_https_services, may_refer_to
-from manager.gateway.core.labels import PORT, label_error
+from manager.gateway.core.labels import PORT
 
 
 def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> list[str]:

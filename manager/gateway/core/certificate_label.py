@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Final
 
 from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
-from api.label_values import unquote
-from manager.gateway.core.labels import HOST, PREFIX, http_settings, label_error
+from api.label_values import SECRET_OR_CONFIG_NAME, label_error, unquote
+from manager.gateway.core.labels import HOST, PREFIX, http_settings
 
 CERTIFICATE: Final = f"{PREFIX}certificate"
 ACME: Final = "acme"
-SECRET_OR_CONFIG_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 
 
 class CertificateSettings(Struct, frozen=True):
@@ -59,7 +57,7 @@ def parse_certificate_label(labels: Mapping[str, str]) -> CertificateSettings | 
             _check_acme_host(host)
         return CertificateSettings(hosts)
     secrets = tuple(dict.fromkeys(name.strip() for name in value.split(",")))
-    if len(secrets) > 2 or not all(map(SECRET_OR_CONFIG_NAME.fullmatch, secrets)):
+    if len(secrets) > 2 or not all(map(SECRET_OR_CONFIG_NAME.pattern.fullmatch, secrets)):
         # The message omits the value, which may be a private key pasted by mistake.
         raise label_error(
             CERTIFICATE, f"write {ACME}, the name of a secret, or two names as CERT,KEY"

@@ -10,7 +10,7 @@ from typing import Final
 from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
-from api.label_values import parse_duration, unquote
+from api.label_values import label_error, parse_duration, unquote
 from api.types.gateway import PORT_LABEL, HostRule, TaskProtocol
 
 PREFIX: Final = "skep.http."
@@ -73,11 +73,6 @@ def parse_http_labels(labels: Mapping[str, str]) -> HttpSettings | None:
         trusted_proxies=tuple(map(_parse_subnet, _split_entries(values, TRUSTED_PROXIES))),
         drain_ns=_parse_drain(values[DRAIN]) if DRAIN in values else _DEFAULT_DRAIN_NS,
     )
-
-
-def label_error(label: str, reason: str) -> InvalidSpec:
-    """Return the error for an invalid label."""
-    return InvalidSpec(f"label {label}: {reason}")
 
 
 def _parse_port(text: str) -> int:

@@ -13,11 +13,10 @@ from typing import Final
 from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
-from api.label_values import unquote
+from api.label_values import label_error, unquote
 from api.types.gateway import RequestField, Split
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import is_kept_for_inspection, needs_smoke_test
-from manager.gateway.core.labels import label_error
 
 HEADER: Final = "skep.rollout.header"
 COOKIE: Final = "skep.rollout.cookie"

@@ -9,9 +9,8 @@ from __future__ import annotations
 from typing import Final
 
 from api.cluster_errors import InvalidSpec
-from api.label_values import parse_duration, unquote
+from api.label_values import label_error, parse_duration, unquote
 from api.types.services import ServiceSpec
-from manager.gateway.core.labels import label_error
 from manager.gateway.core.traefik_labels import traefik_labels
 
 LABEL: Final = "skep.stop-delay"

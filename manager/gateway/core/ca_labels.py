@@ -1,0 +1,53 @@
+"""Labels of the swarm that name a secret or config with the CAs of an outside server."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from api.cluster_errors import InvalidSpec
+from api.errors import InvalidArgument
+from api.label_values import label_error, unquote
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.gateway.core.pem import UnusablePem, read_certificates
+
+_CA_LABELS: Final = ("skep.acme.ca", "skep.vault.ca")
+
+
+def get_swarm_labels(state: View | Transaction) -> Mapping[str, str]:
+    """Return the swarm's labels."""
+    return next((cluster.spec.Labels for cluster in state.clusters), {})
+
+
+def load_root_cas(state: View | Transaction, label: str, name: str) -> str:
+    """Return the certificates in a secret or config as PEM; "" for no name. Errors: InvalidSpec."""
+    if not name:
+        return ""
+    secret_or_config = state.secrets.find(name=name) or state.configs.find(name=name)
+    if secret_or_config is None:
+        raise label_error(label, f"there is no secret or config {name}")
+    try:
+        roots = read_certificates(secret_or_config.spec.Data)
+    except UnusablePem as error:
+        raise label_error(label, f"{name} {error}") from None
+    return "".join(root.public_bytes(Encoding.PEM).decode() for root in roots)
+
+
+def check_ca_labels(tx: Transaction, name: str) -> None:
+    """Reject a change of the secret or config `name` that would invalidate a label.
+
+    Errors:  InvalidArgument.
+    """
+    for label in _CA_LABELS:
+        if unquote(get_swarm_labels(tx).get(label, "")).lower() != name.lower():
+            continue
+        try:
+            load_root_cas(tx, label, name)
+        except InvalidSpec:
+            raise InvalidArgument(
+                f"the swarm's label {label} needs certificates in PEM form in {name}: change the "
+                f"label first, or clear it with `skep cluster label {label}=`"
+            ) from None

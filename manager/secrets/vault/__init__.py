@@ -1,0 +1,1 @@
+"""Synced secrets: the leader copies values from Vault."""

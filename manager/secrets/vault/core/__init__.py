@@ -1,0 +1,1 @@
+"""Decisions about synced secrets, without I/O."""

@@ -1,0 +1,33 @@
+"""Read Vault's settings from the cluster's state."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from api.cluster_errors import InvalidSpec
+from api.label_values import parse_label
+from manager.core.store.query import View
+from manager.gateway.core.ca_labels import get_swarm_labels, load_root_cas
+from vault.core.settings import ADDRESS, CA, SYNTAX, VaultSettings, parse_settings
+
+
+def load_settings(view: View) -> VaultSettings:
+    """Return the settings with the certificates of their CA. Errors: InvalidSpec."""
+    settings = parse_settings(get_swarm_labels(view))
+    if settings is None:
+        raise InvalidSpec(
+            f"the cluster has no Vault: set its address with `skep cluster label {ADDRESS}=URL`"
+        )
+    return replace(settings, ca_pem=load_root_cas(view, CA, settings.ca_name).encode())
+
+
+def check_vault_labels(view: View, labels: Mapping[str, str]) -> None:
+    """Validate the swarm's Vault labels that have changed. Errors: InvalidSpec."""
+    stored = get_swarm_labels(view)
+    for label, syntax in SYNTAX.items():
+        if labels.get(label) != stored.get(label):
+            value = parse_label(labels, label, syntax)
+            if label == CA:
+                load_root_cas(view, CA, value)
