@@ -7,7 +7,8 @@ default value, but would lose any other value.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from functools import cache
+from typing import Any, TypeAlias, get_args
 
 from msgspec import NODEFAULT, Struct, structs
 
@@ -23,8 +24,9 @@ def compute_min_version(value: Any, additions: Additions) -> int:
             return max(
                 (
                     max(added.get(field.name, 1), compute_min_version(child, additions))
-                    for field in structs.fields(type(value))
-                    if not _is_default(child := getattr(value, field.name), field)
+                    for field, is_container in _list_fields(type(value), frozenset(additions))
+                    if (is_container or field.name in added)
+                    and not _is_default(child := getattr(value, field.name), field)
                 ),
                 default=1,
             )
@@ -36,6 +38,31 @@ def compute_min_version(value: Any, additions: Additions) -> int:
             return max((compute_min_version(child, additions) for child in value), default=1)
         case _:
             return 1
+
+
+@cache
+def _list_fields(
+    struct: type[Struct], extended: frozenset[type[Struct]]
+) -> list[tuple[structs.FieldInfo, bool]]:
+    """Return the fields that need a look, each with whether it may contain an extended Struct.
+
+    This runs for every task that is scheduled or sent, and most types contain no added field.
+    """
+    fields = [
+        (field, _may_contain(field.type, extended, set())) for field in structs.fields(struct)
+    ]
+    return fields if struct in extended else [pair for pair in fields if pair[1]]
+
+
+def _may_contain(annotation: Any, extended: frozenset[type[Struct]], seen: set[type]) -> bool:
+    if annotation is Any or annotation in extended:
+        return True
+    if not (isinstance(annotation, type) and issubclass(annotation, Struct)):
+        return any(_may_contain(argument, extended, seen) for argument in get_args(annotation))
+    if annotation in seen:
+        return False
+    seen.add(annotation)
+    return any(_may_contain(field.type, extended, seen) for field in structs.fields(annotation))
 
 
 def _is_default(value: Any, field: structs.FieldInfo) -> bool:

@@ -14,11 +14,16 @@ from typing import Any, Final
 from msgspec import Struct
 
 from api.additions import compute_min_version
+from api.types.assignments import AssignedTask
 from api.types.nodes import NodeDescription, PluginDescription
+from api.types.tasks import TaskStatus
 
 VERSION: Final = 2
 
-ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {}
+ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
+    AssignedTask: {"ReloadNumber": 2},
+    TaskStatus: {"Reload": 2},
+}
 """The fields added after version 1, by Struct, with the version that introduced them."""
 
 _PLUGIN_TYPE: Final = "Skep"
@@ -27,7 +32,7 @@ _PLUGIN_NAME: Final = "tasks.v"
 
 def required_version(value: Any) -> int:
     """Return the oldest version that can represent a value."""
-    return compute_min_version(value, ADDED_FIELDS) if ADDED_FIELDS else 1
+    return compute_min_version(value, ADDED_FIELDS)
 
 
 def version_plugins(version: int = VERSION) -> list[PluginDescription]:

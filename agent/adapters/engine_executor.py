@@ -19,6 +19,7 @@ from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import ExitStatus, RunningContainer
 from api.errors import Internal, NoSuchContainer, NotFound, NotModified, SkepError
 from api.references import parse_normalized
+from api.signals import parse_signal
 from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.containers import ContainerCreateRequest
 from engine.containers.create import create
@@ -26,9 +27,10 @@ from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.remove import remove
 from engine.containers.start import start
-from engine.containers.stop import stop
+from engine.containers.stop import send_signal, stop
 from engine.containers.wait import wait
 from engine.core.containers.health import HealthStatus, build_probe
+from engine.core.runtime.mount_points import HiddenFile
 from engine.images.credentials import parse_credentials
 from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
@@ -44,6 +46,8 @@ _MAX_CONCURRENT_STARTS = 8
 _DRAIN_POLL_S = 0.02
 _MAX_DRAIN_POLLS, _MAX_POLLS_FOR_ACCEPTED = 50, 10
 _PORT_POLL_S = 0.1
+# No event announces a health check that leaves the status as it is.
+_CHECK_POLL_S = 0.25
 
 
 class EngineExecutor:
@@ -90,7 +94,7 @@ class EngineExecutor:
 
     async def create(self, container: TaskContainer, files: Sequence[TaskFileMount]) -> str:
         """Create the container."""
-        file_mounts = {file.target: file.source for file in files}
+        file_mounts = {file.target: HiddenFile(file.source, file.link) for file in files}
         request = await _with_host_addresses(container.request)
         async with self._start_semaphore:
             response = await create(self._env, request, container.name, file_mounts, is_task=True)
@@ -154,6 +158,22 @@ class EngineExecutor:
         await self._wait_until(
             container_id, lambda current: _get_health_status(current) is HealthStatus.UNHEALTHY
         )
+
+    async def wait_next_check(self, container_id: str) -> bool:
+        """Wait until a new health check passes; return False if the container exits."""
+        since_ns = self._env.clock.now_ns()
+        while (record := self._get_record(container_id)).state.has_process:
+            results = record.health.results if record.health is not None else []
+            if build_probe(record.config) is None or any(
+                result.start_ns >= since_ns and result.exit_code == 0 for result in results
+            ):
+                return True
+            await asyncio.sleep(_CHECK_POLL_S)
+        return False
+
+    async def signal(self, container_id: str, signal: str) -> None:
+        """Send a signal to the container's first process, if it runs."""
+        await send_signal(self._env, container_id, parse_signal(signal))
 
     async def wait_exit(self, container_id: str) -> ExitStatus:
         """Wait until the container exits, and return its status."""

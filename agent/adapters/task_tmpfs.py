@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import errno
-import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TypeVar
 
+from agent.adapters.switched_directory import SwitchedDirectory, write_file
 from agent.core.task_files import TaskFile, TaskFileMount
 from api.errors import Internal
 from engine.adapters.volume_mount import is_mounted, unmount_all
@@ -32,9 +32,25 @@ class TmpfsTaskFiles:
         self._root = root
         self._id_maps = id_maps
 
-    async def write(self, task_id: str, files: Sequence[TaskFile]) -> list[TaskFileMount]:
+    async def write(
+        self, task_id: str, files: Sequence[TaskFile], *, is_switchable: bool = False
+    ) -> list[TaskFileMount]:
         """Write a task's files."""
-        return await _run_in_thread(lambda: self._write_files(task_id, files)) if files else []
+        if not files:
+            return []
+        return await _run_in_thread(lambda: self._write_files(task_id, files, is_switchable))
+
+    async def switch(self, task_id: str, files: Sequence[TaskFile]) -> None:
+        """Switch a task's files to new content."""
+        await _run_in_thread(lambda: self._open_directory(task_id).switch(files))
+
+    async def find_unnotified(self, task_id: str) -> int | None:
+        """Return the current generation if the task has not been told of it."""
+        return await _run_in_thread(self._open_directory(task_id).find_unnotified)
+
+    async def mark_notified(self, task_id: str, generation: int) -> None:
+        """Record that a task was told of a generation."""
+        await _run_in_thread(lambda: self._open_directory(task_id).mark_notified(generation))
 
     async def remove(self, task_id: str) -> None:
         """Remove a task's files."""
@@ -44,25 +60,29 @@ class TmpfsTaskFiles:
         """Return the ids of the tasks that have a tmpfs."""
         return await _run_in_thread(self._list_task_ids)
 
-    def _write_files(self, task_id: str, files: Sequence[TaskFile]) -> list[TaskFileMount]:
+    def _open_directory(self, task_id: str) -> SwitchedDirectory:
+        return SwitchedDirectory(self._root / task_id, self._id_maps)
+
+    def _write_files(
+        self, task_id: str, files: Sequence[TaskFile], is_switchable: bool
+    ) -> list[TaskFileMount]:
         self._remove(task_id)
         directory = self._root / task_id
         directory.mkdir(mode=0o700, parents=True)
         pages = sum(len(file.content) // _PAGE_BYTES + 1 for file in files) + _SPARE_PAGES
-        _mount_tmpfs(directory, f"mode=0700,size={pages * _PAGE_BYTES}")
+        # The size of later versions is unknown. The container cannot write to the tmpfs.
+        size = "" if is_switchable else f",size={pages * _PAGE_BYTES}"
+        _mount_tmpfs(directory, f"mode=0700{size}")
         try:
+            if is_switchable:
+                return self._open_directory(task_id).create(files)
             return [self._write_file(directory / str(n), file) for n, file in enumerate(files)]
         except BaseException:
             self._remove(task_id)
             raise
 
     def _write_file(self, path: Path, file: TaskFile) -> TaskFileMount:
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-        with open(descriptor, "wb") as out:
-            out.write(file.content)
-            owner = (file.uid, file.gid)
-            os.fchown(descriptor, *(self._id_maps.to_host(*owner) if self._id_maps else owner))
-            os.fchmod(descriptor, file.mode)
+        write_file(path, file, self._id_maps)
         return TaskFileMount(str(path), file.target)
 
     def _remove(self, task_id: str) -> None:

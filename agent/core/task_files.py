@@ -15,6 +15,7 @@ from agent.core.task_to_container import (
     build_template_context,
     expand_container_spec,
 )
+from api.change_mode import SECRETS_DIR
 from api.container_templates import TEMPLATE_NAME
 from api.errors import InvalidArgument, NotFound
 from api.templates.errors import CallError, excerpt
@@ -25,7 +26,6 @@ from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.objects import Driver
 from api.types.secrets import FileTarget
 
-_SECRETS_DIR = "/run/secrets"
 _MODE_MASK = 0o7777
 
 
@@ -42,10 +42,14 @@ class TaskFile:
 
 @dataclass(frozen=True, slots=True)
 class TaskFileMount:
-    """A bind mount of the host file `source` at `target` in the container."""
+    """A bind mount of the host file `source` at `target` in the container.
+
+    If `link` is set, that symbolic link on the host is mounted on top.
+    """
 
     source: str
     target: str
+    link: str = ""
 
 
 class MissingDependency(NotFound):
@@ -76,7 +80,7 @@ def build_task_files(
             raise MissingDependency("secret", secret_ref.SecretName or secret_ref.SecretID)
         if secret_ref.File is not None:
             task_secrets[secret_ref.File.Name] = secret.Data
-            path = _resolve_path(_SECRETS_DIR, secret_ref.File.Name or secret.Name)
+            path = _resolve_path(SECRETS_DIR, secret_ref.File.Name or secret.Name)
             unexpanded_files.append((secret_ref.File, path, secret.Data, secret.Templating))
     for config_ref in spec.Configs:
         config = configs.get(config_ref.ConfigID)

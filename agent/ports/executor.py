@@ -79,6 +79,17 @@ class Executor(Protocol):
         """Wait until the container becomes unhealthy, which may never happen."""
         ...
 
+    async def wait_next_check(self, container_id: str) -> bool:
+        """Wait until a health check that starts from now on passes; False if the container exits.
+
+        Returns immediately without a health check.
+        """
+        ...
+
+    async def signal(self, container_id: str, signal: str) -> None:
+        """Send a signal, by name or number, to the container's first process, if it runs."""
+        ...
+
     async def wait_exit(self, container_id: str) -> ExitStatus:
         """Wait until the container exits, and return its status."""
         ...

@@ -11,8 +11,25 @@ from agent.core.task_files import TaskFile, TaskFileMount
 class TaskFiles(Protocol):
     """Stores the secret and config files of each task in memory."""
 
-    async def write(self, task_id: str, files: Sequence[TaskFile]) -> list[TaskFileMount]:
+    async def write(
+        self, task_id: str, files: Sequence[TaskFile], *, is_switchable: bool = False
+    ) -> list[TaskFileMount]:
         """Write a task's files, replacing existing ones; return their mounts. Errors: Internal."""
+        ...
+
+    async def switch(self, task_id: str, files: Sequence[TaskFile]) -> None:
+        """Give a task's switchable files new content, all at one moment. Errors: Internal.
+
+        This starts a new *generation* of the files, unless their content is unchanged.
+        """
+        ...
+
+    async def find_unnotified(self, task_id: str) -> int | None:
+        """Return the current generation if the task has not been told of it. Errors: Internal."""
+        ...
+
+    async def mark_notified(self, task_id: str, generation: int) -> None:
+        """Record that a task was told of a generation. Errors: Internal."""
         ...
 
     async def remove(self, task_id: str) -> None:

@@ -12,11 +12,12 @@ from dataclasses import dataclass
 
 import structlog
 
-from agent.core.task_files import TaskFile
+from agent.core.task_files import TaskFile, TaskFileMount
 from agent.core.task_to_container import TaskContainer, get_http_port, task_name
 from agent.ports.executor import Executor, ExitStatus, RunningContainer
 from agent.ports.task_files import TaskFiles
 from agent.tasks.claimed_volumes import check_claimed_volumes, label_claimed_volumes
+from api.change_mode import is_reloadable
 from api.errors import NotFound, SkepError
 from api.types.assignments import AssignedTask
 from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
@@ -62,7 +63,7 @@ class ControllerEnv:
     executor: Executor
     files: TaskFiles
     build_container: Callable[[AssignedTask], TaskContainer]
-    build_files: Callable[[AssignedTask], Sequence[TaskFile]]
+    build_files: Callable[[AssignedTask], Awaitable[Sequence[TaskFile]]]
     wait_for_drain: Callable[[AssignedTask], Awaitable[None]]
     pin_networks: Callable[[AssignedTask], AbstractAsyncContextManager[None]]
 
@@ -93,10 +94,10 @@ class TaskController:
         await label_claimed_volumes(self._env.executor, self._task, container)
 
     async def _create(self, container: TaskContainer) -> None:
-        files = self._env.build_files(self._task)
+        files = await self._env.build_files(self._task)
         await self._env.executor.ensure_image(container.request.Image, self._task.RegistryAuth)
         check_claimed_volumes(self._env.executor, self._task, container)
-        mounts = await self._env.files.write(self._task.ID, files)
+        mounts = await self._write_files(files)
         async with self._env.pin_networks(self._task):
             await self._env.executor.create(container, mounts)
 
@@ -227,4 +228,8 @@ class TaskController:
     async def _restore_files(self) -> None:
         """Rewrite the task's secret and config files if a reboot has cleared their tmpfs."""
         if self._task.ID not in await self._env.files.list_task_ids():
-            await self._env.files.write(self._task.ID, self._env.build_files(self._task))
+            await self._write_files(await self._env.build_files(self._task))
+
+    async def _write_files(self, files: Sequence[TaskFile]) -> list[TaskFileMount]:
+        is_switchable = is_reloadable(self._task.ServiceLabels)
+        return await self._env.files.write(self._task.ID, files, is_switchable=is_switchable)

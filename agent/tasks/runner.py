@@ -18,12 +18,20 @@ from agent.core.step import (
     to_intent,
 )
 from agent.core.task_to_container import task_name
+from agent.secrets.reloader import Reloader
 from agent.tasks.controller import NonZeroExit, TaskController
 from api.errors import SkepError
 from api.types.assignments import AssignedTask
-from api.types.tasks import UNHEALTHY, ContainerStatus, PortStatus, TaskState, TaskStatus
+from api.types.tasks import (
+    UNHEALTHY,
+    ContainerStatus,
+    PortStatus,
+    ReloadStatus,
+    TaskState,
+    TaskStatus,
+)
 from process.notifier import Notifier
-from process.tasks import race
+from process.tasks import race, wait_first
 
 log = structlog.get_logger(__name__)
 
@@ -46,8 +54,10 @@ class TaskRunner:
         controller: TaskController,
         now: Callable[[], str],
         on_status: StatusCallback,
+        reloader: Reloader | None = None,
     ) -> None:
         self.task = task
+        self.reloader = reloader
         self.status = status
         self._controller = controller
         self._now = now
@@ -60,7 +70,10 @@ class TaskRunner:
         return self._controller.container_id
 
     def update(self, task: AssignedTask) -> None:
-        """Replace the desired state; a task's spec never changes."""
+        """Replace the desired state. Only a reload changes a task's spec."""
+        if self.reloader is not None and task.ReloadNumber != self.task.ReloadNumber:
+            self.task = replace(self.task, Spec=task.Spec, ReloadNumber=task.ReloadNumber)
+            self.reloader.update(self.task)
         self.task = replace(self.task, DesiredState=max(self.task.DesiredState, task.DesiredState))
         self._changed.notify()
 
@@ -115,13 +128,21 @@ class TaskRunner:
             case ControllerCall.START:
                 await self._controller.start()
             case ControllerCall.WAIT:
-                await self._controller.wait(self._report_unhealthy)
+                await self._wait()
                 return 0
             case ControllerCall.SHUT_DOWN:
                 return await self._controller.shut_down()
             case _:
                 raise AssertionError(call)
         return None
+
+    async def _wait(self) -> None:
+        """Wait until the container exits, and meanwhile perform its reloads."""
+        exited = self._controller.wait(self._report_unhealthy)
+        if self.reloader is None:
+            await exited
+        else:
+            await wait_first(exited, self.reloader.run(self.status.Reload, self._report_reload))
 
     async def _advance(self, step: TaskStep, exit_code: int | None) -> None:
         await self._set_status(
@@ -145,6 +166,12 @@ class TaskRunner:
     async def _report_unhealthy(self) -> None:
         """Report that the container is unhealthy: it still runs, but gets no new connections."""
         self.status = replace(self.status, Timestamp=self._now(), Err=UNHEALTHY)
+        await self._on_status(self.task, self.status)
+
+    async def _report_reload(self, reload: ReloadStatus) -> None:
+        # The timestamp stays: clients show it as the time since which the task runs.
+        reload = replace(reload, Err=reload.Err[:_MAX_ERROR_LENGTH])
+        self.status = replace(self.status, Reload=reload)
         await self._on_status(self.task, self.status)
 
     async def _set_status(self, status: TaskStatus, exit_code: int | None) -> None:

@@ -31,11 +31,13 @@ from agent.ports.random_source import RandomSource
 from agent.ports.task_files import TaskFiles
 from agent.ports.task_logs import TaskLogReader
 from agent.ports.task_records import TaskRecord, TaskRecordStore
+from agent.secrets.reloader import Reloader, ReloaderEnv
 from agent.tasks.controller import ControllerEnv, TaskController
 from agent.tasks.disk_watch import DiskMonitor
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
 from agent.tasks.runner import TaskRunner
+from api.change_mode import is_reloadable
 from api.errors import SkepError, Unsupported
 from api.types.assignments import AssignedTask
 from api.types.cluster_networks import ClusterNetwork
@@ -88,6 +90,7 @@ class TaskWorker:
         self._runner_tasks: dict[str, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
         self._restored = asyncio.Event()
+        self._has_secrets = asyncio.Event()  # set by the first assignments
         self._disk = DiskMonitor(env.records, env.clock)
         # Received but not stored yet, because the session broke or the disk failed.
         self._unsaved_task_ids: set[str] = set()
@@ -100,6 +103,7 @@ class TaskWorker:
             wait_for_drain=self._wait_for_drain,
             pin_networks=self._pin_networks,
         )
+        self._reloader_env = ReloaderEnv(env.executor, env.files, env.clock, self._rebuild_files)
 
     @property
     def error_message(self) -> str:
@@ -141,6 +145,7 @@ class TaskWorker:
         """
         previous, current = self._assignments, self._assignments.apply(messages)
         self._assignments = current
+        self._has_secrets.set()
         for task in current.tasks.values():
             if previous.tasks.get(task.ID) != task:
                 self._add_or_update(task)
@@ -156,6 +161,15 @@ class TaskWorker:
         # Includes tasks from before the restart that are no longer assigned.
         for task_id in [id_ for id_ in self._runners if id_ not in current.tasks]:
             self._start_removal(task_id)
+
+    async def refresh_files(self, task_id: str) -> None:
+        """Build a task's files again, switch to them, and signal it, if its service reloads.
+
+        Errors:  SkepError.
+        """
+        runner = self._runners.get(task_id)
+        if runner is not None and runner.reloader is not None:
+            await runner.reloader.refresh()
 
     async def _store_unsaved(self) -> None:
         task_ids = [task_id for task_id in self._unsaved_task_ids if task_id in self._runners]
@@ -263,7 +277,7 @@ class TaskWorker:
             runner = self._add(task, replace(task.Status, State=state))
         else:
             runner.update(task)
-        if runner.status.State > task.Status.State:
+        if runner.status.State > task.Status.State or runner.status.Reload != task.Status.Reload:
             self._reporter.report(task.ID, runner.status)
 
     def _add(self, task: AssignedTask, status: TaskStatus) -> TaskRunner:
@@ -273,6 +287,7 @@ class TaskWorker:
             TaskController(self._controller_env, task),
             lambda: to_api_time(self._env.clock.now_ns()),
             self._on_status,
+            Reloader(self._reloader_env, task) if _may_reload(task) else None,
         )
         self._runners[task.ID] = runner
         return runner
@@ -342,9 +357,19 @@ class TaskWorker:
         ids = (attachment.NetworkID for attachment in task.Networks)
         return self._env.networks.pin_networks([networks[id_] for id_ in ids if id_ in networks])
 
-    def _build_files(self, task: AssignedTask) -> Sequence[TaskFile]:
+    async def _rebuild_files(self, task: AssignedTask) -> Sequence[TaskFile]:
+        await self._has_secrets.wait()
+        return await self._build_files(task)
+
+    async def _build_files(self, task: AssignedTask) -> Sequence[TaskFile]:
         assignments = self._assignments
         return build_task_files(task, self._env.node(), assignments.secrets, assignments.configs)
+
+
+def _may_reload(task: AssignedTask) -> bool:
+    spec = task.Spec.ContainerSpec
+    has_files = spec is not None and bool(spec.Secrets or spec.Configs)
+    return has_files and is_reloadable(task.ServiceLabels)
 
 
 async def _run_supervised(runner: TaskRunner) -> None:

@@ -180,6 +180,17 @@ NODE_RESTARTED = "the container ended while its node's daemon was down"
 """Suffix of the error of a task that died with its node. Rollouts do not count it as a failure."""
 
 
+class ReloadStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+    """The last switch of a running task to new secrets or configs; an extension of Skep.
+
+    Without Err, the task has been told. IsHealthy is set once it has stayed healthy afterwards.
+    """
+
+    Number: int = 0
+    IsHealthy: bool = False
+    Err: str = ""
+
+
 class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """A task's last report; Err is the failed step's error, Message describes the last step."""
 
@@ -189,6 +200,7 @@ class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False
     Err: str = ""
     ContainerStatus: ContainerStatus | None = None
     PortStatus: PortStatus = field(default_factory=PortStatus)
+    Reload: ReloadStatus | None = None
 
 
 class VolumeAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):

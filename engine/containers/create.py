@@ -40,6 +40,7 @@ from engine.core.runtime.bind_defaults import (
     with_shallow_read_only,
 )
 from engine.core.runtime.mount_points import (
+    HiddenFile,
     MountRecord,
     plan_mounts,
     volumes_from_names,
@@ -66,7 +67,7 @@ async def create(
     env: ContainersEnv,
     request: ContainerCreateRequest,
     name: str = "",
-    files: Mapping[str, str] | None = None,
+    files: Mapping[str, HiddenFile] | None = None,
     platform: str = "",
     *,
     is_task: bool = False,

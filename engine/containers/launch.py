@@ -84,6 +84,8 @@ async def _start_process(
     )
     with live.mark_launching():
         monitored = await env.monitor.create(monitor_spec)
+        if links := {mount.destination: mount.link for mount in record.mounts if mount.link}:
+            await env.files.mount_links(monitored.pid, links)
         await _connect_attachers(env, record.id, live, monitored)
         await env.runtime.start(monitor_spec.runtime, record.id)
     return sandbox, monitored

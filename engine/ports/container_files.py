@@ -48,6 +48,9 @@ class ContainerFiles(Protocol):
     ) -> None:
         """Mount a host socket into a running container, if not mounted yet. Errors: Internal."""
 
+    async def mount_links(self, pid: int, links: Mapping[str, str]) -> None:
+        """Mount the host's symbolic links on files in a container. Errors: Internal."""
+
     async def make_directories(self, paths: Sequence[str]) -> None:
         """Create missing host directories with their parents. Errors: Internal."""
 

@@ -20,6 +20,8 @@ class FakeContainer:
     files: Sequence[TaskFileMount] = ()
     started: int = 0
     stops: int = 0
+    signals: list[str] = field(default_factory=list)
+    passes_check: asyncio.Event = field(default_factory=asyncio.Event)
     drained_before_stop: bool = False
     is_probed: bool = False
     health: asyncio.Future[bool] = field(
@@ -109,6 +111,17 @@ class FakeExecutor:
     async def wait_unhealthy(self, container_id: str) -> None:
         """Wait until the test sets `unhealthy`."""
         await self._get(container_id).unhealthy.wait()
+
+    async def wait_next_check(self, container_id: str) -> bool:
+        """Wait until the test sets `passes_check`, if the container has a health check."""
+        container = self._get(container_id)
+        if container.is_probed:
+            await container.passes_check.wait()
+        return not container.exit.done()
+
+    async def signal(self, container_id: str, signal: str) -> None:
+        """Record the signal."""
+        self._get(container_id).signals.append(signal)
 
     async def wait_exit(self, container_id: str) -> ExitStatus:
         """Wait until the test, or a stop, makes the container exit."""

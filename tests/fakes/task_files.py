@@ -12,12 +12,33 @@ class FakeTaskFiles:
 
     def __init__(self) -> None:
         self.placed: dict[str, list[TaskFile]] = {}
+        self._generations: dict[str, int] = {}
+        self._notified: dict[str, int] = {}
 
-    async def write(self, task_id: str, files: Sequence[TaskFile]) -> list[TaskFileMount]:
+    async def write(
+        self, task_id: str, files: Sequence[TaskFile], *, is_switchable: bool = False
+    ) -> list[TaskFileMount]:
         """Record the files."""
+        if is_switchable:
+            self._generations[task_id] = self._notified[task_id] = 1
         if files:
             self.placed[task_id] = [*files]
         return [TaskFileMount(f"/tasks/{task_id}/{n}", file.target) for n, file in enumerate(files)]
+
+    async def switch(self, task_id: str, files: Sequence[TaskFile]) -> None:
+        """Record the files as a new generation, if they differ."""
+        if self.placed.get(task_id, []) != [*files]:
+            self._generations[task_id] += 1
+            self.placed[task_id] = [*files]
+
+    async def find_unnotified(self, task_id: str) -> int | None:
+        """Return the current generation, unless it was marked."""
+        generation = self._generations[task_id]
+        return None if generation == self._notified[task_id] else generation
+
+    async def mark_notified(self, task_id: str, generation: int) -> None:
+        """Mark a generation."""
+        self._notified[task_id] = generation
 
     async def remove(self, task_id: str) -> None:
         """Delete the task's files."""

@@ -16,7 +16,7 @@ import structlog
 from api.errors import Internal
 from engine.adapters.mounts import detach
 from engine.adapters.own_thread import run_in_new_thread
-from engine.adapters.runtime.socket_mount import remount_socket
+from engine.adapters.runtime.live_mounts import mount_links, remount_socket
 from process.linux import mount
 from process.tasks import finish_in_thread
 
@@ -109,6 +109,13 @@ class DiskContainerFiles:
             )
         except OSError as error:
             raise Internal(f"cannot mount {source} at {destination}: {error.strerror}") from error
+
+    async def mount_links(self, pid: int, links: Mapping[str, str]) -> None:
+        """Mount the host's symbolic links on files in the container of `pid`. Errors: Internal."""
+        try:
+            await run_in_new_thread(lambda: mount_links(pid, links))
+        except OSError as error:
+            raise Internal(f"cannot mount a link at {error.filename}: {error.strerror}") from error
 
     async def make_directories(self, paths: Sequence[str]) -> None:
         """Create missing host directories with their parents. Errors: Internal."""

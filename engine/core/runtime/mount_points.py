@@ -51,6 +51,7 @@ class MountRecord(Struct, frozen=True, kw_only=True):
     copy_up:              populate an empty volume with the image's files.
     make_source:          create a missing host directory, as `-v` does.
     hidden:               an internal mount of Skep, which inspect does not show.
+    link:                 a symbolic link on the host that is mounted on top of a hidden file.
     default_propagation:  the request did not specify a propagation mode.
     """
 
@@ -76,6 +77,14 @@ class MountRecord(Struct, frozen=True, kw_only=True):
     volume_options: dict[str, str] | None = None
     hidden: bool = False
     default_propagation: bool = False
+    link: str = ""
+
+
+class HiddenFile(Struct, frozen=True):
+    """The `source` and `link` of a hidden mount."""
+
+    source: str
+    link: str = ""
 
 
 class DuplicateMount(InvalidArgument):
@@ -119,8 +128,10 @@ def plan_mounts(
     return sorted(by_destination.values(), key=lambda mount: mount.destination.count("/"))
 
 
-def with_hidden_files(mounts: Sequence[MountRecord], files: Mapping[str, str]) -> list[MountRecord]:
-    """Add hidden read-only bind mounts; `files` maps container paths to host paths.
+def with_hidden_files(
+    mounts: Sequence[MountRecord], files: Mapping[str, HiddenFile]
+) -> list[MountRecord]:
+    """Add hidden read-only bind mounts; `files` has them by their path in the container.
 
     Errors:  InvalidArgument for a path that is not absolute, DuplicateMount.
     """
@@ -130,12 +141,13 @@ def with_hidden_files(mounts: Sequence[MountRecord], files: Mapping[str, str]) -
         MountRecord(
             kind="bind",
             destination=_check_destination(destination, destination),
-            source=source,
+            source=file.source,
+            link=file.link,
             read_only=True,
             propagation="rprivate",
             hidden=True,
         )
-        for destination, source in files.items()
+        for destination, file in files.items()
     ]
     by_destination = _index_by_destination([*mounts, *hidden])
     return sorted(by_destination.values(), key=lambda mount: mount.destination.count("/"))

@@ -12,6 +12,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from api.additions import Additions, compute_min_version
+from api.types.tasks import TaskStatus
 from manager.core.objects.config import Config
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Analysis, Rollout
@@ -35,6 +36,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Secret: {"records": 3, "last_removed_number": 3},
     Config: {"records": 3, "last_removed_number": 3},
     Node: {"gateway_networks": 3, "drain": 3},
+    TaskStatus: {"Reload": 3},
     Task: {"drained_node_id": 3, "ending_task_id": 3},
 }
 """The added fields and their schemas, by Struct (stored objects and Structs inside them)."""

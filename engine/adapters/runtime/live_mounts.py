@@ -1,4 +1,4 @@
-"""Replace a bind-mounted socket inside a running container.
+"""Add mounts that the runtime cannot make to a container that already has its mount namespace.
 
 Source:  open_tree(2), move_mount(2) (Linux 5.2), setns(2).
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import stat
+from collections.abc import Mapping
 from contextlib import ExitStack
 
 from engine.adapters.mounts import detach, unshare_working_directory
@@ -34,6 +35,24 @@ def remount_socket(pid: int, source: str, destination: str, *, read_only: bool) 
         linux.mount("", destination, "", linux.MS_PRIVATE, "")
         if read_only:
             linux.mount("", destination, "", linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY, "")
+
+
+def mount_links(pid: int, links: Mapping[str, str]) -> None:
+    """Mount symbolic links on files in the mount namespace of a process.
+
+    `links` maps each file to a link on the host. The link itself is mounted, so it is resolved in
+    the container. The calling thread stays in that namespace, so it must not be reused.
+    Errors:  OSError.
+    """
+    flags = linux.OPEN_TREE_CLONE | linux.AT_SYMLINK_NOFOLLOW | os.O_CLOEXEC
+    with ExitStack() as descriptors:
+        mount_fds = {}
+        for destination, link in links.items():
+            mount_fds[destination] = linux.open_tree(linux.AT_FDCWD, link, flags)
+            descriptors.callback(os.close, mount_fds[destination])
+        _enter_container(pid, descriptors)
+        for destination, mount_fd in mount_fds.items():
+            linux.move_mount(mount_fd, destination, linux.MOVE_MOUNT_T_SYMLINKS)
 
 
 def _enter_container(pid: int, descriptors: ExitStack) -> None:

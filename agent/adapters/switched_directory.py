@@ -1,0 +1,138 @@
+"""A directory whose files all switch to new content at one moment, by the rename of a link.
+
+    secrets/                      mounted at /run/secrets
+        ..1/  ..2/                the previous and the current generation of the files
+        ..data -> ..2
+        NAME -> ..data/NAME
+    link.0 -> /run/secrets/..data/..root/etc/app.conf     mounted on a target elsewhere
+    placeholder                   the mount point for such links
+    notified -> ..1               the last generation that the task was told of
+
+All state is in these files, so it survives a crash of the daemon. The functions block, and raise
+OSError. They never create the root, which is gone once the task's tmpfs is unmounted.
+
+Source:  the layout of `..data` is that of Kubernetes' secret volumes, which programs watch.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Sequence
+from pathlib import Path, PurePosixPath
+
+from agent.core.task_files import TaskFile, TaskFileMount
+from api.change_mode import RESERVED_PREFIX, SECRETS_DIR, split_target
+from engine.core.runtime.id_maps import IdMaps
+
+_CURRENT = f"{RESERVED_PREFIX}data"
+_OUTSIDE = f"{RESERVED_PREFIX}root"
+
+
+class SwitchedDirectory:
+    """The files of one task, below the root of its tmpfs."""
+
+    def __init__(self, root: Path, id_maps: IdMaps | None) -> None:
+        self._root = root
+        self._mounted = root / "secrets"
+        self._notified = root / "notified"
+        self._id_maps = id_maps
+
+    def create(self, files: Sequence[TaskFile]) -> list[TaskFileMount]:
+        """Write the first generation, and return the mounts for the container."""
+        files_by_path = _index_by_path(files)
+        self._make_directory(self._mounted)
+        self._publish(1, files_by_path)
+        self.mark_notified(1)
+        for name in {path.parts[0] for path in files_by_path} - {_OUTSIDE}:
+            self._make_link(self._mounted / name, f"{_CURRENT}/{name}")
+        directories = {SECRETS_DIR, *(split_target(file.target)[0] for file in files)} - {""}
+        mounts = [TaskFileMount(str(self._mounted), target) for target in sorted(directories)]
+        placeholder = self._root / "placeholder"
+        placeholder.touch(0)
+        for path, file in files_by_path.items():
+            if path.parts[0] == _OUTSIDE:
+                link = self._root / f"link.{len(mounts)}"
+                self._make_link(link, f"{SECRETS_DIR}/{_CURRENT}/{path}")
+                mounts.append(TaskFileMount(str(placeholder), file.target, str(link)))
+        return mounts
+
+    def switch(self, files: Sequence[TaskFile]) -> None:
+        """Switch to these files, unless they equal the current ones.
+
+        The replaced generation stays until the next switch, so that its readers can finish.
+        """
+        files_by_path = _index_by_path(files)
+        generation = _read_generation(self._mounted / _CURRENT)
+        current = self._mounted / _format_generation(generation)
+        if all(
+            (current / path).read_bytes() == file.content for path, file in files_by_path.items()
+        ):
+            return
+        # A crash may have left a part of the next generation.
+        for unused in (generation - 1, generation + 1):
+            if (directory := self._mounted / _format_generation(unused)).exists():
+                shutil.rmtree(directory)
+        self._publish(generation + 1, files_by_path)
+
+    def find_unnotified(self) -> int | None:
+        """Return the current generation if the task has not been told of it."""
+        generation = _read_generation(self._mounted / _CURRENT)
+        return None if generation == _read_generation(self._notified) else generation
+
+    def mark_notified(self, generation: int) -> None:
+        """Record that the task was told of a generation."""
+        self._replace_link(self._notified, generation)
+
+    def _publish(self, generation: int, files_by_path: dict[PurePosixPath, TaskFile]) -> None:
+        directory = self._mounted / _format_generation(generation)
+        for parent in sorted({parent for path in files_by_path for parent in path.parents}):
+            self._make_directory(directory / parent)
+        for path, file in files_by_path.items():
+            write_file(directory / path, file, self._id_maps)
+        self._replace_link(self._mounted / _CURRENT, generation)
+
+    def _replace_link(self, link: Path, generation: int) -> None:
+        temporary = self._root / "next"
+        temporary.unlink(missing_ok=True)
+        self._make_link(temporary, _format_generation(generation))
+        temporary.replace(link)
+
+    def _make_link(self, link: Path, target: str) -> None:
+        link.symlink_to(target)
+        os.lchown(link, *_to_host(0, 0, self._id_maps))
+
+    def _make_directory(self, path: Path) -> None:
+        path.mkdir()
+        os.chown(path, *_to_host(0, 0, self._id_maps))
+        path.chmod(0o755)
+
+
+def write_file(path: Path, file: TaskFile, id_maps: IdMaps | None) -> None:
+    """Create a file with its owner and mode; `id_maps` maps the owner to the host's ids."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    with open(descriptor, "wb") as out:
+        out.write(file.content)
+        os.fchown(descriptor, *_to_host(file.uid, file.gid, id_maps))
+        os.fchmod(descriptor, file.mode)
+
+
+def _to_host(uid: int, gid: int, id_maps: IdMaps | None) -> tuple[int, int]:
+    return id_maps.to_host(uid, gid) if id_maps else (uid, gid)
+
+
+def _index_by_path(files: Sequence[TaskFile]) -> dict[PurePosixPath, TaskFile]:
+    """Return the files by their path within a generation."""
+    files_by_path = {}
+    for file in files:
+        mount, rest = split_target(file.target)
+        files_by_path[PurePosixPath(rest if mount else _OUTSIDE + rest)] = file
+    return files_by_path
+
+
+def _format_generation(generation: int) -> str:
+    return f"{RESERVED_PREFIX}{generation}"
+
+
+def _read_generation(link: Path) -> int:
+    return int(link.readlink().name.removeprefix(RESERVED_PREFIX))

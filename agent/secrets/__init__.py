@@ -1,0 +1,1 @@
+"""Secrets and configs that change while their task runs."""

@@ -1,0 +1,124 @@
+"""Give a running task new secrets and configs: switch its files, signal it, and check its health.
+
+The managers request a *reload* by sending the task with new references and a new `ReloadNumber`.
+The node reports twice: when the task was told, and when it has stayed healthy afterwards.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import TypeAlias
+
+import structlog
+
+from agent.core.task_files import TaskFile
+from agent.core.task_to_container import task_name
+from agent.ports.executor import Executor
+from agent.ports.task_files import TaskFiles
+from api.change_mode import get_change_signal
+from api.errors import NoSuchContainer, SkepError
+from api.types.assignments import AssignedTask
+from api.types.tasks import ReloadStatus
+from process.clock import Clock
+from process.notifier import Notifier
+from process.tasks import wait_first
+
+log = structlog.get_logger(__name__)
+
+# The time that a process gets to install its signal handler, and to act on a signal.
+SETTLE_S = 1.0
+
+ReloadCallback: TypeAlias = Callable[[ReloadStatus], Awaitable[None]]
+
+
+@dataclass(frozen=True, slots=True)
+class ReloaderEnv:
+    """The dependencies of reloaders. `build_files` waits until the node has its assignments."""
+
+    executor: Executor
+    files: TaskFiles
+    clock: Clock
+    build_files: Callable[[AssignedTask], Awaitable[Sequence[TaskFile]]]
+
+
+class Reloader:
+    """Keeps the files of one task current."""
+
+    def __init__(self, env: ReloaderEnv, task: AssignedTask) -> None:
+        self._env = env
+        self._task = task
+        self._changed = Notifier()
+        self._may_signal = asyncio.Event()
+        self._switch_lock = asyncio.Lock()
+        self._signal_lock = asyncio.Lock()
+
+    def update(self, task: AssignedTask) -> None:
+        """Take over the task's newest assignment."""
+        self._task = task
+        self._changed.notify()
+
+    async def run(self, last: ReloadStatus | None, report: ReloadCallback) -> None:
+        """Perform the requested reloads while the container runs, until cancelled.
+
+        last:  the last report, which may be from before a restart of the daemon.
+        """
+        await self._env.clock.sleep(SETTLE_S)
+        self._may_signal.set()
+        try:
+            await self._notify()  # the daemon may have been killed between a switch and its signal
+        except SkepError as error:
+            log.warning("task.not_signalled", task=task_name(self._task), error=error.message)
+        if last is None or last.IsHealthy or last.Err:
+            await self._wait_for_request(0 if last is None else last.Number)
+        while True:
+            number = self._task.ReloadNumber
+            await wait_first(self._reload(number, report), self._wait_for_request(number))
+            await self._wait_for_request(number)
+
+    async def refresh(self) -> None:
+        """Build the task's files again, switch to them, and signal the task if they differ.
+
+        The signal waits until the task runs. Errors: SkepError.
+        """
+        async with self._switch_lock:
+            await self._env.files.switch(self._task.ID, await self._env.build_files(self._task))
+        await self._may_signal.wait()
+        await self._notify()
+
+    async def _wait_for_request(self, last_number: int) -> None:
+        # The number falls if the managers are restored from a backup.
+        await self._changed.wait_for(lambda: self._task.ReloadNumber != last_number)
+
+    async def _reload(self, number: int, report: ReloadCallback) -> None:
+        try:
+            await self.refresh()
+            log.info("task.reloaded", task=task_name(self._task), number=number)
+            await report(ReloadStatus(Number=number))
+            await self._env.clock.sleep(SETTLE_S)
+            if await self._env.executor.wait_next_check(self._require_container()):
+                await report(ReloadStatus(Number=number, IsHealthy=True))
+        except NoSuchContainer:
+            return  # the task's controller reports that
+        except SkepError as error:
+            log.warning("task.not_reloaded", task=task_name(self._task), error=error.message)
+            await report(ReloadStatus(Number=number, Err=error.message))
+
+    async def _notify(self) -> None:
+        """Send the signal if a switch is due one. After a crash, the task may get it twice."""
+        signal = get_change_signal(self._task.ServiceLabels)
+        if not signal:
+            return
+        async with self._signal_lock:
+            generation = await self._env.files.find_unnotified(self._task.ID)
+            if generation is not None:
+                await self._env.executor.signal(self._require_container(), signal)
+                await self._env.files.mark_notified(self._task.ID, generation)
+
+    def _require_container(self) -> str:
+        name = task_name(self._task)
+        container_id = self._env.executor.find(name)
+        if container_id is None:
+            raise NoSuchContainer(name)
+        return container_id
