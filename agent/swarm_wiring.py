@@ -98,7 +98,9 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
     """Add the swarm's routes to the application; return the environment of their operations."""
     settings = swarm.config.settings
     file = DiskNodeFile(settings.data_root / "swarm")
-    launcher = SubprocessLauncher(swarm.socket, swarm.config.log_level, swarm.config.log_format)
+    launcher = SubprocessLauncher(
+        swarm.socket, swarm.config.log_level, swarm.config.log_format, swarm.config.auto_unlock
+    )
     clock = SystemClock()
 
     async def host_interfaces() -> HostInterfaces:

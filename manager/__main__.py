@@ -1,8 +1,9 @@
 """`python -m manager`: run one manager as a process, usually as a child of the node's daemon.
 
 Once it listens, it prints a line of JSON on standard output: {"ready": true, "locked": ...,
-"node_id": ...}. If it cannot start or continue, it prints {"error": ..., "code": ...}. The log goes
-to standard error.
+"node_id": ...}. With --auto-unlock, a locked manager prints such a line again for each failure,
+with "error", and once it is unlocked. If it cannot start or continue, it prints {"error": ...,
+"code": ...}. The log goes to standard error.
 Exit code: 0 after a request to stop, 3 after removal from the cluster, 1 otherwise.
 """
 
@@ -48,7 +49,13 @@ def main() -> int:
         from manager.lifecycle.components import RemovedFromCluster  # noqa: PLC0415
 
     async def run(init_config: InitConfig) -> None:
-        await wiring.run(options, init_config, _report_ready, _stop_on_signal())
+        await wiring.run(
+            options,
+            init_config,
+            _report_ready,
+            _stop_on_signal(),
+            on_unlock_attempt=_report_unlock_attempt,
+        )
 
     try:
         uvloop.run(run(parse_init_config(sys.stdin.buffer.read() if options.init else b"")))
@@ -78,6 +85,10 @@ def _report_ready(notice: ReadyNotice) -> None:
     gc.freeze()
     _print_json({"ready": True, "locked": notice.is_locked, "node_id": notice.node_id})
     log.info("manager.ready", node_id=notice.node_id, locked=notice.is_locked)
+
+
+def _report_unlock_attempt(error: str) -> None:
+    _print_json({"ready": True, "locked": bool(error), "error": error})
 
 
 def _print_json(payload: dict[str, object]) -> None:

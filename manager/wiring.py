@@ -11,6 +11,7 @@ import random
 import time
 from collections.abc import Callable
 from functools import partial
+from typing import TYPE_CHECKING
 
 import grpc.aio
 
@@ -86,6 +87,9 @@ from pki.channels import Credentials
 from process.clock import Clock, SystemClock
 from process.malloc import limit_malloc_arenas
 
+if TYPE_CHECKING:
+    from manager.unlock.auto_unlock import AutoUnlock, UnlockKeyCipher
+
 ROUTES = (
     autoscalers,
     claims,
@@ -115,34 +119,61 @@ async def run(
     on_ready: Callable[[ReadyNotice], None],
     stop: asyncio.Event,
     access: AccessControl = ALLOW_ALL,
+    on_unlock_attempt: Callable[[str], None] = lambda _: None,
 ) -> None:
     """Run a manager with the real adapters until `stop` is set. Errors: as `run_process`."""
     limit_malloc_arenas()
     clock = SystemClock()
     state = StateDirectory(options.state_dir, Keys(options.state_dir, clock.now_s))
+    auto_unlock = _create_auto_unlock(options, state, clock)
     await run_process(
         options,
         init_config,
         state=state,
         clock=clock,
-        open_manager=partial(_open_manager, state, clock, access),
+        open_manager=partial(_open_manager, state, clock, access, auto_unlock),
+        auto_unlock=auto_unlock,
+        on_unlock_attempt=on_unlock_attempt if auto_unlock else lambda _: None,
         on_ready=on_ready,
         stop=stop,
         access=access,
     )
 
 
+def _create_auto_unlock(
+    options: ManagerOptions, state: StateDirectory, clock: Clock
+) -> AutoUnlock | None:
+    settings = options.auto_unlock
+    if settings is None:
+        return None
+    from manager.unlock.auto_unlock import AutoUnlock  # noqa: PLC0415 - off for most clusters
+
+    cipher: UnlockKeyCipher
+    if settings.vault is not None:
+        from manager.unlock.transit import TransitCipher  # noqa: PLC0415 - it imports aiohttp
+
+        cipher = TransitCipher(settings.vault)
+    else:
+        from manager.unlock.command import CommandCipher  # noqa: PLC0415
+
+        assert settings.command is not None
+        cipher = CommandCipher(settings.command)
+    return AutoUnlock(state.directory, state.keys, cipher, clock)
+
+
 async def _open_manager(
     state: StateDirectory,
     clock: Clock,
     access: AccessControl,
+    auto_unlock: AutoUnlock | None,
     options: ManagerOptions,
     init_config: InitConfig,
 ) -> ManagerComponents:
     issuer = LocalIssuer()
     bootstrapped = await bootstrap(state, options, init_config, issuer, clock)
     try:
-        return _wire(state, options, bootstrapped, await state.credentials(), issuer, clock, access)
+        credentials = await state.credentials()
+        return _wire(state, options, bootstrapped, credentials, issuer, clock, access, auto_unlock)
     except BaseException:
         await bootstrapped.log.storage.close()
         raise
@@ -156,6 +187,7 @@ def _wire(
     issuer: Issuer,
     clock: Clock,
     access: AccessControl,
+    auto_unlock: AutoUnlock | None,
 ) -> ManagerComponents:
     def open_channel(address: str) -> grpc.aio.Channel:
         is_self = address == options.advertise
@@ -176,8 +208,10 @@ def _wire(
         clock=clock,
         random_below=random.SystemRandom().randrange,
     )
-    autolock = AutolockWatcher(state.keys, store, consensus, clock)
-    status = RaftStatusView(node_id, consensus, client)
+    autolock = AutolockWatcher(state.keys, store, consensus, clock, auto_unlock)
+    status = RaftStatusView(
+        node_id, consensus, client, lambda: auto_unlock.error if auto_unlock else ""
+    )
     leader = CurrentLeaderServices(_create_leader_env(node_id, store, status, issuer, clock))
     cluster_env = ClusterEnv(
         node_id=node_id,
@@ -220,6 +254,7 @@ def _wire(
         status=status,
         tls=tls,
         autolock=autolock,
+        auto_unlock=auto_unlock,
         client=client,
         membership_client=MembershipClient(open_channel),
         open_channel=open_channel,

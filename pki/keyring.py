@@ -25,6 +25,7 @@ from api.errors import Internal
 from api.swarm_errors import InvalidUnlockKey
 
 KEY_FILE = "keys.json"
+UNLOCK_FILE = "unlock.json"  # the unlock key, encrypted for automatic unlocking
 KEY_BYTES = 32
 _NONCE_BYTES = 12
 _NODE_KEY_NUMBER = 0

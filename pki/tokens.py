@@ -72,6 +72,11 @@ def format_unlock_key(key: bytes) -> str:
     return _UNLOCK_KEY_PREFIX + base64.b64encode(key).decode().rstrip("=")
 
 
+def redact_unlock_keys(text: str) -> str:
+    """Remove unlock keys from the output of another program."""
+    return re.sub(rf"{_UNLOCK_KEY_PREFIX}\S*", "(the unlock key)", text)
+
+
 def parse_unlock_key(text: str) -> bytes:
     """Parse an unlock key. Errors: InvalidUnlockKey."""
     text = text.strip()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from asyncio.subprocess import DEVNULL, PIPE, Process
+from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from agent.ports.manager_process import (
     ManagerProcess,
     ManagerReady,
 )
+from api.auto_unlock import AutoUnlockSettings
 from process.streams import send
 
 _STOP_GRACE_S = 10.0
@@ -42,11 +44,19 @@ class SubprocessLauncher:
     daemon dies. An orphaned manager would prevent the next one from starting.
     """
 
-    def __init__(self, socket: Path, log_level: str = "info", log_format: str = "text") -> None:
+    def __init__(
+        self,
+        socket: Path,
+        log_level: str = "info",
+        log_format: str = "text",
+        auto_unlock: AutoUnlockSettings | None = None,
+    ) -> None:
+        self._has_auto_unlock = auto_unlock is not None
         self._common_flags = (
             *("--socket", str(socket)),
             *("--log-level", log_level),
             *("--log-format", log_format),
+            *(("--auto-unlock", msgspec.json.encode(auto_unlock).decode()) if auto_unlock else ()),
         )
 
     async def launch(self, arguments: ManagerArguments) -> ManagerProcess:
@@ -67,7 +77,7 @@ class SubprocessLauncher:
             with suppress(ConnectionError):
                 await send(process.stdin, arguments.init)
             process.stdin.close()
-        return _ManagerSubprocess(process)
+        return _ManagerSubprocess(process, has_auto_unlock=self._has_auto_unlock)
 
 
 def _build_flags(arguments: ManagerArguments) -> list[str]:
@@ -84,8 +94,10 @@ def _build_flags(arguments: ManagerArguments) -> list[str]:
 class _ManagerSubprocess:
     """Implements `ManagerProcess`."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: Process, *, has_auto_unlock: bool) -> None:
         self._process = process
+        self._has_auto_unlock = has_auto_unlock
+        self._exit_reason = ""
 
     async def wait_ready(self) -> ManagerReady:
         """Wait until the manager accepts requests."""
@@ -98,6 +110,17 @@ class _ManagerSubprocess:
             status.code,
         )
 
+    async def follow_auto_unlock(self) -> AsyncIterator[str]:
+        """Yield the result of each attempt of a locked manager to unlock itself."""
+        is_locked = self._has_auto_unlock
+        while is_locked:
+            status = await self._read_status()
+            if not status.ready:
+                self._exit_reason = status.error
+                return
+            is_locked = status.locked
+            yield status.error
+
     async def wait_exit(self) -> ManagerExit:
         """Wait until the manager exits, and return its status."""
         exit_code = await self._process.wait()
@@ -106,7 +129,7 @@ class _ManagerSubprocess:
                 status = await self._read_status()
         except (TimeoutError, ManagerFailed):
             status = _StatusLine()
-        return ManagerExit(exit_code, status.error)
+        return ManagerExit(exit_code, status.error or self._exit_reason)
 
     async def _read_status(self) -> _StatusLine:
         """Return the next status line; an empty one if the manager exited without a message."""

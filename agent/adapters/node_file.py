@@ -27,6 +27,7 @@ _MANAGER_FILES = (
     f"{_RAFT_LOG}-wal",
     f"{_RAFT_LOG}-shm",
     f"{_RAFT_LOG}-mark",
+    "unlock.json",
     "keys.json",
 )
 _CERTIFICATE_FILE_PATTERN = re.compile(r"(root\.crt|node\.crt|node\.key)(\.new)?|\.lock")
@@ -37,7 +38,7 @@ _SKEP_FILE_PATTERNS = {
     "certificates/next": _CERTIFICATE_FILE_PATTERN,
     "certificates": _CERTIFICATE_FILE_PATTERN,
     ".": re.compile(
-        r"node\.(json|new)|(keys\.json|joining\.pem)(\.new)?|(raft|tasks)\.db(-[a-z]+)?"
+        r"node\.(json|new)|((keys|unlock)\.json|joining\.pem)(\.new)?|(raft|tasks)\.db(-[a-z]+)?"
     ),
 }
 _LOST_AND_FOUND = "lost+found"

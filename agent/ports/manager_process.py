@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
@@ -55,6 +56,13 @@ class ManagerProcess(Protocol):
 
     async def wait_ready(self) -> ManagerReady:
         """Wait until the manager accepts requests. Errors: ManagerFailed if it exits first."""
+        ...
+
+    def follow_auto_unlock(self) -> AsyncIterator[str]:
+        """Yield why a locked manager fails to unlock itself, and "" once it is unlocked.
+
+        Yields nothing if automatic unlocking is off, and ends if the manager exits.
+        """
         ...
 
     async def wait_exit(self) -> ManagerExit:

@@ -22,6 +22,7 @@ from agent.startup.engine_settings import (
 from agent.startup.options import KEYS, DaemonOptions, ProxyOptions
 from agent.startup.origin import Origin, read_origin
 from agent.startup.tls import choose_tls
+from api.auto_unlock import AutoUnlockSettings
 from api.errors import InvalidArgument
 from api.http.listeners import Address, ListenerAccess, TcpAddress, UnixAddress, parse_address
 from engine.core.runtime.seccomp import parse_profile
@@ -68,6 +69,7 @@ class DaemonConfig:
     log_level: str = "info"
     log_format: str = "text"
     default_advertise: str = ""
+    auto_unlock: AutoUnlockSettings | None = None
     warnings: tuple[str, ...] = ()
     metrics_address: Address | None = None
     proxies: Mapping[str, str] = field(default_factory=dict)
@@ -158,6 +160,7 @@ def build_config(
                 "log-format", or_default(options.log_format, "text"), ("text", "json")
             ),
             default_advertise=or_default(options.swarm_default_advertise_addr, ""),
+            auto_unlock=or_default(options.auto_unlock, None),
             warnings=(
                 *([tls_warning] if tls_warning and has_tcp else []),
                 *registry_warnings(

@@ -6,6 +6,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from agent.startup.builder_options import BuilderOption
+from api.auto_unlock import AutoUnlockSettings
 from api.types.containers import Ulimit
 
 
@@ -36,8 +37,8 @@ class ProxyOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rena
 class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     """The options from the configuration file and the flags; UNSET if given in neither.
 
-    The names are dockerd's, except for allow-plain-tcp, firewall-table, log-format, monitor-cgroup
-    and monitor-path.
+    The names are dockerd's, except for allow-plain-tcp, auto-unlock, firewall-table, log-format,
+    monitor-cgroup and monitor-path.
     """
 
     hosts: list[str] | UnsetType = UNSET
@@ -110,6 +111,7 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     max_concurrent_uploads: int | UnsetType = UNSET
     max_download_attempts: int | UnsetType = UNSET
     swarm_default_advertise_addr: str | UnsetType = UNSET
+    auto_unlock: AutoUnlockSettings | UnsetType = UNSET
     node_generic_resources: list[str] | UnsetType = UNSET
 
 

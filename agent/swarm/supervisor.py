@@ -125,6 +125,8 @@ class Supervisor:
                 self._set_status(ManagerPhase.SERVING, "")
             if first_ready is not None and not first_ready.done():
                 first_ready.set_result(ready)
+            if ready.locked:
+                await self._follow_auto_unlock(child)
             return True, _describe_exit(await child.wait_exit())
         except ManagerFailed as error:
             if first_ready is not None and not first_ready.done():
@@ -133,6 +135,13 @@ class Supervisor:
         finally:
             if child is not None:
                 await child.stop()
+
+    async def _follow_auto_unlock(self, child: ManagerProcess) -> None:
+        async for failure in child.follow_auto_unlock():
+            if not failure:
+                self.on_unlocked()
+            elif self.status.phase is ManagerPhase.LOCKED:
+                self._set_status(ManagerPhase.LOCKED, failure)
 
     def _set_status(self, phase: ManagerPhase, error: str) -> None:
         status = SupervisorStatus(phase, error)

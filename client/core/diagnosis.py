@@ -36,6 +36,7 @@ class MemberStatusView(Struct, frozen=True):
 
     Hostname: str
     IsReachable: bool
+    AutoUnlockError: str = ""
     Error: str = ""
 
 
@@ -56,7 +57,8 @@ def diagnose_disk(directory: str, free_bytes: int) -> list[str]:
 def diagnose_node(swarm: SwarmInfoView) -> list[str]:
     """Report a locked manager, a swarm error, or a missing session."""
     if swarm.LocalNodeState == LocalNodeState.LOCKED:
-        return ["manager: it is locked; unlock it with docker swarm unlock"]
+        reason = f" ({swarm.Error})" if swarm.Error else ""
+        return [f"manager: it is locked{reason}; unlock it with docker swarm unlock"]
     if swarm.Error:
         return [f"swarm: {swarm.Error}"]
     if swarm.LocalNodeState == LocalNodeState.PENDING:
@@ -65,12 +67,17 @@ def diagnose_node(swarm: SwarmInfoView) -> list[str]:
 
 
 def diagnose_managers(cluster: ClusterStatusView) -> list[str]:
-    """Report unreachable managers and a lost quorum."""
+    """Report unreachable managers, failures of automatic unlocking, and a lost quorum."""
     problems = [
         f"manager {member.Hostname}: {member.Error or 'it does not answer'}"
         for member in cluster.Members
         if not member.IsReachable
     ]
+    problems += (
+        f"manager {member.Hostname}: it may not unlock itself after a restart: {error}"
+        for member in cluster.Members
+        if (error := member.AutoUnlockError)
+    )
     return (
         problems
         if cluster.HasQuorum

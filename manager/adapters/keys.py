@@ -58,6 +58,15 @@ class Keys:
             raise SwarmLocked
         return self._ring
 
+    @property
+    def unlock_key(self) -> bytes:
+        """The unlock key of the decrypted keys; b"" without autolock."""
+        return self._kek if self._is_autolocked else b""
+
+    def read_kek_digest(self) -> str:
+        """Return the digest of the KEK that the file needs. Errors: DamagedKeys."""
+        return self._read().kek_digest
+
     def create(self, unlock_key: bytes | None) -> None:
         """Create the keys of a new manager, locked if there is an unlock key.
 

@@ -83,6 +83,7 @@ class ManagerClient:
             applied_index=response.applied_index,
             version=response.version,
             schema=response.schema or FIRST_SCHEMA,
+            auto_unlock_error=response.auto_unlock_error,
         )
 
     async def members(self, address: str) -> Sequence[RaftMember]:

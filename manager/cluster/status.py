@@ -18,6 +18,7 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
 
     Lag:     the highest commit index of all managers, minus this manager's applied index.
     Schema:  the newest schema of the cluster's state that this manager can read.
+    AutoUnlockError:  why this manager might not unlock itself after its next restart.
     """
 
     NodeID: str
@@ -33,6 +34,7 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
     Lag: int = 0
     Version: str = ""
     Schema: int = 0
+    AutoUnlockError: str = ""
     Error: str = ""
 
 
@@ -118,4 +120,5 @@ def _build_report(
         Lag=max(max_commit_index - status.applied_index, 0),
         Version=status.version,
         Schema=status.schema,
+        AutoUnlockError=status.auto_unlock_error,
     )

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from typing import TYPE_CHECKING
 
 import grpc.aio
 from starlette.types import ASGIApp
@@ -34,7 +35,10 @@ from manager.startup.state_directory import StateDirectory
 from manager.store.log_retention import watch_raft_config
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
-from process.tasks import wait_first
+from process.tasks import finish_in_thread, wait_first
+
+if TYPE_CHECKING:
+    from manager.unlock.auto_unlock import AutoUnlock
 
 _TRANSFER_TIMEOUT_S = 1.5
 # How long a removed manager keeps running. This gives the node's daemon time to stop it after a
@@ -70,6 +74,7 @@ class ManagerComponents:
     status: RaftStatusView
     tls: TlsState
     autolock: AutolockWatcher
+    auto_unlock: AutoUnlock | None
     client: ManagerClient
     membership_client: MembershipClient
     open_channel: Callable[[str], grpc.aio.Channel]
@@ -95,6 +100,7 @@ class ManagerComponents:
                     group.create_task(self.store.run(self.proposer)),
                     group.create_task(self.tls.run()),
                     group.create_task(self.autolock.run()),
+                    group.create_task(self._keep_unlock_file()),
                     group.create_task(watch_raft_config(self.store, self.consensus)),
                     group.create_task(run_leader_loops(self.status, self.start_term, self.clock)),
                     group.create_task(self._exit_when_removed()),
@@ -113,6 +119,12 @@ class ManagerComponents:
         finally:
             await self.client.reset()
             await self.storage.close()
+
+    async def _keep_unlock_file(self) -> None:
+        if self.auto_unlock is None:
+            await finish_in_thread(self.state.remove_unlock_file)
+        else:
+            await self.auto_unlock.run()
 
     async def _exit_when_removed(self) -> None:
         await self.consensus.removed.wait()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 from starlette.types import ASGIApp
@@ -28,6 +29,9 @@ from manager.startup.state_directory import StateDirectory
 from process.clock import Clock
 from process.tasks import wait_first
 
+if TYPE_CHECKING:
+    from manager.unlock.auto_unlock import AutoUnlock
+
 
 class ReadyNotice(Struct, frozen=True):
     """Reported to the parent process once the API socket accepts requests."""
@@ -50,9 +54,13 @@ async def run_process(
     on_ready: Callable[[ReadyNotice], None],
     stop: asyncio.Event,
     access: AccessControl,
+    auto_unlock: AutoUnlock | None,
+    on_unlock_attempt: Callable[[str], None],
 ) -> None:
     """Run a manager until `stop` is set; call `on_ready` once its socket accepts requests.
 
+    If the manager is still locked then, `on_unlock_attempt` gets the reason for each failure of
+    `auto_unlock`, and finally "".
     Errors:  SkepError if it cannot start, after removing everything it created; LogFailed and
              others if it cannot continue; RemovedFromCluster.
     """
@@ -72,7 +80,7 @@ async def run_process(
             if start_settings is None:
                 return
             options, init_config = start_settings
-        is_locked = await state.is_locked()
+        is_locked = await _stays_locked(state, unlocker, auto_unlock)
 
         async def open_listeners(node_id: str) -> None:
             state.commit()
@@ -88,7 +96,11 @@ async def run_process(
         if is_locked:
             api.app = unlocker.app
             await open_listeners((await state.identity()).node_id)
-            await wait_first(_wait_unlocked(unlocker, options, clock), stop.wait())
+            await wait_first(
+                _wait_unlocked(unlocker, options, clock),
+                _wait_stop(stop),
+                *([auto_unlock.unlock(unlocker.unlock, on_unlock_attempt)] if auto_unlock else []),
+            )
             if stop.is_set():
                 return
         manager = await open_manager(options, init_config)
@@ -97,6 +109,8 @@ async def run_process(
             api.app = app
             if not is_locked:
                 await open_listeners(manager.node_id)
+            else:
+                on_unlock_attempt("")
 
         with tuned_gc(lambda: manager.store.change_count):
             await manager.run(serve_api, stop)
@@ -110,15 +124,26 @@ async def _prepare_standalone(
     return start_options, await load_init_config(options) if start_options.init else InitConfig()
 
 
+async def _stays_locked(
+    state: StateDirectory, unlocker: Unlocker, auto_unlock: AutoUnlock | None
+) -> bool:
+    """Try to open the keys without the operator; return whether they are still locked."""
+    if not await state.is_locked():
+        return False
+    if auto_unlock is not None:
+        await auto_unlock.try_unlock(unlocker.unlock)
+    return not state.keys.is_open
+
+
 async def _wait_stop(stop: asyncio.Event) -> None:
     await stop.wait()
 
 
-async def _wait_unlocked(unlocker: Unlocker, options: ManagerOptions, clock: Clock) -> bool:
+async def _wait_unlocked(unlocker: Unlocker, options: ManagerOptions, clock: Clock) -> None:
     """Wait until a client's request, or the key in a file, unlocks the keys."""
     if options.unlock_key_file is not None:
         await wait_first(
             unlocker.unlocked.wait(),
             unlock_from_file(options.unlock_key_file, unlocker.unlock, clock),
         )
-    return await unlocker.unlocked.wait()
+    await unlocker.unlocked.wait()

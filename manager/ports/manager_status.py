@@ -21,6 +21,7 @@ class RaftMemberStatus(Struct, frozen=True, kw_only=True):
     applied_index: int
     version: str
     schema: int
+    auto_unlock_error: str = ""
 
 
 class StatusSource(Protocol):

@@ -62,6 +62,7 @@ class ManagerControlService(ControlServicer):
             applied_index=status.applied_index,
             version=status.version,
             schema=status.schema,
+            auto_unlock_error=status.auto_unlock_error,
         )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from api.errors import Unavailable
 from manager.adapters.manager_client import ManagerClient
@@ -17,10 +17,17 @@ from process.version import installed_version
 class RaftStatusView:
     """Implements `RaftMembers`, `StatusSource` and `LeadershipTerms`."""
 
-    def __init__(self, node_id: str, consensus: Consensus, client: ManagerClient) -> None:
+    def __init__(
+        self,
+        node_id: str,
+        consensus: Consensus,
+        client: ManagerClient,
+        get_auto_unlock_error: Callable[[], str],
+    ) -> None:
         self._node_id = node_id
         self._consensus = consensus
         self._client = client
+        self._get_auto_unlock_error = get_auto_unlock_error
 
     def list_local(self) -> Sequence[RaftMember]:
         """Return the members in this manager's log, including learners."""
@@ -60,6 +67,7 @@ class RaftStatusView:
             applied_index=status.applied_index,
             version=installed_version(),
             schema=SCHEMA,
+            auto_unlock_error=self._get_auto_unlock_error(),
         )
 
     async def remote_status(self, address: str) -> RaftMemberStatus:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -19,6 +20,9 @@ from manager.store.replicated_store import ReplicatedStore
 from pki.tokens import parse_unlock_key
 from process.clock import Clock
 from process.tasks import finish_in_thread
+
+if TYPE_CHECKING:
+    from manager.unlock.auto_unlock import AutoUnlock
 
 log = structlog.get_logger(__name__)
 
@@ -58,12 +62,18 @@ class AutolockWatcher:
     """
 
     def __init__(
-        self, keys: Keys, store: ReplicatedStore, consensus: Consensus, clock: Clock
+        self,
+        keys: Keys,
+        store: ReplicatedStore,
+        consensus: Consensus,
+        clock: Clock,
+        auto_unlock: AutoUnlock | None,
     ) -> None:
         self._keys = keys
         self._store = store
         self._consensus = consensus
         self._clock = clock
+        self._auto_unlock = auto_unlock
         self._shown_key: bytes | None = None
         self._key_shown_event = asyncio.Event()
 
@@ -110,9 +120,12 @@ class AutolockWatcher:
 
     async def _apply_key(self, key: bytes) -> None:
         """Lock with this key; b"" disables autolock."""
-        if await finish_in_thread(self._keys.set_unlock_key, key or None):
-            log.info("manager.lock_changed", locked=bool(key))
-            await self._delete_old_keys()
+        if key == self._keys.unlock_key:
+            return
+        async with self._auto_unlock.change_key(key) if self._auto_unlock else nullcontext():
+            await finish_in_thread(self._keys.set_unlock_key, key or None)
+        log.info("manager.lock_changed", locked=bool(key))
+        await self._delete_old_keys()
 
     async def _delete_old_keys(self) -> None:
         """Re-encrypt all records with the newest data key, then delete the older keys."""

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import msgspec
 
+from api.auto_unlock import AutoUnlockSettings
 from api.errors import InvalidArgument
 from api.http.listeners import Address, TcpAddress, TlsFiles, parse_address
 from api.types.nodes import NodeDescription
@@ -44,6 +45,7 @@ class ManagerOptions:
     init_config_file: Path | None = None
     join_token_file: Path | None = None
     unlock_key_file: Path | None = None
+    auto_unlock: AutoUnlockSettings | None = None
     hosts: tuple[Address, ...] = ()
     tls: TlsFiles | None = None
     health: str = ""
@@ -118,6 +120,12 @@ def parse_options(arguments: Sequence[str]) -> ManagerOptions:
         help="run without an agent; repeat it for every manager, this one included, in the same "
         "order on each. A manager restarts from its state, or else joins with the token; without a "
         "token, the first one creates the cluster",
+    )
+    parser.add_argument(
+        "--auto-unlock",
+        type=_parse_auto_unlock,
+        metavar="JSON",
+        help="unlock through Vault or a command after a restart: `auto-unlock` of daemon.json",
     )
     _add_standalone_flags(parser)
     _add_listener_flags(parser)
@@ -211,6 +219,13 @@ def parse_init_config(raw: bytes) -> InitConfig:
         return msgspec.json.decode(raw, type=InitConfig) if raw.strip() else InitConfig()
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"invalid settings for an init: {error}") from error
+
+
+def _parse_auto_unlock(text: str) -> AutoUnlockSettings:
+    try:
+        return msgspec.json.decode(text, type=AutoUnlockSettings)
+    except (msgspec.MsgspecError, ValueError) as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
 
 
 def _parse_host_port(text: str) -> str:

@@ -24,7 +24,7 @@ from manager.ports.raft_storage import StoredLog
 from pki.certificate_files import CertificateFiles
 from pki.certificates import Identity, load_certificate, parse_identity
 from pki.channels import Credentials
-from pki.keyring import KEY_FILE
+from pki.keyring import KEY_FILE, UNLOCK_FILE
 from process.atomic_files import fsync_paths, replace_file
 from process.tasks import finish_in_thread
 
@@ -147,6 +147,10 @@ class StateDirectory:
         """Remove the marker, so that later starts do not remove the other managers again."""
         self.directory.joinpath(_FORCE_MARKER).unlink(missing_ok=True)
 
+    def remove_unlock_file(self) -> None:
+        """Delete the encrypted unlock key, once automatic unlocking is turned off."""
+        self.directory.joinpath(UNLOCK_FILE).unlink(missing_ok=True)
+
     def commit(self) -> None:
         """Make the new state permanent. Called just before the manager reports that it is ready."""
         self._is_uncommitted = False
@@ -167,6 +171,7 @@ class StateDirectory:
             f"{RAFT_FILE}-shm",
             f"{RAFT_FILE}-mark",
             KEY_FILE,
+            UNLOCK_FILE,
             _UNFINISHED_MARKER,
         ):
             self.directory.joinpath(name).unlink(missing_ok=True)

@@ -35,6 +35,11 @@ class FakeManagerProcess:
             raise self._outcome
         return self._outcome
 
+    async def follow_auto_unlock(self):
+        """Yield nothing, like a manager without automatic unlocking."""
+        for failure in ():
+            yield failure
+
     async def wait_exit(self) -> ManagerExit:
         """Wait until `exit` or `stop` is called."""
         return await asyncio.shield(self._exit)

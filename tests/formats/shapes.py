@@ -31,6 +31,7 @@ from engine.volumes.record import VolumeRecord
 from manager.adapters.raft_records import SnapshotRecord, StateRecord
 from manager.consensus.member_table import MemberTable
 from manager.core.store.tables import TABLES
+from manager.unlock.core.unlock_file import UnlockFile
 from pki.keyring import KeyFile
 
 FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
@@ -43,6 +44,7 @@ FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
     "tasks.db": (AssignedTask, TaskStatus, ClusterNetwork),
     "node.json": (SavedNodeState,),
     "keys.json": (KeyFile,),
+    "unlock.json": (UnlockFile,),
     "raft.db": (StateRecord, SnapshotRecord, MemberTable),
     "cluster state": tuple(table.type for table in TABLES.values()),
     "node messages": (

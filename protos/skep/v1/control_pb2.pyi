@@ -45,7 +45,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("node_id", "raft_id", "term", "leader", "commit_index", "applied_index", "version", "schema")
+    __slots__ = ("node_id", "raft_id", "term", "leader", "commit_index", "applied_index", "version", "schema", "auto_unlock_error")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     RAFT_ID_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -54,6 +54,7 @@ class StatusResponse(_message.Message):
     APPLIED_INDEX_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    AUTO_UNLOCK_ERROR_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     raft_id: int
     term: int
@@ -62,4 +63,5 @@ class StatusResponse(_message.Message):
     applied_index: int
     version: str
     schema: int
-    def __init__(self, node_id: _Optional[str] = ..., raft_id: _Optional[int] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., version: _Optional[str] = ..., schema: _Optional[int] = ...) -> None: ...
+    auto_unlock_error: str
+    def __init__(self, node_id: _Optional[str] = ..., raft_id: _Optional[int] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., version: _Optional[str] = ..., schema: _Optional[int] = ..., auto_unlock_error: _Optional[str] = ...) -> None: ...

@@ -1,0 +1,172 @@
+"""Store the encrypted unlock key while the manager runs, and recover it after a restart."""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import Protocol
+
+import structlog
+
+from api.errors import Internal, SkepError, Unavailable
+from manager.adapters.keys import Keys
+from manager.unlock.core.unlock_file import decode_ciphertexts, encode_ciphertexts
+from pki.keyring import UNLOCK_FILE, kek_digest
+from pki.tokens import format_unlock_key
+from process.atomic_files import replace_file
+from process.backoff import Backoff
+from process.clock import Clock
+from process.tasks import finish_in_thread, wait_first
+
+log = structlog.get_logger(__name__)
+
+_TIMEOUT_S = 30.0
+_FIRST_ATTEMPT_TIMEOUT_S = 5.0
+_BACKOFF = Backoff(initial_s=1.0, max_s=30.0)
+# Encrypting again follows a rotation of the service's key, and finds an expired token before a
+# reboot does.
+_REFRESH_INTERVAL_S = 3600.0
+
+
+class UnlockKeyCipher(Protocol):
+    """An outside service that encrypts. Its methods raise SkepError."""
+
+    async def encrypt(self, plaintext: bytes) -> bytes:
+        """Return a ciphertext that only the service can decrypt."""
+        ...
+
+    async def decrypt(self, ciphertext: bytes) -> bytes:
+        """Return the plaintext."""
+        ...
+
+
+class AutoUnlock:
+    """Keeps unlock.json. `error` says why the next restart might need the operator's key."""
+
+    def __init__(self, state_dir: Path, keys: Keys, cipher: UnlockKeyCipher, clock: Clock) -> None:
+        self._path = state_dir / UNLOCK_FILE
+        self._keys = keys
+        self._cipher = cipher
+        self._clock = clock
+        self._lock = asyncio.Lock()
+        self._key_changed = asyncio.Event()
+        self.error = ""
+
+    async def try_unlock(self, use_key: Callable[[str], Awaitable[None]]) -> None:
+        """Make one short attempt, so that clients normally never see a locked manager."""
+        with suppress(SkepError, TimeoutError):
+            async with asyncio.timeout(_FIRST_ATTEMPT_TIMEOUT_S):
+                await use_key(await self._recover_key())
+
+    async def unlock(
+        self, use_key: Callable[[str], Awaitable[None]], on_failure: Callable[[str], None]
+    ) -> None:
+        """Recover the key and pass it to `use_key`; retry until the keys are open.
+
+        `on_failure` gets each new reason for a failure.
+        """
+        failures, last_reason = 0, ""
+        while not self._keys.is_open:
+            try:
+                await use_key(await self._recover_key())
+            except SkepError as error:
+                if error.message != last_reason and not self._keys.is_open:
+                    last_reason = error.message
+                    log.warning("manager.auto_unlock_failed", reason=last_reason)
+                    on_failure(f"automatic unlocking failed: {last_reason}")
+                failures += 1
+                await self._clock.sleep(_BACKOFF.delay_s(failures, 0))
+
+    async def run(self) -> None:
+        """Keep the file up to date with the unlocked keys, until cancelled."""
+        failures = 0
+        while True:
+            async with self._lock:
+                self._key_changed.clear()
+                await self._store(self._keys.unlock_key, keep_current=False)
+            failures = failures + 1 if self.error else 0
+            delay_s = _BACKOFF.delay_s(failures, 0) if failures else _REFRESH_INTERVAL_S
+            await wait_first(self._clock.sleep(delay_s), self._wait_for_key_change())
+
+    @asynccontextmanager
+    async def change_key(self, key: bytes) -> AsyncIterator[None]:
+        """Store a new unlock key beside the current one; the block then locks the keys with it."""
+        async with self._lock:
+            if key:
+                await self._store(key, keep_current=True)
+            try:
+                yield
+            finally:
+                self._key_changed.set()
+
+    async def _wait_for_key_change(self) -> None:
+        await self._key_changed.wait()
+
+    async def _recover_key(self) -> str:
+        digest = await asyncio.to_thread(self._keys.read_kek_digest)
+        ciphertext = (await asyncio.to_thread(self._read)).get(digest)
+        if ciphertext is None:
+            raise Unavailable(
+                "this manager has not stored its unlock key yet; run docker swarm unlock once"
+            )
+        plaintext = await _within_timeout(self._cipher.decrypt(ciphertext))
+        return plaintext.decode(errors="replace").strip()
+
+    async def _store(self, key: bytes, *, keep_current: bool) -> None:
+        """Store a key, or delete the file if autolock is off; record a failure in `error`."""
+        try:
+            if key:
+                ciphertext = await _within_timeout(self._encrypt(key))
+                kept = await asyncio.to_thread(self._read_intact) if keep_current else {}
+                content = encode_ciphertexts(kept | {kek_digest(key): ciphertext})
+                await finish_in_thread(replace_file, self._path, content)
+            else:
+                await finish_in_thread(self._path.unlink, missing_ok=True)
+        except SkepError as error:
+            self._set_error(error.message)
+        except OSError as error:
+            self._set_error(f"cannot write {self._path}: {error.strerror}")
+        else:
+            self._set_error("")
+
+    async def _encrypt(self, key: bytes) -> bytes:
+        # In its text form, so that an operator can decrypt it by hand for `docker swarm unlock`.
+        plaintext = format_unlock_key(key).encode()
+        ciphertext = await self._cipher.encrypt(plaintext)
+        if plaintext in ciphertext:
+            raise Unavailable("the unlock key is still readable after its encryption")
+        if not hmac.compare_digest((await self._cipher.decrypt(ciphertext)).strip(), plaintext):
+            raise Unavailable("decrypting the encrypted unlock key gives another value")
+        return ciphertext
+
+    def _read(self) -> dict[str, bytes]:
+        try:
+            return decode_ciphertexts(self._path.read_bytes())
+        except FileNotFoundError:
+            return {}
+        except OSError as error:
+            raise Internal(f"cannot read {self._path}: {error.strerror}") from error
+
+    def _read_intact(self) -> dict[str, bytes]:
+        try:
+            return self._read()
+        except Internal:
+            return {}
+
+    def _set_error(self, error: str) -> None:
+        if error and error != self.error:
+            log.warning("manager.unlock_key_not_stored", reason=error)
+        elif self.error and not error:
+            log.info("manager.unlock_key_stored")
+        self.error = error
+
+
+async def _within_timeout(work: Awaitable[bytes]) -> bytes:
+    try:
+        async with asyncio.timeout(_TIMEOUT_S):
+            return await work
+    except TimeoutError:
+        raise Unavailable(f"no answer within {_TIMEOUT_S:g} s") from None
