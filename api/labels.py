@@ -42,7 +42,7 @@ class Label:
 
 _CHECK_PREFIX: Final = "skep.rollout.check."
 # The labels under these prefixes end with a name that the user chooses.
-_NAME_PREFIXES: Final = (_CHECK_PREFIX, "skep.vault.param.")
+_NAME_PREFIXES: Final = (_CHECK_PREFIX, "skep.secrets.env.", "skep.vault.param.")
 
 LABELS: Final[Mapping[str, Label]] = {
     "skep.acme.ca": Label((LabelScope.SWARM,)),
@@ -115,6 +115,7 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.schedule.missed": Label(),
     "skep.schedule.overlap": Label(),
     "skep.schedule.timezone": Label(),
+    "skep.secrets.env.NAME": Label(),
     "skep.stateful": Label(),
     "skep.stop-delay": Label(),
     "skep.vault.address": Label((LabelScope.SWARM,)),

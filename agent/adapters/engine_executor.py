@@ -92,12 +92,19 @@ class EngineExecutor:
             return None
         return record.id if record.name == name else None
 
-    async def create(self, container: TaskContainer, files: Sequence[TaskFileMount]) -> str:
+    async def create(
+        self,
+        container: TaskContainer,
+        files: Sequence[TaskFileMount],
+        secret_env: Mapping[str, str] | None = None,
+    ) -> str:
         """Create the container."""
         file_mounts = {file.target: HiddenFile(file.source, file.link) for file in files}
         request = await _with_host_addresses(container.request)
         async with self._start_semaphore:
-            response = await create(self._env, request, container.name, file_mounts, is_task=True)
+            response = await create(
+                self._env, request, container.name, file_mounts, secret_env=secret_env, is_task=True
+            )
         return response.Id
 
     async def start(self, container_id: str) -> None:

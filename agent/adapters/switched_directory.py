@@ -57,6 +57,11 @@ class SwitchedDirectory:
                 mounts.append(TaskFileMount(str(placeholder), file.target, str(link)))
         return mounts
 
+    def locate(self, files: Sequence[TaskFile]) -> dict[str, str]:
+        """Return the host path of each file's current content, by its target."""
+        current = self._mounted / _CURRENT
+        return {file.target: str(current / path) for path, file in _index_by_path(files).items()}
+
     def switch(self, files: Sequence[TaskFile]) -> None:
         """Switch to these files, unless they equal the current ones.
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TypeVar
@@ -10,9 +9,9 @@ from typing import TypeVar
 from agent.adapters.switched_directory import SwitchedDirectory, write_file
 from agent.core.task_files import TaskFile, TaskFileMount
 from api.errors import Internal
+from engine.adapters.mounts import mount_private_tmpfs
 from engine.adapters.volume_mount import is_mounted, unmount_all
 from engine.core.runtime.id_maps import IdMaps
-from process.linux import MS_NODEV, MS_NOSUID, mount
 from process.tasks import finish_in_thread
 
 T = TypeVar("T")
@@ -39,6 +38,14 @@ class TmpfsTaskFiles:
         if not files:
             return []
         return await _run_in_thread(lambda: self._write_files(task_id, files, is_switchable))
+
+    def locate(
+        self, task_id: str, files: Sequence[TaskFile], *, is_switchable: bool = False
+    ) -> dict[str, str]:
+        """Return the host path of each written file, by its target."""
+        if is_switchable:
+            return self._open_directory(task_id).locate(files)
+        return {file.target: str(self._root / task_id / str(n)) for n, file in enumerate(files)}
 
     async def switch(self, task_id: str, files: Sequence[TaskFile]) -> None:
         """Switch a task's files to new content."""
@@ -71,8 +78,7 @@ class TmpfsTaskFiles:
         directory.mkdir(mode=0o700, parents=True)
         pages = sum(len(file.content) // _PAGE_BYTES + 1 for file in files) + _SPARE_PAGES
         # The size of later versions is unknown. The container cannot write to the tmpfs.
-        size = "" if is_switchable else f",size={pages * _PAGE_BYTES}"
-        _mount_tmpfs(directory, f"mode=0700{size}")
+        mount_private_tmpfs(directory, 0 if is_switchable else pages * _PAGE_BYTES)
         try:
             if is_switchable:
                 return self._open_directory(task_id).create(files)
@@ -95,17 +101,6 @@ class TmpfsTaskFiles:
         if not self._root.is_dir():
             return set()
         return {path.name for path in self._root.iterdir() if is_mounted(path)}
-
-
-def _mount_tmpfs(directory: Path, options: str) -> None:
-    """Mount a tmpfs, with `noswap` if the kernel supports it (Linux 6.4 and later)."""
-    flags = MS_NOSUID | MS_NODEV
-    try:
-        mount("tmpfs", directory, "tmpfs", flags, f"{options},noswap")
-    except OSError as error:
-        if error.errno != errno.EINVAL:
-            raise
-        mount("tmpfs", directory, "tmpfs", flags, options)
 
 
 async def _run_in_thread(work: Callable[[], T]) -> T:

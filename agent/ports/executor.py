@@ -46,8 +46,16 @@ class Executor(Protocol):
         """Return the id of the container with this name; None if there is none."""
         ...
 
-    async def create(self, container: TaskContainer, files: Sequence[TaskFileMount]) -> str:
-        """Create the container with these files; return its id."""
+    async def create(
+        self,
+        container: TaskContainer,
+        files: Sequence[TaskFileMount],
+        secret_env: Mapping[str, str] | None = None,
+    ) -> str:
+        """Create the container with these files; return its id.
+
+        secret_env: the host file with the value of each secret variable, by the variable's name.
+        """
         ...
 
     async def start(self, container_id: str) -> None:

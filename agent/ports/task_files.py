@@ -17,6 +17,12 @@ class TaskFiles(Protocol):
         """Write a task's files, replacing existing ones; return their mounts. Errors: Internal."""
         ...
 
+    def locate(
+        self, task_id: str, files: Sequence[TaskFile], *, is_switchable: bool = False
+    ) -> dict[str, str]:
+        """Return the host path of each file that `write` stores, by its target."""
+        ...
+
     async def switch(self, task_id: str, files: Sequence[TaskFile]) -> None:
         """Give a task's switchable files new content, all at one moment. Errors: Internal.
 

@@ -19,6 +19,7 @@ from agent.ports.task_files import TaskFiles
 from agent.tasks.claimed_volumes import check_claimed_volumes, label_claimed_volumes
 from api.change_mode import is_reloadable
 from api.errors import NotFound, SkepError
+from api.secret_variables import find_sources
 from api.types.assignments import AssignedTask
 from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
 from process.durations import parse_duration_ns
@@ -99,7 +100,7 @@ class TaskController:
         check_claimed_volumes(self._env.executor, self._task, container)
         mounts = await self._write_files(files)
         async with self._env.pin_networks(self._task):
-            await self._env.executor.create(container, mounts)
+            await self._env.executor.create(container, mounts, self._locate_variables(files))
 
     async def start(self) -> None:
         """Start the container, and wait until it is healthy or has exited with code 0.
@@ -233,3 +234,11 @@ class TaskController:
     async def _write_files(self, files: Sequence[TaskFile]) -> list[TaskFileMount]:
         is_switchable = is_reloadable(self._task.ServiceLabels)
         return await self._env.files.write(self._task.ID, files, is_switchable=is_switchable)
+
+    def _locate_variables(self, files: Sequence[TaskFile]) -> dict[str, str]:
+        """Return the host file with the value of each secret variable."""
+        task = self._task
+        sources = find_sources(task.Spec, task.ServiceLabels)
+        is_switchable = is_reloadable(task.ServiceLabels)
+        paths = self._env.files.locate(task.ID, files, is_switchable=is_switchable)
+        return {name: paths[source.path] for name, source in sources.items()}

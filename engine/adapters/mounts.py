@@ -1,4 +1,4 @@
-"""Detach mounts, and isolate a thread's working directory and mounts."""
+"""Mount private memory, detach mounts, and isolate a thread's working directory and mounts."""
 
 from __future__ import annotations
 
@@ -6,6 +6,21 @@ import errno
 from pathlib import Path
 
 from process import linux
+
+
+def mount_private_tmpfs(directory: Path, size_bytes: int = 0) -> None:
+    """Mount a tmpfs for root only, with `noswap` if the kernel supports it (Linux 6.4 and later).
+
+    size_bytes: 0 for the kernel's default.
+    """
+    flags = linux.MS_NOSUID | linux.MS_NODEV
+    options = f"mode=0700,size={size_bytes}" if size_bytes else "mode=0700"
+    try:
+        linux.mount("tmpfs", directory, "tmpfs", flags, f"{options},noswap")
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+        linux.mount("tmpfs", directory, "tmpfs", flags, options)
 
 
 def detach(target: str | Path) -> None:

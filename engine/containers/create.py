@@ -70,12 +70,14 @@ async def create(
     files: Mapping[str, HiddenFile] | None = None,
     platform: str = "",
     *,
+    secret_env: Mapping[str, str] | None = None,
     is_task: bool = False,
     shallow_read_only: bool = False,
 ) -> ContainerCreateResponse:
     """Create a container atomically.
 
     `files` maps container paths to host files, which are mounted read-only and hidden from inspect.
+    `secret_env` maps the names of secret variables to the host files with their values.
     An image for another platform causes a warning, unless `platform` requests that platform.
     With `shallow_read_only`, submounts of read-only binds stay writable.
     `is_task` marks a service's container; see `redirect_docker_socket`.
@@ -108,7 +110,11 @@ async def create(
             is_task=is_task,
             shallow_read_only=shallow_read_only,
         )
-        record = replace(record, mounts=with_hidden_files(record.mounts, files or {}))
+        record = replace(
+            record,
+            mounts=with_hidden_files(record.mounts, files or {}),
+            secret_env=dict(secret_env or {}),
+        )
         await _create_resources(env, record, rollback)
         env.store.set(record)
         rollback.pop_all()

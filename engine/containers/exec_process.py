@@ -7,6 +7,7 @@ import asyncio
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_instance import ExecInstance
 from engine.containers.record import ContainerRecord
+from engine.containers.secret_env import read_secret_env
 from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import NotRunning
 from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_process
@@ -33,13 +34,15 @@ async def prepare_process(
         container=_build_spec_input(env, record, user),
         command=instance.command,
         user=user,
-        env=request.Env,
+        env=[*await read_secret_env(env, record), *(request.Env or [])],
         cwd=request.WorkingDir,
         tty=request.Tty,
         privileged=request.Privileged,
         console_size=console_size,
     )
-    directory = await env.bundles.write_exec(record.id, instance.id, process)
+    directory = await env.bundles.write_exec(
+        record.id, instance.id, process, has_secrets=bool(record.secret_env)
+    )
     return ExecSpec(
         container_id=record.id,
         exec_id=instance.id,

@@ -16,6 +16,7 @@ from engine.containers.exec_create import publish_exec_event
 from engine.containers.exec_instance import ExecInstance
 from engine.containers.exec_process import prepare_process
 from engine.containers.record import ContainerRecord
+from engine.containers.secret_env import read_secret_env
 from engine.core.containers.container_state import Status
 from engine.core.containers.health import (
     NO_EXIT_CODE,
@@ -28,6 +29,7 @@ from engine.core.containers.health import (
     timeout_message,
     truncate_output,
 )
+from engine.core.containers.secret_env import mask_values
 from engine.ports.runtime import MonitoredProcess, MonitorStream
 
 log = structlog.get_logger(__name__)
@@ -108,9 +110,10 @@ async def _run_probe(env: ContainersEnv, record: ContainerRecord, probe: Probe) 
     publish_exec_event(env, record, instance, f"exec_create: {command}")
     publish_exec_event(env, record, instance, f"exec_start: {command}")
     try:
+        secret_env = await read_secret_env(env, record)
         spec = await prepare_process(env, record, instance, None)
         monitored, stream = await env.monitor.exec(spec)
-        exit_code, output = await _wait_for_probe(env, monitored, stream, probe)
+        exit_code, output = await _wait_for_probe(env, monitored, stream, probe, secret_env)
         publish_exec_event(env, record, instance, "exec_die", exitCode=str(exit_code))
     except SkepError as error:
         exit_code, output = NO_EXIT_CODE, error.message
@@ -122,19 +125,26 @@ async def _run_probe(env: ContainersEnv, record: ContainerRecord, probe: Probe) 
 
 
 async def _wait_for_probe(
-    env: ContainersEnv, monitored: MonitoredProcess, stream: MonitorStream | None, probe: Probe
+    env: ContainersEnv,
+    monitored: MonitoredProcess,
+    stream: MonitorStream | None,
+    probe: Probe,
+    secret_env: list[str],
 ) -> tuple[int, str]:
-    """Return exit code and output; a probe that takes too long is killed."""
+    """Return exit code and output, without secret values; a probe that takes too long is killed."""
     output = bytearray()
     collector = asyncio.ensure_future(_collect_output(env, monitored, stream, output))
     timer = asyncio.ensure_future(env.clock.sleep(probe.timeout_ns / _SECOND_NS))
     try:
         await asyncio.wait({collector, timer}, return_when=asyncio.FIRST_COMPLETED)
         if collector.done():
-            return collector.result(), truncate_output(bytes(output))
+            masked = mask_values(bytes(output), secret_env, is_cut=len(output) == _MAX_OUTPUT_BYTES)
+            return collector.result(), truncate_output(masked)
         env.runtime.kill_process_group(monitored.pid)
         await asyncio.wait({collector}, timeout=_KILL_TIMEOUT_S)
-        return NO_EXIT_CODE, timeout_message(probe, bytes(output))
+        return NO_EXIT_CODE, timeout_message(
+            probe, mask_values(bytes(output), secret_env, is_cut=True)
+        )
     finally:
         if not collector.done():
             env.runtime.kill_process_group(monitored.pid)

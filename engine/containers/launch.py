@@ -70,7 +70,8 @@ async def _start_process(
     )
     spec = await build_container_spec(env, record, rootfs, sandbox)
     _, bundle = await asyncio.gather(
-        write_etc_files(env, record, sandbox), env.bundles.write(record.id, spec)
+        write_etc_files(env, record, sandbox),
+        env.bundles.write(record.id, spec, has_secrets=bool(record.secret_env)),
     )
     config = record.config
     monitor_spec = MonitorSpec(

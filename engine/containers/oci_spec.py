@@ -19,6 +19,7 @@ from engine.containers.host_checks import resolve_cgroups_path
 from engine.containers.links import with_link_environment
 from engine.containers.mounts import resolve_sources
 from engine.containers.record import ContainerRecord
+from engine.containers.secret_env import read_secret_env
 from engine.containers.user_namespace import find_joined_user_namespace, get_id_maps
 from engine.core.containers.create_checks import joined_container
 from engine.core.runtime.cdi import DeviceNode, Edits, apply_edits, collect_edits, select_devices
@@ -32,6 +33,7 @@ from engine.core.runtime.oci_spec import (
     SpecInput,
     build_spec,
     check_cwd,
+    merge_env,
 )
 from engine.core.runtime.users import User, resolve_user
 from engine.networks.sandbox import Sandbox
@@ -73,6 +75,8 @@ async def build_container_spec(
     mounts = await _build_spec_mounts(env, record)
     spec = build_spec(await gather_spec_input(env, record, mounted, sandbox, mounts))
     await _add_requested_devices(env, record, spec)
+    if secret_env := await read_secret_env(env, record):
+        spec["process"]["env"] = merge_env(spec["process"]["env"], secret_env)
     return spec
 
 

@@ -17,7 +17,8 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     `name` has no leading slash. `created_ns` is since the epoch. `chain_ids` are the image's
     layers, base first. `endpoints` and `ports` belong to the last sandbox; before the first start,
     `endpoints` equals `requested_endpoints`. `restart_count` counts restarts by policy. `health` is
-    None without a health check, and is written to disk when its status changes.
+    None without a health check, and is written to disk when its status changes. `secret_env` maps
+    the name of each secret variable to the host file with its value.
     """
 
     id: str
@@ -43,3 +44,4 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     sandbox_key: str = ""
     runtime: str = ""
     health: HealthState | None = None
+    secret_env: dict[str, str] = field(default_factory=dict)

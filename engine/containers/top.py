@@ -9,6 +9,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.core.containers.container_state import NotRunning, Status
 from engine.core.containers.process_table import ProcessTable, check_ps_arguments, select_processes
+from engine.core.containers.secret_env import check_process_table
 
 DEFAULT_PS_ARGUMENTS = "-ef"
 
@@ -16,7 +17,7 @@ DEFAULT_PS_ARGUMENTS = "-ef"
 async def top(env: ContainersEnv, ref: str, ps_arguments: str) -> ProcessTable:
     """Return the container's processes with the columns that the arguments of `ps` select.
 
-    Errors:  NoSuchContainer, NotRunning, Conflict (restarting), InvalidArgument.
+    Errors:  NoSuchContainer, NotRunning, Conflict (restarting), InvalidArgument, Forbidden.
     """
     record = env.store.resolve(ref)
     arguments = _parse_ps_arguments(ps_arguments or DEFAULT_PS_ARGUMENTS)
@@ -26,6 +27,8 @@ async def top(env: ContainersEnv, ref: str, ps_arguments: str) -> ProcessTable:
         raise NotRunning(record.id)
     pids = await env.processes.list_pids(record.state.pid)
     table = select_processes(await env.processes.run_ps(arguments), pids)
+    if arguments != [DEFAULT_PS_ARGUMENTS]:
+        check_process_table(table, record.secret_env)
     publish_event(env, record, "top")
     return table
 

@@ -11,19 +11,29 @@ class Bundles(Protocol):
     """Manages the bundle directories, `<exec root>/containers/<id>/`.
 
     A bundle contains config.json, and a subdirectory `exec/<exec id>/` for each exec process.
+    With `has_secrets`, the bundle is a tmpfs of its own, wherever the exec root is.
     """
 
     def directory(self, container_id: str) -> Path:
         """Return the path of a container's bundle, whether it exists or not."""
 
-    async def write(self, container_id: str, spec: Mapping[str, Any]) -> Path:
+    async def write(
+        self, container_id: str, spec: Mapping[str, Any], *, has_secrets: bool = False
+    ) -> Path:
         """Create or replace a container's bundle with this OCI config; return its path.
 
         Errors:  Internal on a disk error; RuntimeFailed if /dev, /proc or /sys of the
                  container's rootfs is a symlink, which could redirect mounts to the host.
         """
 
-    async def write_exec(self, container_id: str, exec_id: str, process: Mapping[str, Any]) -> Path:
+    async def write_exec(
+        self,
+        container_id: str,
+        exec_id: str,
+        process: Mapping[str, Any],
+        *,
+        has_secrets: bool = False,
+    ) -> Path:
         """Create an exec's directory with this OCI process object; return it. Errors: Internal."""
 
     async def remove_exec(self, container_id: str, exec_id: str) -> None:

@@ -63,6 +63,9 @@ class ContainerFiles(Protocol):
     def read_text(self, path: Path) -> str:
         """Return the content of a small file on the host, or "" if it cannot be read."""
 
+    async def read_files(self, paths: Sequence[str]) -> list[bytes]:
+        """Return the contents of files on the host. Errors: Internal."""
+
     def find_init_binary(self) -> str:
         """Return the path of a static init binary for containers, "" if the host has none."""
 

@@ -109,6 +109,7 @@ FEATURES: Final = (
     Feature(name="ports on one address", schema=3, label="skep.publish.address"),
     Feature(name="HTTP routes", schema=3, label="skep.http"),
     Feature(name="ACME settings", schema=3, label="skep.acme", spec_types=(SwarmSpec,)),
+    Feature(name="secret variables", schema=3, label="skep.secrets.env"),
     Feature(
         name="secrets from Vault", schema=3, label="skep.vault", spec_types=(SecretSpec, SwarmSpec)
     ),

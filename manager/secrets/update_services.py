@@ -18,8 +18,10 @@ from manager.core.objects.service import Service
 from manager.core.orchestrator.dirty import differs_beyond_versions
 from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, record_service_change, stable_service
+from manager.core.specs_in_use import specs_in_use
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.references import secret_and_config_ids, with_versions
+from manager.secrets.core.variables import check_variable_values
 
 _UNFINISHED_STATES = (UpdateState.UPDATING, UpdateState.PAUSED)
 
@@ -28,6 +30,8 @@ def update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) ->
     """Update each service by its own policy, and return these services as they were before."""
     services = [service for service in tx.services if _uses_old_version(tx, service, new_ids)]
     for service in services:
+        for spec in specs_in_use(tx, service):
+            check_variable_values(tx, _with_new_ids(spec, new_ids))
         _rotate_service(tx, service, new_ids, author)
     return services
 

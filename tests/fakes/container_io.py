@@ -57,7 +57,9 @@ class EmptyRootfs:
 class ExecDirectories:
     """The part of `Bundles` that execs use, without a disk."""
 
-    async def write_exec(self, container_id: str, exec_id: str, process: object) -> Path:
+    async def write_exec(
+        self, container_id: str, exec_id: str, process: object, *, has_secrets: bool = False
+    ) -> Path:
         """Return the exec's directory without creating it."""
         return Path("/bundles") / container_id / "exec" / exec_id
 

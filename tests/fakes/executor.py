@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from agent.core.task_files import TaskFileMount
@@ -74,7 +74,12 @@ class FakeExecutor:
         """Return the name, which is the id here."""
         return name if name in self.containers else None
 
-    async def create(self, container: TaskContainer, files: Sequence[TaskFileMount]) -> str:
+    async def create(
+        self,
+        container: TaskContainer,
+        files: Sequence[TaskFileMount],
+        secret_env: Mapping[str, str] | None = None,
+    ) -> str:
         """Create a fake container."""
         self.containers[container.name] = FakeContainer(
             container.name, files, is_probed=self.probed

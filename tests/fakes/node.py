@@ -238,7 +238,9 @@ class _Bundles:
     def directory(self, container_id: str) -> Path:
         return Path("/run/containers") / container_id
 
-    async def write(self, container_id: str, spec: Mapping[str, Any]) -> Path:
+    async def write(
+        self, container_id: str, spec: Mapping[str, Any], *, has_secrets: bool = False
+    ) -> Path:
         self._machine.acquire("bundle", container_id)
         self.specs[container_id] = spec
         return self.directory(container_id)

@@ -25,6 +25,12 @@ class FakeTaskFiles:
             self.placed[task_id] = [*files]
         return [TaskFileMount(f"/tasks/{task_id}/{n}", file.target) for n, file in enumerate(files)]
 
+    def locate(
+        self, task_id: str, files: Sequence[TaskFile], *, is_switchable: bool = False
+    ) -> dict[str, str]:
+        """Return made-up host paths."""
+        return {file.target: f"/tasks/{task_id}{file.target}" for file in files}
+
     async def switch(self, task_id: str, files: Sequence[TaskFile]) -> None:
         """Record the files as a new generation, if they differ."""
         if self.placed.get(task_id, []) != [*files]:

@@ -1,4 +1,8 @@
-"""OCI bundle directories. They are stored in the exec root, a tmpfs, so a reboot deletes them."""
+"""OCI bundle directories. They are stored in the exec root, usually a tmpfs.
+
+A bundle with secret variables is a tmpfs of its own. It also holds the runtime's state, because
+crun copies config.json there.
+"""
 
 from __future__ import annotations
 
@@ -6,13 +10,16 @@ import asyncio
 import os
 import shutil
 import stat
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from api.errors import Internal
+from engine.adapters.mounts import detach, mount_private_tmpfs
+from engine.adapters.runtime.runtime_command import PRIVATE_STATE_DIRECTORY
 from engine.core.errors import RuntimeFailed
 from engine.settings import LiveSettings
 from process.tasks import finish_in_thread
@@ -28,16 +35,26 @@ class BundleDirectories:
         """Return the path of a container's bundle, whether it exists or not."""
         return self._root / container_id
 
-    async def write(self, container_id: str, spec: Mapping[str, Any]) -> Path:
+    async def write(
+        self, container_id: str, spec: Mapping[str, Any], *, has_secrets: bool = False
+    ) -> Path:
         """Create a bundle with this OCI configuration, replacing an older one; return its path."""
         directory = self.directory(container_id)
-        await finish_in_thread(_write_bundle, directory, spec)
+        await finish_in_thread(_write_bundle, directory, spec, has_secrets)
         return directory
 
-    async def write_exec(self, container_id: str, exec_id: str, process: Mapping[str, Any]) -> Path:
+    async def write_exec(
+        self,
+        container_id: str,
+        exec_id: str,
+        process: Mapping[str, Any],
+        *,
+        has_secrets: bool = False,
+    ) -> Path:
         """Create an exec's directory with this OCI process object; return it."""
         directory = self.directory(container_id) / "exec" / exec_id
-        await finish_in_thread(_write, directory, "process.json", process)
+        write = _write_secret_process if has_secrets else _write_process
+        await finish_in_thread(write, directory, process)
         return directory
 
     async def remove_exec(self, container_id: str, exec_id: str) -> None:
@@ -47,17 +64,57 @@ class BundleDirectories:
 
     async def remove(self, container_id: str) -> None:
         """Delete a bundle and its content, if it exists."""
-        directory = self.directory(container_id)
-        await finish_in_thread(shutil.rmtree, directory, ignore_errors=True)
+        await finish_in_thread(_remove_bundle, self.directory(container_id))
 
     async def list_ids(self) -> set[str]:
         """Return the containers that have a bundle."""
         return await asyncio.to_thread(_list_names, self._root)
 
 
-def _write_bundle(directory: Path, spec: Mapping[str, Any]) -> None:
+def _write_bundle(directory: Path, spec: Mapping[str, Any], has_secrets: bool) -> None:
     _check_system_directories(str(spec["root"]["path"]))
-    _write(directory, "config.json", spec)
+    with _translate_errors(directory / "config.json"):
+        _unmount(directory)
+        _make_empty_directory(directory)
+        if has_secrets:
+            mount_private_tmpfs(directory)
+            (directory / PRIVATE_STATE_DIRECTORY).mkdir(mode=0o700)
+        (directory / "config.json").write_bytes(msgspec.json.encode(spec))
+
+
+def _write_process(directory: Path, process: Mapping[str, Any]) -> None:
+    with _translate_errors(directory / "process.json"):
+        _make_empty_directory(directory)
+        (directory / "process.json").write_bytes(msgspec.json.encode(process))
+
+
+def _write_secret_process(directory: Path, process: Mapping[str, Any]) -> None:
+    """Write through a descriptor of the bundle's tmpfs.
+
+    If the container exits meanwhile, the path leads to the exec root, which may be on a disk.
+    """
+    bundle = directory.parents[1]
+    with _translate_errors(bundle):
+        descriptor = os.open(bundle, os.O_PATH | os.O_CLOEXEC)
+        try:
+            if os.fstat(descriptor).st_dev == bundle.parent.stat().st_dev:
+                raise Internal("the container's bundle is no longer in memory: it has stopped")
+            _write_process(Path(f"/proc/self/fd/{descriptor}/exec", directory.name), process)
+        finally:
+            os.close(descriptor)
+
+
+def _remove_bundle(directory: Path) -> None:
+    with _translate_errors(directory):
+        _unmount(directory)
+    shutil.rmtree(directory, ignore_errors=True)
+
+
+def _unmount(directory: Path) -> None:
+    if directory.is_mount():
+        # Empty it first: another mount namespace may hold a copy of the mount.
+        shutil.rmtree(directory, ignore_errors=True)
+        detach(directory)
 
 
 def _check_system_directories(rootfs: str) -> None:
@@ -78,14 +135,18 @@ def _check_system_directories(rootfs: str) -> None:
             raise RuntimeFailed(f"the container's /{name} is not a directory: refused")
 
 
-def _write(directory: Path, name: str, content: Mapping[str, Any]) -> None:
+def _make_empty_directory(directory: Path) -> None:
+    if directory.exists():
+        shutil.rmtree(directory)
+    directory.mkdir(mode=0o700, parents=True)
+
+
+@contextmanager
+def _translate_errors(path: Path) -> Iterator[None]:
     try:
-        if directory.exists():
-            shutil.rmtree(directory)
-        directory.mkdir(mode=0o700, parents=True)
-        (directory / name).write_bytes(msgspec.json.encode(content))
+        yield
     except OSError as error:
-        raise Internal(f"cannot write {directory / name}: {error.strerror}") from error
+        raise Internal(f"cannot write {path}: {error.strerror}") from error
 
 
 def _list_names(root: Path) -> set[str]:

@@ -216,8 +216,8 @@ class Conmon:
     def _build_arguments(
         self, runtime: RuntimeBinary, container_id: str, directory: Path
     ) -> list[str]:
-        exec_root = self._settings.current.exec_root
-        state_root(exec_root, runtime).mkdir(mode=0o700, parents=True, exist_ok=True)
+        root = state_root(self._settings.current.exec_root, runtime, container_id)
+        root.mkdir(mode=0o700, parents=True, exist_ok=True)
         arguments = [
             find_binary(self._settings.current.monitor_path),
             *("--api-version", "1", "--sync", "--no-sync-log", "--full-attach"),
@@ -226,7 +226,7 @@ class Conmon:
             *("--exit-dir", str(directory), "--persist-dir", str(directory)),
             *("--log-level", "error"),
         ]
-        for argument in build_global_arguments(exec_root, runtime, directory / _RUNTIME_LOG):
+        for argument in build_global_arguments(root, runtime, directory / _RUNTIME_LOG):
             arguments += ["--runtime-arg", argument]
         return arguments
 

@@ -133,6 +133,13 @@ class DiskContainerFiles:
         """Return a small file of the host, "" if it cannot be read."""
         return _read_text(path)
 
+    async def read_files(self, paths: Sequence[str]) -> list[bytes]:
+        """Return the contents of files on the host."""
+        try:
+            return await asyncio.to_thread(lambda: [Path(path).read_bytes() for path in paths])
+        except OSError as error:
+            raise Internal(f"cannot read {error.filename}: {error.strerror}") from error
+
     def find_init_binary(self) -> str:
         """Return the path of a static init binary for containers, "" if the host has none."""
         paths = (shutil.which(name, path=_INIT_SEARCH_PATH) for name in INIT_BINARIES)

@@ -70,7 +70,7 @@ class Runc:
             has_hooks = state is not None and state.has_hooks("poststart")
             if not has_hooks and await _read_exec_fifo(directory / "exec.fifo"):
                 return
-        await self._run(runtime, "start", container_id)
+        await self._run(runtime, container_id, "start")
 
     async def delete(self, runtime: RuntimeBinary, container_id: str) -> None:
         """Delete the runtime's state and cgroup, if they exist; remaining processes are killed."""
@@ -81,24 +81,24 @@ class Runc:
             _delete_directly, directory
         ):
             return
-        await self._run(runtime, "delete", "--force", container_id)
+        await self._run(runtime, container_id, "delete", "--force")
 
     async def pause(self, runtime: RuntimeBinary, container_id: str) -> None:
         """Freeze all processes."""
         if not await self._set_frozen(runtime, container_id, frozen=True):
-            await self._run(runtime, "pause", container_id)
+            await self._run(runtime, container_id, "pause")
 
     async def resume(self, runtime: RuntimeBinary, container_id: str) -> None:
         """Resume frozen processes."""
         if not await self._set_frozen(runtime, container_id, frozen=False):
-            await self._run(runtime, "resume", container_id)
+            await self._run(runtime, container_id, "resume")
 
     async def update(
         self, runtime: RuntimeBinary, container_id: str, resources: Mapping[str, Any]
     ) -> None:
         """Set a running container's limits. Errors: RuntimeFailed."""
         with _open_memfd(msgspec.json.encode(resources)) as path:
-            await self._run(runtime, "update", "--resources", path, container_id)
+            await self._run(runtime, container_id, "update", "--resources", path)
         state = _read_state(self._directory(runtime, container_id))
         if state is not None and (block_io := resources.get("blockIO")):
             await finish_in_thread(_apply_block_io_limits, state.cgroup_paths, block_io)
@@ -116,7 +116,7 @@ class Runc:
                 os.kill(target, signal.SIGKILL)
 
     async def list_ids(self) -> set[str]:
-        """Return the ids of all containers for which any runtime has state."""
+        """Return the ids of all containers with state in a runtime's shared root."""
         return await asyncio.to_thread(_list_ids, self._settings.current.exec_root / "runtime")
 
     async def _set_frozen(self, runtime: RuntimeBinary, container_id: str, *, frozen: bool) -> bool:
@@ -128,15 +128,16 @@ class Runc:
         return await finish_in_thread(set_frozen, state.cgroup_paths, frozen=frozen)
 
     def _directory(self, runtime: RuntimeBinary, container_id: str) -> Path:
-        return state_root(self._settings.current.exec_root, runtime) / container_id
+        return state_root(self._settings.current.exec_root, runtime, container_id) / container_id
 
-    async def _run(self, runtime: RuntimeBinary, *command: str) -> None:
-        exec_root = self._settings.current.exec_root
+    async def _run(self, runtime: RuntimeBinary, container_id: str, *command: str) -> None:
+        root = state_root(self._settings.current.exec_root, runtime, container_id)
         process = await asyncio.create_subprocess_exec(
             find_binary(runtime.path),
-            *build_global_arguments(exec_root, runtime, None),
+            *build_global_arguments(root, runtime, None),
             *("--log-format", "json"),
             *command,
+            container_id,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.DEVNULL,
             stderr=asyncio.subprocess.PIPE,

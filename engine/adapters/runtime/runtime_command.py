@@ -9,6 +9,9 @@ from pathlib import Path
 from engine.core.errors import RuntimeFailed
 from engine.settings import RuntimeBinary
 
+PRIVATE_STATE_DIRECTORY = "state"
+"""A bundle with this subdirectory keeps the runtime's state there."""
+
 
 @lru_cache(maxsize=64)
 def find_binary(path: str) -> str:
@@ -24,14 +27,17 @@ def get_runtime_name(runtime: RuntimeBinary) -> str:
     return Path(runtime.path).name
 
 
-def state_root(exec_root: Path, runtime: RuntimeBinary) -> Path:
-    """Return the runtime's `--root` directory, which holds the state of its containers."""
-    return exec_root / "runtime" / get_runtime_name(runtime)
+def state_root(exec_root: Path, runtime: RuntimeBinary, container_id: str) -> Path:
+    """Return the runtime's `--root` directory for a container, which holds its state."""
+    private_root = exec_root / "containers" / container_id / PRIVATE_STATE_DIRECTORY
+    return (
+        private_root if private_root.is_dir() else exec_root / "runtime" / get_runtime_name(runtime)
+    )
 
 
-def build_global_arguments(exec_root: Path, runtime: RuntimeBinary, log: Path | None) -> list[str]:
+def build_global_arguments(root: Path, runtime: RuntimeBinary, log: Path | None) -> list[str]:
     """Return the runtime's global options; `log` is the file for its JSON error log."""
-    arguments = [*runtime.args, "--root", str(state_root(exec_root, runtime))]
+    arguments = [*runtime.args, "--root", str(root)]
     if log is not None:
         arguments += ["--log", str(log), "--log-format", "json"]
     return arguments

@@ -109,10 +109,11 @@ class ForegroundRunner:
         """
         _write_files(request)
         exec_root = self._settings.current.exec_root
-        state_root(exec_root, request.runtime).mkdir(mode=0o700, parents=True, exist_ok=True)
+        root = state_root(exec_root, request.runtime, request.container_id)
+        root.mkdir(mode=0o700, parents=True, exist_ok=True)
         arguments = [
             find_binary(request.runtime.path),
-            *build_global_arguments(exec_root, request.runtime, request.bundle / _LOG_FILE),
+            *build_global_arguments(root, request.runtime, request.bundle / _LOG_FILE),
             *("run", "--bundle", str(request.bundle)),
             *("--pid-file", str(request.bundle / _PID_FILE)),
             request.container_id,

@@ -24,6 +24,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.validate.networks import NODE_LOCAL_DRIVERS
 from manager.gateway.core.admission import check_hosts
 from manager.secrets.core.names import get_original_name
+from manager.secrets.core.variables import check_variable_values
 
 _Port = tuple[str, int]
 """A protocol and a published port number."""
@@ -55,7 +56,7 @@ def resolve_networks(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
 def check_references(tx: Transaction, spec: ServiceSpec) -> None:
     """Reject references to missing networks, secrets or configs; both id and name must match.
 
-    Errors:  ReferencesMissing; InvalidSpec, for a label that names a secret.
+    Errors:  ReferencesMissing; InvalidSpec, for a label that names a secret, or a secret variable.
     """
     stored = tx.services.find(name=spec.Name)
     check_named_secrets(tx, spec.Labels, {} if stored is None else stored.spec.Labels)
@@ -75,6 +76,7 @@ def check_references(tx: Transaction, spec: ServiceSpec) -> None:
         name for id_, name in configs if _get_reference_name(tx.configs.get(id_)) != name
     ]:
         raise ReferencesMissing("config", missing)
+    check_variable_values(tx, spec)
 
 
 def _get_reference_name(stored: Secret | Config | None) -> str | None:

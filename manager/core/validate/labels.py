@@ -19,6 +19,7 @@ from manager.gateway.core import stop_delay
 from manager.gateway.core.admission import check_http_labels, check_split_labels
 from manager.gateway.core.criteria import check_criteria_labels
 from manager.notifications.core import labels as notify_labels
+from manager.secrets.core.variables import check_variable_labels
 
 
 def _check_rollout_http_labels(spec: ServiceSpec) -> None:
@@ -56,6 +57,7 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
     validate_labels(spec.Labels, *(old.Labels for old in stored))
     parse_rollout_policy(spec)
     check_stateful_service(spec)
+    check_variable_labels(spec)
     warnings += check_autoscaling(spec, stored)
     for prefix, check in _VALIDATORS.items():
         try:

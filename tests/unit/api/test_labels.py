@@ -95,6 +95,7 @@ def test_table_has_every_label_that_the_managers_read() -> None:
     names = set(re.findall(r'"(skep\.[a-z_.-]*[a-z])"', sources))
     names -= {"skep.acme", "skep.autoscale", "skep.http", "skep.rollout"}
     names -= {"skep.identity", "skep.vault"}
+    names -= {"skep.secrets.env"}
     names |= {policy.PREFIX + key for key in policy._PARSERS}
 
     assert names - LABELS.keys() == set()

@@ -1,0 +1,100 @@
+"""Secret variables: the labels `skep.secrets.env.VARIABLE=TARGET`, and the values that they allow.
+
+TARGET is the target of one of the service's secrets or configs. The variable gets the content of
+that file. No error of this module quotes a value.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from api.change_mode import SECRETS_DIR
+from api.errors import InvalidArgument
+from api.label_values import unquote
+from api.types.tasks import TaskSpec
+
+PREFIX: Final = "skep.secrets.env."
+
+VARIABLE_LIMIT_BYTES: Final = 128 << 10
+"""The kernel's limit for `NAME=VALUE` with its terminating NUL (MAX_ARG_STRLEN)."""
+
+
+class VariableSource(NamedTuple):
+    """The secret or config that supplies a variable, and the path of its file in the container."""
+
+    kind: str
+    id: str
+    name: str
+    path: str
+
+
+def parse_variables(labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the target of each secret variable, by the variable's name."""
+    return {
+        key.removeprefix(PREFIX): unquote(value)
+        for key, value in labels.items()
+        if key.startswith(PREFIX)
+    }
+
+
+def list_sources(spec: TaskSpec) -> list[VariableSource]:
+    """Return the secrets and configs of a task that have a file."""
+    container = spec.ContainerSpec
+    if container is None:
+        return []
+    secrets = [
+        VariableSource(
+            "secret", r.SecretID, r.SecretName, _join(SECRETS_DIR, r.File.Name or r.SecretName)
+        )
+        for r in container.Secrets
+        if r.File is not None
+    ]
+    configs = [
+        VariableSource("config", r.ConfigID, r.ConfigName, _join("/", r.File.Name or r.ConfigName))
+        for r in container.Configs
+        if r.File is not None
+    ]
+    return [*secrets, *configs]
+
+
+def find_sources(spec: TaskSpec, labels: Mapping[str, str]) -> dict[str, VariableSource]:
+    """Return the source of each secret variable. A label with an unknown target is left out.
+
+    A relative target is looked up as that of a secret first, and then as that of a config.
+    """
+    targets = parse_variables(labels)
+    by_path = {source.path: source for source in list_sources(spec)} if targets else {}
+    return {
+        name: source
+        for name, target in targets.items()
+        if (source := by_path.get(_join(SECRETS_DIR, target)) or by_path.get(_join("/", target)))
+    }
+
+
+def list_variable_ids(spec: TaskSpec, labels: Mapping[str, str]) -> set[str]:
+    """Return the ids of the secrets and configs that a task has as variables."""
+    return {source.id for source in find_sources(spec, labels).values()}
+
+
+def to_variable_value(name: str, content: bytes) -> str:
+    """Return a file's content as the value of a variable. A single line loses its line ending.
+
+    Errors:  InvalidArgument, whose message gives only the reason.
+    """
+    line, newline, rest = content.partition(b"\n")
+    value = line.removesuffix(b"\r") if newline and not rest else content
+    limit_bytes = VARIABLE_LIMIT_BYTES - len(name) - len("=\0")
+    if len(value) > limit_bytes:
+        raise InvalidArgument(f"it is longer than {limit_bytes} bytes, the kernel's limit")
+    if b"\0" in value:
+        raise InvalidArgument("it contains a NUL byte")
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        raise InvalidArgument("it is not UTF-8 text") from None
+
+
+def _join(directory: str, name: str) -> str:
+    return posixpath.normpath(posixpath.join(directory, name))

@@ -1,0 +1,84 @@
+"""Admit the secret variables of a service: their labels, and the stored values that they name."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from api.cluster_errors import InvalidSpec
+from api.errors import InvalidArgument
+from api.secret_variables import (
+    PREFIX,
+    find_sources,
+    list_sources,
+    parse_variables,
+    to_variable_value,
+)
+from api.types.services import ServiceSpec
+from manager.core.store.transaction import Transaction
+
+_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,254}")
+# With the usual stack size, the kernel allows 2 MiB for all arguments and variables of a process.
+_TOTAL_LIMIT_BYTES: Final = 1 << 20
+_MAX_QUOTED_LENGTH: Final = 100
+_MAX_LISTED_TARGETS: Final = 10
+
+
+def check_variable_labels(spec: ServiceSpec) -> None:
+    """Reject an invalid name, an unknown target, or a clash with `--env`. Errors: InvalidSpec."""
+    targets = parse_variables(spec.Labels)
+    container = spec.TaskTemplate.ContainerSpec
+    if not targets or container is None:
+        return
+    sources = find_sources(spec.TaskTemplate, spec.Labels)
+    plain_names = {variable.partition("=")[0] for variable in container.Env}
+    for name, target in targets.items():
+        if not _NAME.fullmatch(name):
+            raise InvalidSpec(
+                f"label {PREFIX}NAME: {name[:_MAX_QUOTED_LENGTH]!r} is not the name of a variable: "
+                "use up to 255 letters, digits, and _ . -, and begin with a letter or _"
+            )
+        if name in plain_names:
+            raise InvalidSpec(
+                f"label {PREFIX}{name}: the service also sets {name} with --env or `environment`: "
+                "remove one of the two"
+            )
+        if name not in sources:
+            raise InvalidSpec(f"label {PREFIX}{name}: {_explain_unknown_target(spec, target)}")
+
+
+def check_variable_values(tx: Transaction, spec: ServiceSpec) -> None:
+    """Reject a stored secret or config that cannot be a variable. Errors: InvalidSpec.
+
+    The node checks the other values: those of templates, drivers and leases.
+    """
+    total_bytes = 0
+    for name, source in find_sources(spec.TaskTemplate, spec.Labels).items():
+        stored = tx.secrets.get(source.id) or tx.configs.get(source.id)
+        if stored is None or (stored.spec.Templating and stored.spec.Templating.Name):
+            continue
+        try:
+            to_variable_value(name, stored.spec.Data)
+        except InvalidArgument as error:
+            raise InvalidSpec(
+                f"the content of {source.kind} {source.name} cannot be the variable {name} of "
+                f"service {spec.Name}: {error.message}; encode it, or let the service read the file"
+            ) from None
+        total_bytes += len(name) + len(stored.spec.Data)
+        if total_bytes > _TOTAL_LIMIT_BYTES:
+            raise InvalidSpec(
+                f"the secret variables of service {spec.Name} exceed {_TOTAL_LIMIT_BYTES} bytes in "
+                "all: let the service read the larger ones from their files"
+            )
+
+
+def _explain_unknown_target(spec: ServiceSpec, target: str) -> str:
+    """Return why a target is unknown. It is not quoted: a user may have written the value there."""
+    sources = list_sources(spec.TaskTemplate)
+    if named := next((source for source in sources if source.name == target), None):
+        return f"name the target of {named.kind} {named.name}, which is {named.path}"
+    paths = ", ".join(source.path for source in sources[:_MAX_LISTED_TARGETS])
+    return (
+        "its value is not the target of a secret or config of the service "
+        f"({f'it has {paths}' if paths else 'it has none'}): add the secret, or remove the label"
+    )
