@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from api.errors import SkepError
 from api.types.gateway_status import GatewayStatus
+from api.types.overview import Overview
 from client.command import Command
 from client.command_table import import_node_module
 from client.connection.api_client import ApiClient, ErrorResponse, connect
@@ -19,6 +20,7 @@ from client.core.diagnosis import (
     SystemInfoView,
     diagnose_managers,
     diagnose_node,
+    diagnose_secrets,
 )
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
@@ -64,7 +66,7 @@ def _diagnose(api: ApiClient) -> list[str]:
     if info.Swarm.ControlAvailable:
         cluster = api.get("/cluster/status", ClusterStatusView)
         problems += diagnose_managers(cluster)
-        problems += _diagnose_gateway(api) if cluster.HasQuorum else []
+        problems += _diagnose_gateway(api) + _diagnose_secrets(api) if cluster.HasQuorum else []
     return problems + [f"network: {difference}" for difference in _get_network_differences(api)]
 
 
@@ -86,14 +88,22 @@ def _diagnose_gateway(api: ApiClient) -> list[str]:
     return [f"gateway: {problem}" for problem in problems]
 
 
+def _diagnose_secrets(api: ApiClient) -> list[str]:
+    try:
+        return diagnose_secrets(api.get("/cluster/overview", Overview))
+    except ErrorResponse as error:
+        # A manager of an older version has no overview.
+        return [] if error.http_status == 404 else [f"secrets: {error.message}"]
+
+
 def _get_network_differences(api: ApiClient) -> list[str]:
     return api.get("/skep/networks/differences", list[str])
 
 
 DOCTOR = Command(
-    description="Check a running node: its swarm session, managers, HTTP gateway and networks; on "
-    "the node itself, also its disk and certificate. Print a line for each problem, and exit with "
-    "1 if there is any.",
+    description="Check a running node: its swarm session, managers, HTTP gateway, secrets and "
+    "networks; on the node itself, also its disk and certificate. Print a line for each problem, "
+    "and exit with 1 if there is any.",
     examples=("skep doctor", "skep doctor -H ssh://admin@node2 --format json"),
     add_arguments=_add_arguments,
     run=_run_doctor,

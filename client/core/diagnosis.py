@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 
 from msgspec import Struct
 
+from api.types.overview import Overview
 from api.types.swarm import LocalNodeState
 
 _MIN_FREE_BYTES = 1 << 29
@@ -83,6 +84,15 @@ def diagnose_managers(cluster: ClusterStatusView) -> list[str]:
         if cluster.HasQuorum
         else ["managers: there is no quorum, nothing can change", *problems]
     )
+
+
+def diagnose_secrets(overview: Overview) -> list[str]:
+    """Report the problems of secrets and configs, such as a near expiry."""
+    return [
+        f"{problem.Kind} {problem.Name}: {problem.Message}: run `{problem.Command}`"
+        for problem in overview.Problems
+        if problem.Kind in ("secret", "config")
+    ]
 
 
 def diagnose_certificate(not_before: datetime, not_after: datetime, now: datetime) -> list[str]:

@@ -1,4 +1,4 @@
-"""Prometheus gauges of services and gateway certificates, served with the manager's metrics."""
+"""Prometheus gauges of services, certificates and secrets, served with the manager's metrics."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from manager.core.store.query import View
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.status import get_served_certificates
 from manager.ports.metrics import Gauge
+from manager.secrets.metrics import build_secret_gauges
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 _LABELS = ("service",)
@@ -23,9 +24,11 @@ async def render_metrics(env: ManagerEnv, monitor: RolloutMonitor | None) -> byt
     """Return all metrics as text. Counts tasks in a thread, since there may be many."""
     service_gauges = await asyncio.to_thread(build_service_gauges, env.store.view())
     expiry_gauge = await asyncio.to_thread(build_certificate_gauge, env.store.view())
-    return env.metrics.render(
-        [*service_gauges, expiry_gauge, *build_rollout_gauges(env.store.view(), monitor)]
+    secret_gauges = await asyncio.to_thread(
+        build_secret_gauges, env.store.view(), env.clock.now_ns()
     )
+    rollout_gauges = build_rollout_gauges(env.store.view(), monitor)
+    return env.metrics.render([*service_gauges, expiry_gauge, *secret_gauges, *rollout_gauges])
 
 
 def build_certificate_gauge(view: View) -> Gauge:

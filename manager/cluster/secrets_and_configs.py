@@ -38,6 +38,8 @@ from manager.secrets.core.history import T, list_older_versions
 from manager.secrets.core.names import VERSION_OF_LABEL
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.core.versions import create_first_version, remove_version
+from manager.secrets.expiry.core.label import check_expires
+from manager.secrets.source_specs import complete_spec
 from manager.stacks.core.history import list_referring_revisions
 
 Spec: TypeAlias = SecretSpec | ConfigSpec
@@ -64,7 +66,10 @@ class SecretOrConfigKind(Generic[T]):
 async def create_object(
     env: ClusterEnv, kind: SecretOrConfigKind[T], spec: Spec, author: str = ""
 ) -> IDResponse:
-    """Create a secret or config. Errors: InvalidSpec, a NameConflict subclass."""
+    """Create a secret or config. Errors: InvalidSpec, a NameConflict subclass, a source's."""
+    check_expires(spec.Labels, {})
+    if isinstance(spec, SecretSpec):
+        spec = await complete_spec(env, spec, None)
     kind.check(spec)
     created = kind.factory(new_object_id(), spec)
     await env.store.update(

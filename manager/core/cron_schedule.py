@@ -87,7 +87,8 @@ def uses_new_syntax(spec: ServiceSpec) -> bool:
     return not set(labels.values()) <= {schedule.zone, "run", *OverlapPolicy}
 
 
-def _parse_cron(label: str, text: str) -> tuple[str, object]:
+def parse_cron(label: str, text: str) -> str:
+    """Return a label's cron expression in normal form. Errors: InvalidSpec."""
     try:
         cron = normalize_cron(text)
         first = next(CronSim(cron, datetime(2000, 1, 1, tzinfo=UTC)), None)
@@ -98,10 +99,11 @@ def _parse_cron(label: str, text: str) -> tuple[str, object]:
         ) from error
     if first is None:
         raise InvalidSpec(f"label {label}: no date matches {text[:_MAX_QUOTED_LENGTH]!r}")
-    return "cron", cron
+    return cron
 
 
-def _parse_zone(label: str, text: str) -> tuple[str, object]:
+def parse_zone(label: str, text: str) -> str:
+    """Return the name of a label's time zone. Errors: InvalidSpec."""
     name = text[:_MAX_QUOTED_LENGTH]
     try:
         ZoneInfo(name)
@@ -111,7 +113,7 @@ def _parse_zone(label: str, text: str) -> tuple[str, object]:
                 f"label {label}: no time zone {name!r}: write Europe/Berlin"
             ) from error
         name = _zone_names()[name.lower()]
-    return "zone", name
+    return name
 
 
 @cache
@@ -136,8 +138,8 @@ def _parse_choice(label: str, text: str, choices: list[str]) -> str:
 
 
 _PARSERS: Mapping[str, Callable[[str, str], tuple[str, object]]] = {
-    LABEL: _parse_cron,
-    f"{LABEL}.timezone": _parse_zone,
+    LABEL: lambda label, text: ("cron", parse_cron(label, text)),
+    f"{LABEL}.timezone": lambda label, text: ("zone", parse_zone(label, text)),
     f"{LABEL}.overlap": _parse_overlap,
     f"{LABEL}.missed": _parse_missed,
 }

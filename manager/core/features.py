@@ -39,6 +39,7 @@ class Feature(Struct, frozen=True, kw_only=True):
 
     routes:   patterns of paths, with `*` for a variable part.
     label:    the label, or label prefix, that enables the feature on specs of `spec_types`.
+    driver:   the secret driver that also enables the feature.
     is_used:  if set, decides whether a service spec uses the feature, instead of the label.
     """
 
@@ -47,6 +48,7 @@ class Feature(Struct, frozen=True, kw_only=True):
     routes: tuple[str, ...] = ()
     label: str = ""
     spec_types: tuple[type[Spec], ...] = (ServiceSpec,)
+    driver: str = ""
     is_used: Callable[[ServiceSpec], bool] | None = None
 
     def has_route(self, path: str) -> bool:
@@ -99,6 +101,16 @@ FEATURES: Final = (
     ),
     Feature(name="autoscaling policies", schema=3, label="skep.autoscale"),
     Feature(name="stack plans and deploys", schema=3, routes=("/stacks/*",)),
+    Feature(
+        name="generated secrets",
+        schema=3,
+        label="skep.generate",
+        spec_types=(SecretSpec,),
+        driver="generate",
+    ),
+    Feature(
+        name="expiry dates", schema=3, label="skep.expires", spec_types=(SecretSpec, ConfigSpec)
+    ),
     Feature(name="delayed stops", schema=3, label="skep.stop-delay"),
     Feature(
         name="stateful services", schema=3, label="skep.stateful", routes=("/cluster/claims/*",)
@@ -111,7 +123,11 @@ FEATURES: Final = (
     Feature(name="ACME settings", schema=3, label="skep.acme", spec_types=(SwarmSpec,)),
     Feature(name="secret variables", schema=3, label="skep.secrets.env"),
     Feature(
-        name="secrets from Vault", schema=3, label="skep.vault", spec_types=(SecretSpec, SwarmSpec)
+        name="secrets from Vault",
+        schema=3,
+        label="skep.vault",
+        spec_types=(SecretSpec, SwarmSpec),
+        driver="vault",
     ),
     IDENTITY,
     Feature(name="canaries by header", schema=3, label="skep.rollout.header"),
@@ -178,6 +194,13 @@ def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
 def _is_in_spec(feature: Feature, spec: Spec) -> bool:
     if feature.is_used is not None:
         return isinstance(spec, ServiceSpec) and feature.is_used(spec)
+    if (
+        feature.driver
+        and isinstance(spec, SecretSpec)
+        and spec.Driver
+        and spec.Driver.Name == feature.driver
+    ):
+        return True
     return isinstance(spec, feature.spec_types) and bool(_labels(feature, spec))
 
 

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
+from secrets import token_bytes
 
+from manager.core.store.tables import SECRETS
 from manager.drain.loop import DrainLoop
 from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
@@ -14,6 +17,7 @@ from manager.loops.analyse import AnalysisLoop
 from manager.loops.analyse_connections import ConnectionAnalysisLoop
 from manager.loops.cron_jobs import CronJobLoop
 from manager.loops.enforce_constraints import ConstraintEnforcerLoop
+from manager.loops.on_demand import run_on_demand
 from manager.loops.orchestrate import OrchestrateLoop
 from manager.loops.orphans import OrphanLoop
 from manager.loops.reap import ReapLoop
@@ -21,6 +25,7 @@ from manager.loops.rollouts import RolloutLoop
 from manager.loops.schedule import ScheduleLoop
 from manager.notifications.loop import NotificationLoop
 from manager.ports.metrics_provider import MetricsProvider
+from manager.secrets.generate.core.settings import is_generated
 from manager.stacks.loop import StackLoop
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
@@ -50,9 +55,22 @@ def create_service_loops(
         "timetables": CronJobLoop(store, clock, now_ns).run,
         "rollouts": RolloutLoop(store, clock, now_ns, reports).run,
         "stacks": StackLoop(store, clock, now_ns).run,
+        "renewals": partial(
+            run_on_demand,
+            store,
+            SECRETS,
+            lambda secret: is_generated(secret.spec),
+            partial(_run_renewals, store, clock),
+        ),
         "requests": RequestAnalysisLoop(store, clock, reports).run,
         "connections": ConnectionAnalysisLoop(store, clock, now_ns, connections, check_results).run,
         "results": RolloutResultLoop(store, clock, monitor).run,
         "analysis": AnalysisLoop(store, clock, metrics_provider, connections, check_results).run,
         "notifications": NotificationLoop(store, clock, metrics_provider).run,
     }
+
+
+async def _run_renewals(store: ReplicatedStore, clock: Clock) -> None:
+    from manager.secrets.generate.loop import RenewalLoop  # noqa: PLC0415 - most clusters never need it
+
+    await RenewalLoop(store, clock, token_bytes).run()

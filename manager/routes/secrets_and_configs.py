@@ -23,12 +23,11 @@ from manager.cluster.secrets_and_configs import (
     inspect_object,
     list_objects,
     remove_object,
-    update_object,
 )
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
-from manager.secrets.core.names import ROTATE_LABEL
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.update import update_secret_or_config
 
 _TEMPLATING_SINCE = (1, 37)
 
@@ -76,12 +75,7 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
         version = parse_object_version(resource, query)
         stored_labels = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
         check_and_log_labels(spec.Labels, LabelScope.SECRET, stored_labels)
-        if spec.Data and spec.Labels.get(ROTATE_LABEL) == "auto":
-            await rotate_secret_or_config(
-                env, kind, ref, spec.Data, get_principal(request.scope), spec.Labels
-            )
-        else:
-            await update_object(env, kind, ref, version, spec)
+        await update_secret_or_config(env, kind, ref, version, spec, get_principal(request.scope))
         return EmptyResponse(200)
 
     @router.post(f"{prefix}/{{ref}}/rotate", openapi_extra=describe(RotateResponse))

@@ -1,9 +1,10 @@
-"""The sources that answer `skep secret rotate NAME` when it has no file."""
+"""The sources of secrets' values: they answer a create, a deploy or a rotation that has no data."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from secrets import token_bytes
 from typing import Final
 
 from api.types.contents import Cause
@@ -11,6 +12,12 @@ from api.types.secrets import SecretSpec
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
+from manager.secrets.generate.core import settings as generate_settings
+from manager.secrets.generate.core.values import generate_value
+
+
+def _has_same_driver(stored: SecretSpec, new: SecretSpec) -> bool:
+    return stored.Driver == new.Driver
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -21,12 +28,16 @@ class Source:
     fetch:    returns the next value, or b"" if each task fetches its own. It writes nothing,
               because a dry run calls it too.
     refusal:  why the secret takes no value from a user; empty if it does.
+    has_same_value:  returns whether a new spec asks for the same value as the stored spec.
+    collect_labels:  returns a spec's settings as labels, which then replace its driver's options.
     """
 
     matches: Callable[[SecretSpec], bool]
     fetch: Callable[[ClusterEnv, Secret], Awaitable[bytes]]
     cause: Cause
     refusal: str = ""
+    has_same_value: Callable[[SecretSpec, SecretSpec], bool] = _has_same_driver
+    collect_labels: Callable[[SecretSpec], Mapping[str, str]] | None = None
 
 
 async def fetch_no_data(_env: ClusterEnv, _secret: Secret) -> bytes:
@@ -34,8 +45,19 @@ async def fetch_no_data(_env: ClusterEnv, _secret: Secret) -> bytes:
     return b""
 
 
+async def _generate(_env: ClusterEnv, secret: Secret) -> bytes:
+    return generate_value(generate_settings.parse_settings(secret.spec).value, token_bytes)
+
+
 SOURCES: Final[tuple[Source, ...]] = (
     # The first match wins.
+    Source(
+        matches=generate_settings.is_generated,
+        fetch=_generate,
+        cause=Cause.GENERATED,
+        has_same_value=generate_settings.has_same_value,
+        collect_labels=generate_settings.collect_labels,
+    ),
 )
 
 

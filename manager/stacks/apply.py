@@ -16,6 +16,7 @@ from manager.cluster.secrets import SECRET
 from manager.core.objects.network import Network
 from manager.core.objects.stack import SavedService, StackSnapshot
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
+from manager.secrets.core.names import get_original_name
 from manager.secrets.core.references import find_newest_versions, with_versions
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
@@ -72,13 +73,17 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
     _restore_dependencies(changeset, snapshot, changeset.tx.now_ns)
     _write_services(changeset, snapshot.services.values(), write)
     check_new_contents(changeset)
+    tx = changeset.tx
+    versions = filter(
+        None, (tx.secrets.get(c.id) or tx.configs.get(c.id) for c in snapshot.contents)
+    )
     kept = {
         *(("service", name) for name in snapshot.services),
         *(("network", network.Name) for network in snapshot.networks),
+        *((get_kind(version).table.kind, get_original_name(version)) for version in versions),
     }
-    content_ids = {content.id for content in snapshot.contents}
     for kind, name, object_id in _list_members(changeset):
-        if (kind, name) not in kept and object_id not in content_ids:
+        if (kind, name) not in kept:
             _prune_later(changeset, kind, name, object_id)
 
 

@@ -17,6 +17,11 @@ from manager.gateway.core.monitor import RolloutMonitor
 _RPC_PREFIX: Final = re.compile(r"^rpc error: code = \w+ desc = ")
 
 
+def describe_fault(kind: str, name: str, error: SkepError) -> str:
+    """Return the line that says why an object of a stack is refused."""
+    return f"{kind} {name}: {_RPC_PREFIX.sub('', error.message)}"
+
+
 @dataclass(slots=True)
 class Changeset:
     """The writes to one stack in one transaction, which must not commit if there are faults.
@@ -43,7 +48,7 @@ class Changeset:
             with self.tx.savepoint():
                 yield
         except SkepError as error:
-            self.faults.append(f"{kind} {name}: {_RPC_PREFIX.sub('', error.message)}")
+            self.faults.append(describe_fault(kind, name, error))
 
     def record(
         self,

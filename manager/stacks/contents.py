@@ -12,6 +12,7 @@ from api.errors import Conflict, InvalidArgument
 from api.ids import new_object_id
 from api.labels import LabelScope, check_labels
 from api.types.contents import Cause
+from api.types.secrets import SecretSpec
 from api.types.stacks import FieldChange
 from manager.cluster.configs import CONFIG
 from manager.cluster.secrets import SECRET
@@ -28,6 +29,9 @@ from manager.secrets.core.history import get_current_since_ns, list_older_versio
 from manager.secrets.core.names import ROTATE_LABEL, get_original_name
 from manager.secrets.core.references import find_newest_versions
 from manager.secrets.core.versions import make_current
+from manager.secrets.expiry.core.label import check_expires
+from manager.secrets.generate.core.settings import is_generated
+from manager.secrets.source_specs import keeps_value
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.diff import diff_values
 
@@ -44,11 +48,14 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
     rows = changeset.tx.rows(kind.table)
     current = rows.find(name=spec.Name)
     spec = replace(spec, Labels=changeset.with_namespace(spec.Labels))
+    if isinstance(current, Secret) and isinstance(spec, SecretSpec) and keeps_value(current, spec):
+        spec = replace(spec, Data=current.spec.Data)
     _check_spec(kind, spec)
+    check_expires(spec.Labels, {} if current is None else current.spec.Labels)
     stored_labels = [] if current is None else [current.spec.Labels]
     warnings = check_labels(spec.Labels, LabelScope.SECRET, stored_labels)
     changeset.warn(kind.table.kind, spec.Name, warnings)
-    is_same = current is not None and _has_same_content(current.spec, spec)
+    is_same = current is not None and _has_same_content(current, spec)
     if current is not None and not changeset.owns(current.spec.Labels):
         if is_same:
             return
@@ -56,9 +63,7 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
     if current is not None and not is_same and spec.Labels.get(ROTATE_LABEL, "auto") != "auto":
         raise Conflict(f"its content has changed, but its label {ROTATE_LABEL} forbids that")
     older = list_older_versions(rows, spec.Name)
-    reusable = (
-        current if is_same else next((v for v in older if _has_same_content(v.spec, spec)), None)
-    )
+    reusable = current if is_same else next((v for v in older if _has_same_content(v, spec)), None)
     version = reusable or kind.factory(new_object_id(), spec)
     _make_newest(changeset, version, spec.Labels, Cause.STACK_DEPLOY)
 
@@ -70,7 +75,13 @@ def restore_content(changeset: Changeset, saved: SavedContent, since_ns: int) ->
     current = tx.rows(get_kind(version).table).find(name=get_original_name(version))
     if current is not None and not changeset.owns(current.spec.Labels):
         raise Conflict(f"{current.spec.Name} now exists outside the stack")
-    if current is None or get_current_since_ns(current) <= since_ns:
+    if (
+        isinstance(current, Secret)
+        and isinstance(version, Secret)
+        and keeps_value(current, version.spec)
+    ):
+        version = current  # the stack's file does not decide this value, so renewals stay
+    if current is None or current is version or get_current_since_ns(current) <= since_ns:
         _make_newest(changeset, version, saved.labels, Cause.ROLLBACK)
 
 
@@ -106,7 +117,9 @@ def _make_newest(
     current = rows.find(name=name)
     fields = [] if current is None else diff_values(current.spec.Labels, labels, "Labels")
     if current is None or current.id != version.id:
-        if current is None or version.id not in rows:
+        # A rollback keeps a new generated secret: a volume may already depend on its value.
+        is_kept = current is None and isinstance(version, Secret) and is_generated(version.spec)
+        if (current is None or version.id not in rows) and not is_kept:
             changeset.created_ids.append(version.id)
         make_current(changeset.tx, table, version, labels, author=changeset.author, cause=cause)
         fields += [] if current is None else [_DATA_CHANGE]
@@ -128,5 +141,15 @@ def _check_spec(kind: SecretOrConfigKind[Any], spec: Spec) -> None:
         raise InvalidArgument("it is not a valid template for the driver golang") from None
 
 
-def _has_same_content(first: Spec, second: Spec) -> bool:
-    return hmac.compare_digest(first.Data, second.Data) and first.Templating == second.Templating
+def _has_same_content(stored: Secret | Config, spec: Spec) -> bool:
+    if (
+        isinstance(stored, Secret)
+        and isinstance(spec, SecretSpec)
+        and (stored.spec.Driver or spec.Driver)
+        and not keeps_value(stored, spec)
+    ):
+        return False
+    return (
+        hmac.compare_digest(stored.spec.Data, spec.Data)
+        and stored.spec.Templating == spec.Templating
+    )

@@ -11,9 +11,10 @@ import msgspec
 from msgspec.structs import replace
 
 from api.access.principal import Principal
-from api.errors import Conflict, InvalidArgument, NotFound
+from api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable
 from api.types.stacks import (
     ABORTED_BY,
+    NAMESPACE_LABEL,
     DeployState,
     StackChange,
     StackDeployRequest,
@@ -28,8 +29,9 @@ from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.objects.task import Task
 from manager.core.store.errors import ChangeTooLarge
 from manager.core.store.transaction import Transaction
+from manager.secrets.source_specs import complete_spec
 from manager.stacks.apply import apply_snapshot, apply_spec
-from manager.stacks.changeset import Changeset
+from manager.stacks.changeset import Changeset, describe_fault
 from manager.stacks.core.admission import check_deadline, check_stack_spec
 from manager.stacks.core.history import find_latest, find_matching, list_revisions
 from manager.stacks.core.machine import fail
@@ -64,8 +66,34 @@ class DeployInProgress(Conflict):
 
 async def plan_stack(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
     """Return the changes and faults of a deploy, and change nothing. Errors: InvalidArgument."""
-    check_stack_spec(request.Spec)
+    return await _plan(env, await _prepare_request(env, request))
+
+
+async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> StackDeployRequest:
+    """Check a request, and get the values of the secrets that have a source and need one."""
+    stack = request.Spec
+    check_stack_spec(stack)
     check_deadline(request.Deadline)
+    if not any(secret.Driver for secret in stack.Secrets):
+        return request
+    await env.store.update(lambda _: None)  # the state must be current
+    secrets, faults = [], []
+    for secret in stack.Secrets:
+        spec = replace(secret, Labels={**secret.Labels, NAMESPACE_LABEL: stack.Name})
+        try:
+            secrets.append(
+                await complete_spec(env, spec, env.store.view().secrets.find(name=spec.Name))
+            )
+        except Unavailable:
+            raise
+        except SkepError as error:
+            faults.append(describe_fault("secret", spec.Name, error))
+    if faults:
+        raise StackRefused(stack.Name, faults)
+    return replace(request, Spec=replace(stack, Secrets=secrets))
+
+
+async def _plan(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
     try:
         return await _run_on_draft(env, lambda tx: _try_deploy(tx, request))
     except ChangeTooLarge as error:
@@ -83,7 +111,8 @@ async def deploy_stack(
     Errors:  StackRefused, InvalidArgument, DeployInProgress; Conflict if the plan is outdated.
     """
     stack = request.Spec.Name
-    plan = await plan_stack(env, request)
+    request = await _prepare_request(env, request)
+    plan = await _plan(env, request)
 
     def change(tx: Transaction) -> StackDeployResponse:
         _check_idle(tx, stack)

@@ -43,6 +43,7 @@ from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.warnings import iter_gateway_warnings, iter_outage_warnings
 from manager.secrets.core.references import describe_older_versions, without_versions
+from manager.secrets.expiry.core.expiry import describe_expired_references
 from process.times import to_api_time
 
 
@@ -106,6 +107,7 @@ def store_update(
     record_service_change(tx, service, stored, author)
     return [
         *certificate_warnings,
+        *describe_expired_references(tx, stored.spec.TaskTemplate),
         *admit_route_change(tx, service.spec, stored),
         *admit_rollout(tx, stored, previous_rollout),
         *_warn_if_blocked(tx, stored),

@@ -16,6 +16,7 @@ from api.types.secrets import SecretSpec
 from manager.core.validate.containers import SAMPLE_CONTEXT
 from manager.core.validate.names import check_file_name
 from manager.core.validate.storable import check_storable
+from manager.secrets.generate.core.settings import check_generate_labels, is_generated
 from vault.core.sources import Mode, parse_source
 
 SECRET_LIMIT_BYTES = 500 * 1024
@@ -26,6 +27,7 @@ def check_secret_spec(spec: SecretSpec) -> None:
     """Reject an invalid secret. Errors: InvalidSpec, Unimplemented."""
     check_file_name(spec.Name)
     _check_templating(spec.Templating, spec.Data)
+    check_generate_labels(spec)
     if (source := parse_source(spec)) is not None:
         if source.mode is Mode.LEASED:
             if spec.Data:
@@ -34,7 +36,7 @@ def check_secret_spec(spec: SecretSpec) -> None:
                 )
             check_storable(spec)
             return
-    elif spec.Driver is not None:
+    elif spec.Driver is not None and not is_generated(spec):
         if not spec.Driver.Name:
             raise InvalidSpec("secret driver must have a name")
         raise Unimplemented(
@@ -48,6 +50,7 @@ def check_config_spec(spec: ConfigSpec) -> None:
     """Reject an invalid config. Errors: InvalidSpec."""
     check_file_name(spec.Name)
     _check_templating(spec.Templating, spec.Data)
+    check_generate_labels(spec)
     _check_size("config", spec.Data, CONFIG_LIMIT_BYTES)
     check_storable(spec)
 

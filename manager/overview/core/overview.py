@@ -23,11 +23,13 @@ from manager.overview.core.cluster import (
 from manager.overview.core.deploys import check_stacks, check_update
 from manager.overview.core.finding import FindingSubject
 from manager.overview.core.tasks import check_tasks
+from manager.secrets.expiry.core.findings import check_expiries
+from manager.secrets.generate.core.findings import check_renewals
 
 MAX_FINDINGS: Final = 100
 """The limit of each list: the problems, and the changes."""
 _LEVELS: Final = tuple(Level)
-_KINDS: Final = ("cluster", "node", "stack", "service", "gateway")
+_KINDS: Final = ("cluster", "node", "stack", "service", "secret", "config", "gateway")
 
 
 class Observations(Struct, frozen=True, kw_only=True):
@@ -67,6 +69,8 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
         if not service.is_removed:
             yield from check_tasks(view, service, now_ns)
             yield from check_update(view, service, now_ns)
+    yield from check_expiries(view, now_ns)
+    yield from check_renewals(view, now_ns)
     for autoscaler in observed.autoscalers:
         if autoscaler.Problem:
             message = f"cannot scale: {autoscaler.Problem}"

@@ -1,0 +1,83 @@
+"""Compute when a version of a secret or config expires, and from when that deserves a warning."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+
+from api.types.tasks import TaskSpec
+from manager.core.objects.config import Config
+from manager.core.objects.secret import Secret
+from manager.core.store.transaction import Transaction
+from manager.gateway.core.certificate_secrets import format_time
+from manager.secrets.core.names import get_original_name
+from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.expiry.core.certificates import find_earliest_validity
+from manager.secrets.expiry.core.label import ExpiresLabel, get_expires
+
+_MAX_WARNING_NS: Final = 14 * 24 * 3600 * 10**9
+_MAX_CACHED_VERSIONS: Final = 20_000
+
+# Keyed by a version's id and its data's hash: unlike `lru_cache`, this keeps no data alive.
+_validities: dict[tuple[str, int], tuple[int, int] | None] = {}
+
+
+class Expiry(Struct, frozen=True, kw_only=True):
+    """The period in which a version is valid."""
+
+    start_ns: int
+    end_ns: int
+    is_certificate: bool
+
+    @property
+    def warning_ns(self) -> int:
+        """The start of the warnings: the last 14 days, or the last quarter of a short period."""
+        return self.end_ns - min(_MAX_WARNING_NS, max(self.end_ns - self.start_ns, 0) // 4)
+
+    def describe(self, subject: str, now_ns: int) -> str:
+        """Return a sentence about `subject`, such as "a certificate in version 2 expires at …"."""
+        subject = f"a certificate in {subject}" if self.is_certificate else subject
+        verb = "expired" if self.end_ns <= now_ns else "expires"
+        return f"{subject} {verb} at {format_time(self.end_ns)}"
+
+
+def get_expiry(version: Secret | Config) -> Expiry | None:
+    """Return the earlier of the expiries in a version's label and in its certificates."""
+    label, created_ns = get_expires(version.spec.Labels), version.meta.created_ns
+    if label == ExpiresLabel():
+        return None
+    expiries = []
+    if label is not None:
+        end_ns = label.compute_end_ns(created_ns)
+        expiries.append(Expiry(start_ns=created_ns, end_ns=end_ns, is_certificate=False))
+    if validity := _get_validity(version):
+        expiries.append(Expiry(start_ns=validity[0], end_ns=validity[1], is_certificate=True))
+    return min(expiries, key=lambda expiry: expiry.end_ns, default=None)
+
+
+def describe_expired(version: Secret | Config, now_ns: int) -> list[str]:
+    """Return a warning if a version has expired."""
+    expiry = get_expiry(version)
+    if expiry is None or now_ns < expiry.end_ns:
+        return []
+    kind = "secret" if isinstance(version, Secret) else "config"
+    return [expiry.describe(f"{kind} {get_original_name(version)}", now_ns)]
+
+
+def describe_expired_references(tx: Transaction, spec: TaskSpec) -> list[str]:
+    """Return a warning for each expired secret or config of a task spec."""
+    ids = dict.fromkeys(secret_and_config_ids(spec))
+    versions = filter(None, (tx.secrets.get(id_) or tx.configs.get(id_) for id_ in ids))
+    return [warning for version in versions for warning in describe_expired(version, tx.now_ns)]
+
+
+def _get_validity(version: Secret | Config) -> tuple[int, int] | None:
+    key = (version.id, hash(version.spec.Data))
+    try:
+        return _validities[key]
+    except KeyError:
+        if len(_validities) >= _MAX_CACHED_VERSIONS:
+            _validities.clear()
+        validity = _validities[key] = find_earliest_validity(version.spec.Data)
+        return validity

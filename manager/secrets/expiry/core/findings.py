@@ -1,0 +1,95 @@
+"""Findings of `skep status` about secrets and configs that have expired, or soon will."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence, Set
+
+from msgspec import Struct
+
+from api.types.overview import Finding
+from api.types.overview import FindingLevel as Level
+from manager.core.objects.config import Config
+from manager.core.objects.secret import Secret
+from manager.core.specs_in_use import task_specs_in_use
+from manager.core.store.query import View
+from manager.gateway.core.certificate_label import CERTIFICATE, get_certificate_settings
+from manager.gateway.core.certificate_secrets import load_secret_certificate
+from manager.overview.core.finding import FindingSubject, join_names
+from manager.secrets.core.names import get_original_name, is_older_version
+from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.expiry.core.expiry import Expiry, get_expiry
+from manager.secrets.generate.core.renewals import compute_renewal_ns
+
+
+class ExpiringVersion(Struct, frozen=True):
+    """A version that has an expiry, and the names of the services that use it."""
+
+    version: Secret | Config
+    expiry: Expiry
+    services: Sequence[str]
+
+    @property
+    def subject(self) -> FindingSubject:
+        """The kind and the name of the secret or config."""
+        kind = "secret" if isinstance(self.version, Secret) else "config"
+        return FindingSubject(kind, get_original_name(self.version))
+
+    def needs_attention(self, now_ns: int) -> bool:
+        """Return whether the expiry is near or past, and no scheduled renewal comes before it."""
+        will_be_renewed = now_ns < compute_renewal_ns(self.version) <= self.expiry.end_ns
+        return now_ns >= self.expiry.warning_ns and not will_be_renewed
+
+
+def list_expiring_versions(view: View) -> list[ExpiringVersion]:
+    """Return the current versions that have an expiry, and the older ones that are still in use."""
+    versions: list[Secret | Config] = [*view.configs.scan()]
+    versions += (secret for secret in view.secrets.scan() if not secret.is_internal)
+    expiries = [(version, expiry) for version in versions if (expiry := get_expiry(version))]
+    users = _find_users(view) if expiries else {}
+    return [
+        ExpiringVersion(version, expiry, users.get(version.id, ()))
+        for version, expiry in expiries
+        if version.id in users or not is_older_version(version)
+    ]
+
+
+def check_expiries(view: View, now_ns: int) -> Iterator[Finding]:
+    """Report each version whose expiry is near or past. The gateway reports its certificates."""
+    due = [item for item in list_expiring_versions(view) if item.needs_attention(now_ns)]
+    gateway_ids = _find_gateway_secret_ids(view) if due else set()
+    for item in due:
+        if not (item.expiry.is_certificate and item.version.id in gateway_ids):
+            yield _report(item, now_ns)
+
+
+def _report(item: ExpiringVersion, now_ns: int) -> Finding:
+    subject, is_older = item.subject, is_older_version(item.version)
+    has_expired = item.expiry.end_ns <= now_ns
+    message = item.expiry.describe(f"{'an older' if is_older else 'the current'} version", now_ns)
+    message += f"; used by {join_names(item.services)}" if item.services else ""
+    has_driver = isinstance(item.version, Secret) and item.version.spec.Driver is not None
+    if is_older:
+        command = f"skep {subject.kind} usage {subject.name}"
+    else:
+        command = f"skep {subject.kind} rotate {subject.name}{'' if has_driver else ' FILE'}"
+    level = Level.ERROR if has_expired and item.services else Level.WARNING
+    return subject.report(level, "expired" if has_expired else "expiring", message, command)
+
+
+def _find_users(view: View) -> Mapping[str, Sequence[str]]:
+    """Map the id of each version in use to the names of its services."""
+    users: dict[str, list[str]] = {}
+    for service in view.services.scan():
+        specs = task_specs_in_use(view, service)
+        for version_id in {id_ for spec in specs for id_ in secret_and_config_ids(spec)}:
+            users.setdefault(version_id, []).append(service.spec.Name)
+    return users
+
+
+def _find_gateway_secret_ids(view: View) -> Set[str]:
+    return {
+        secret_id
+        for service in view.services.by(label=CERTIFICATE)
+        if (settings := get_certificate_settings(service.spec.Labels)) and not service.is_removed
+        for secret_id in load_secret_certificate(view, service.spec, settings).secret_ids
+    }

@@ -1,0 +1,1 @@
+"""Pure decisions about generated secrets: their labels, values and renewals."""

@@ -1,0 +1,62 @@
+"""Decide when a generated secret is renewed, and whether a service makes the renewal wait."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Set
+
+from api.cluster_errors import InvalidSpec
+from api.types.services import UpdateState
+from api.types.tasks import TaskSpec
+from manager.core.objects.config import Config
+from manager.core.objects.secret import Secret
+from manager.core.objects.service import Service
+from manager.core.specs_in_use import task_specs_in_use
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.secrets.core.history import get_current_since_ns, list_older_versions
+from manager.secrets.core.names import is_older_version
+from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.generate.core.settings import is_generated, parse_settings
+
+_UNFINISHED_STATES = (UpdateState.UPDATING, UpdateState.PAUSED)
+
+
+def compute_renewal_ns(version: Secret | Config) -> int:
+    """Return when a version is due for renewal, which may be in the past; 0 for never."""
+    if isinstance(version, Config) or not is_generated(version.spec) or is_older_version(version):
+        return 0
+    try:
+        return parse_settings(version.spec).compute_due_ns(get_current_since_ns(version))
+    except InvalidSpec:  # this manager's time zone database lacks the zone
+        return get_current_since_ns(version)  # the renewal fails, and that is reported
+
+
+def describe_obstacle(view: View | Transaction, secret: Secret) -> str:
+    """Return why a renewal must wait, or "" if it need not.
+
+    A renewal waits until every service runs with the current version. Otherwise a value that breaks
+    a service would be followed by ever more, and tasks would fall several versions behind. Jobs
+    never delay it: their tasks finish with the version that they have.
+    """
+    older_ids = {older.id for older in list_older_versions(view.secrets, secret.spec.Name)}
+    for service in view.services if older_ids else ():
+        if service.is_removed or service.job is not None:
+            continue
+        if _uses_any([service.spec.TaskTemplate], older_ids):
+            return f"service {service.spec.Name} uses an older version"
+        is_user = _uses_any([service.spec.TaskTemplate], {secret.id})
+        if is_user and _is_rotating(view, service, older_ids):
+            return f"service {service.spec.Name} has not completed the last rotation"
+    return ""
+
+
+def _is_rotating(view: View | Transaction, service: Service, older_ids: Set[str]) -> bool:
+    specs, status = task_specs_in_use(view, service), service.update_status
+    # An update can have stopped all old tasks, and still fail.
+    if service.previous_spec is not None and status and status.State in _UNFINISHED_STATES:
+        specs.append(service.previous_spec.TaskTemplate)
+    return _uses_any(specs, older_ids)
+
+
+def _uses_any(specs: Iterable[TaskSpec], ids: Set[str]) -> bool:
+    return any(not ids.isdisjoint(secret_and_config_ids(spec)) for spec in specs)

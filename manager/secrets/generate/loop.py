@@ -1,0 +1,99 @@
+"""The leader's loop that renews generated secrets on their schedules."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+import structlog
+
+from api.access.principal import SYSTEM
+from api.errors import SkepError, Unavailable
+from api.types.contents import Cause
+from manager.cluster.secrets import SECRET
+from manager.core.store.apply import StoreEvent
+from manager.core.store.query import View
+from manager.core.store.tables import SECRETS
+from manager.core.store.transaction import Transaction
+from manager.core.store.watch import WatchFilter
+from manager.loops.controller import NEVER, run_controller
+from manager.loops.isolation import isolate
+from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
+from manager.secrets.generate.core.settings import is_generated, parse_settings
+from manager.secrets.generate.core.values import RandomBytes, generate_value
+from manager.secrets.rotate import store_version
+from manager.store.replicated_store import ReplicatedStore
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+_RETRY_NS: Final = 5 * 10**9
+# Timers use the monotonic clock. Waking regularly notices a step of the wall clock.
+_MAX_SLEEP_S: Final = 60.0
+
+
+class RenewalLoop:
+    """Gives each generated secret a new version when its schedule says so."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock, random_bytes: RandomBytes) -> None:
+        self._store = store
+        self._clock = clock
+        self._random_bytes = random_bytes
+        self._attempts_ns: dict[str, int] = {}
+        self._logged_reasons: dict[str, str] = {}
+
+    async def run(self) -> None:
+        """Renew secrets until cancelled."""
+        generated = WatchFilter(SECRETS, where=lambda secret: is_generated(secret.spec))
+        await run_controller(self, self._store, self._clock, generated)
+
+    def resync(self, view: View) -> None:
+        """Read all schedules."""
+        self._attempts_ns, self._logged_reasons = {}, {}
+        for secret in view.secrets.scan():
+            self._schedule(secret.id)
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Read the schedule of a changed secret."""
+        self._schedule(event.object.id)
+
+    async def reconcile(self) -> float:
+        """Renew the secrets that are due; return the seconds until the next one is."""
+        now_ns = self._store.now_ns()
+        for secret_id in [id_ for id_, time_ns in self._attempts_ns.items() if time_ns <= now_ns]:
+            self._attempts_ns[secret_id] = now_ns + _RETRY_NS
+            with isolate("secret", secret_id):
+                await self._renew(secret_id)
+        if not self._attempts_ns:
+            return NEVER
+        return min((min(self._attempts_ns.values()) - self._store.now_ns()) / 1e9, _MAX_SLEEP_S)
+
+    def _schedule(self, secret_id: str) -> None:
+        secret = self._store.view().secrets.get(secret_id)
+        if secret is not None and (due_ns := compute_renewal_ns(secret)):
+            self._attempts_ns[secret_id] = due_ns
+        else:
+            self._attempts_ns.pop(secret_id, None)
+            self._logged_reasons.pop(secret_id, None)
+
+    async def _renew(self, secret_id: str) -> None:
+        try:
+            reason = await self._store.update(partial(self._renew_if_due, secret_id))
+        except Unavailable:
+            raise
+        except SkepError as error:
+            reason = error.message
+        if reason and reason != self._logged_reasons.get(secret_id):
+            self._logged_reasons[secret_id] = reason
+            log.warning("secret.not_renewed", secret_id=secret_id, reason=reason)
+
+    def _renew_if_due(self, secret_id: str, tx: Transaction) -> str:
+        """Store a new version, unless another has replaced this one. Return why it must wait."""
+        secret = tx.secrets.get(secret_id)
+        if secret is None or not 0 < compute_renewal_ns(secret) <= tx.now_ns:
+            return ""
+        if obstacle := describe_obstacle(tx, secret):
+            return obstacle
+        value = generate_value(parse_settings(secret.spec).value, self._random_bytes)
+        store_version(tx, SECRET, secret_id, value, author=SYSTEM.author, cause=Cause.GENERATED)
+        return ""

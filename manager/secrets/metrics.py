@@ -1,0 +1,39 @@
+"""Prometheus gauges of the age, expiry and renewal of secrets and configs."""
+
+from __future__ import annotations
+
+from manager.core.store.query import View
+from manager.ports.metrics import Gauge
+from manager.secrets.core.history import get_current_since_ns
+from manager.secrets.core.names import is_older_version
+from manager.secrets.expiry.core.findings import list_expiring_versions
+from manager.secrets.generate.core.renewals import compute_renewal_ns
+
+_LABELS = ("kind", "name")
+
+
+def build_secret_gauges(view: View, now_ns: int) -> list[Gauge]:
+    """Return gauges with at most one sample for each name, however many versions it has."""
+    rotations, renewals = {}, {}
+    secrets = [("secret", secret) for secret in view.secrets if not secret.is_internal]
+    for kind, version in (*secrets, *(("config", config) for config in view.configs)):
+        if not is_older_version(version):
+            rotations[kind, version.spec.Name] = get_current_since_ns(version) / 1e9
+        if due_ns := compute_renewal_ns(version):
+            renewals[kind, version.spec.Name] = due_ns / 1e9
+    ends: dict[tuple[str, str], float] = {}
+    expiring: dict[tuple[str, str], float] = {}
+    for item in sorted(list_expiring_versions(view), key=lambda item: item.expiry.end_ns):
+        labels = (item.subject.kind, item.subject.name)
+        ends.setdefault(labels, item.expiry.end_ns / 1e9)
+        expiring[labels] = max(expiring.get(labels, 0.0), float(item.needs_attention(now_ns)))
+    gauges = {
+        "rotation_timestamp_seconds": ("When the current version became current.", rotations),
+        "renewal_timestamp_seconds": ("When a generated secret is due for renewal.", renewals),
+        "expiry_timestamp_seconds": ("The first expiry of a current or used version.", ends),
+        "expiring": ("1 if that expiry is near or past.", expiring),
+    }
+    return [
+        Gauge(f"skep_secret_{name}", help_text, [*values.items()], _LABELS)
+        for name, (help_text, values) in gauges.items()
+    ]

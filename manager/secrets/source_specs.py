@@ -1,0 +1,45 @@
+"""Create and update secrets whose values come from a source, and whose specs have no data.
+
+A client sends such a spec again with every deploy. The stored value stays unless the spec asks for
+another one.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from api.cluster_errors import InvalidSpec
+from api.types.objects import Driver
+from api.types.secrets import SecretSpec
+from manager.cluster.env import ClusterEnv
+from manager.core.objects.secret import Secret
+from manager.secrets.sources import find_source
+
+
+async def complete_spec(env: ClusterEnv, spec: SecretSpec, current: Secret | None) -> SecretSpec:
+    """Return a client's spec with its driver's options as labels, and with a value if it needs one.
+
+    Errors:  InvalidSpec, and those of the source.
+    """
+    source = find_source(Secret(id="", spec=spec))
+    if source is None or spec.Driver is None:
+        return spec
+    if spec.Data:
+        raise InvalidSpec("a secret with a driver takes no data: remove the data or the driver")
+    if source.collect_labels is not None:
+        labels = {**spec.Labels, **source.collect_labels(spec)}
+        spec = replace(spec, Labels=labels, Driver=Driver(spec.Driver.Name))
+    if current is not None and keeps_value(current, spec):
+        return spec
+    return replace(spec, Data=await source.fetch(env, Secret(id="", spec=spec)))
+
+
+def keeps_value(current: Secret, spec: SecretSpec) -> bool:
+    """Return whether a spec has a secret's source, and asks it for the same value."""
+    source = find_source(current)
+    return (
+        source is not None
+        and source is find_source(Secret(id="", spec=spec))
+        and current.spec.Templating == spec.Templating
+        and source.has_same_value(current.spec, spec)
+    )

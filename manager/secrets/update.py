@@ -1,0 +1,85 @@
+"""Update a secret or config as Docker's API does, which `docker stack deploy` does for each one."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from api.access.principal import Principal
+from api.cluster_errors import InvalidSpec, OnlyLabelsChange, StaleVersion
+from api.ids import new_object_id
+from api.types.contents import Cause
+from api.types.secrets import SecretSpec
+from manager.cluster.env import ClusterEnv
+from manager.cluster.refs import resolve
+from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import SecretOrConfigKind, Spec, update_object
+from manager.core.objects.secret import Secret
+from manager.core.store.transaction import Transaction
+from manager.secrets.core.names import ROTATE_LABEL, VERSION_OF_LABEL, is_older_version
+from manager.secrets.core.versions import make_current
+from manager.secrets.expiry.core.label import check_expires
+from manager.secrets.rotate import distribute_version, rotate_secret_or_config
+from manager.secrets.source_specs import complete_spec, keeps_value
+
+
+async def update_secret_or_config(
+    env: ClusterEnv,
+    kind: SecretOrConfigKind[Any],
+    ref: str,
+    version: int,
+    spec: Spec,
+    principal: Principal,
+) -> None:
+    """Update the labels. New data, or a request for another value, may create a version.
+
+    Errors:  those of `update_object`, of a rotation, and of the secret's source.
+    """
+    stored = resolve(kind.table, env.store.view().rows(kind.table), ref)
+    check_expires(spec.Labels, stored.spec.Labels)
+    if isinstance(spec, SecretSpec) and (spec.Driver or stored.spec.Driver):
+        await _update_with_driver(env, stored, version, spec, principal.author)
+    elif spec.Data and spec.Labels.get(ROTATE_LABEL) == "auto":
+        await rotate_secret_or_config(env, kind, ref, spec.Data, principal, spec.Labels)
+    else:
+        await update_object(env, kind, ref, version, spec)
+
+
+async def _update_with_driver(
+    env: ClusterEnv, stored: Secret, version: int, spec: SecretSpec, author: str
+) -> None:
+    if spec.Name != stored.spec.Name:
+        raise OnlyLabelsChange
+    if spec.Driver is None and not spec.Data:  # the client sends only the name and the labels
+        spec = replace(spec, Driver=stored.spec.Driver, Templating=stored.spec.Templating)
+    spec = await complete_spec(env, spec, stored)
+    if keeps_value(stored, spec):
+        await update_object(env, SECRET, stored.id, version, spec)
+        return
+    _check_may_change(stored, spec)
+    labels = {key: value for key, value in spec.Labels.items() if key != VERSION_OF_LABEL}
+    SECRET.check(spec)
+
+    def change(tx: Transaction) -> None:
+        if tx.secrets.require(stored.id).meta.version_index != version:
+            raise StaleVersion
+        new = SECRET.factory(new_object_id(), spec)
+        current = make_current(tx, SECRET.table, new, labels, author=author, cause=Cause.ROTATED)
+        distribute_version(tx, SECRET, current, author, is_new=True)
+
+    await env.store.update(change)
+
+
+def _check_may_change(stored: Secret, spec: SecretSpec) -> None:
+    """Reject a new value that the user may not expect. Another driver counts as new data."""
+    if is_older_version(stored):
+        raise InvalidSpec("the value of an older version cannot change")
+    has_same_driver = (spec.Driver and spec.Driver.Name) == (
+        stored.spec.Driver and stored.spec.Driver.Name
+    )
+    if spec.Labels.get(ROTATE_LABEL, "auto" if has_same_driver else "off") != "auto":
+        raise InvalidSpec(
+            f"this change gives secret {spec.Name} a new value: "
+            f"allow that with the label {ROTATE_LABEL}=auto"
+        )

@@ -1,0 +1,3 @@
+"""The simulated cluster for the tests of secrets."""
+
+from tests.unit.manager.stacks.conftest import shop  # noqa: F401 - a fixture

@@ -1,0 +1,159 @@
+"""The leader renews generated secrets: once for each due time, and never onto a failed rotation."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+from msgspec.structs import replace
+from structlog.testing import capture_logs
+
+from api.access.principal import SYSTEM
+from api.types.contents import Cause
+from api.types.services import ServiceSpec, UpdateConfig
+from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import remove_object
+from manager.cluster.services.create import create_service
+from manager.core.objects.secret import Secret
+from manager.core.rollout.machine import RolloutCommand
+from manager.secrets.generate.core.findings import check_renewals
+from manager.secrets.rotate import rotate_secret_or_config
+from tests.stateful.generated import build_spec, deploy, with_secret
+from tests.stateful.invariants import live_tasks
+from tests.unit.manager.core.orchestrator.world import job, replicas, spec
+from tests.unit.manager.stacks.harness import CANARY, Shop
+
+
+def _get_current(shop: Shop) -> Secret:
+    return shop.view.secrets.find(name="key")
+
+
+def _get_number(shop: Shop) -> int:
+    return _get_current(shop).records[-1].number
+
+
+def _run_user(shop: Shop, service: ServiceSpec) -> None:
+    secret = deploy(shop, build_spec("key", renew="100s"))
+    shop.call(create_service(shop.env, with_secret(replace(service, Name="shop_web"), secret)))
+    shop.wait(20)
+
+
+def _list_findings(shop: Shop) -> list[tuple[str, str]]:
+    findings = check_renewals(shop.view, shop.clock.now_ns())
+    return [(finding.Reason, finding.Message.partition("Z ")[2]) for finding in findings]
+
+
+def test_renewal_gives_the_tasks_a_new_value(shop: Shop) -> None:
+    _run_user(shop, spec(replicas(2)))
+    first = _get_current(shop)
+
+    shop.wait(79)
+    assert _get_current(shop) == first
+    shop.wait(40)
+
+    second = _get_current(shop)
+    assert (second.records[-1].number, second.records[-1].cause) == (2, Cause.GENERATED)
+    assert second.spec.Data != first.spec.Data
+    tasks = live_tasks(shop.view, shop.get("web"))
+    assert [task.spec.ContainerSpec.Secrets[0].SecretID for task in tasks] == [second.id] * 2
+
+
+@pytest.mark.parametrize("renew", ["1m", "* * * * *"])
+def test_renewals_that_no_leader_could_make_happen_once(shop: Shop, renew: str) -> None:
+    deploy(shop, build_spec("key", renew=renew))
+
+    shop.replace_leader(3600, from_snapshot=True)
+    shop.wait(4)
+
+    assert _get_number(shop) == 2
+
+
+@pytest.mark.parametrize("offset_s", [-0.01, -0.001, 0, 0.001, 0.003])
+def test_change_of_the_leader_neither_repeats_nor_loses_a_renewal(shop, offset_s) -> None:
+    deploy(shop, build_spec("key", renew="1m"))
+
+    shop.wait(60 + offset_s)
+    shop.replace_leader(1, from_snapshot=False)
+    shop.wait(30)
+
+    assert _get_number(shop) == 2
+
+
+def test_manual_rotation_restarts_the_interval(shop: Shop) -> None:
+    deploy(shop, build_spec("key", renew="1m"))
+    shop.wait(50)
+
+    shop.call(rotate_secret_or_config(shop.env, SECRET, "key", None, SYSTEM))
+
+    shop.wait(59)
+    assert _get_number(shop) == 2
+    shop.wait(2)
+    assert _get_number(shop) == 3
+
+
+def test_removed_schedule_or_secret_ends_the_renewals(shop: Shop) -> None:
+    deploy(shop, build_spec("key", renew="1m"))
+    deploy(shop, build_spec("other", renew="1m"))
+
+    kept = deploy(shop, build_spec("key"))
+    shop.call(remove_object(shop.env, SECRET, "other"))
+    shop.wait(200)
+
+    assert [*shop.view.secrets] == [kept]
+
+
+@pytest.mark.parametrize(
+    ("failure_action", "obstacle"),
+    [("rollback", "uses an older version"), ("pause", "has not completed the last rotation")],
+)
+def test_renewal_waits_after_a_failed_rotation_and_says_so(shop, failure_action, obstacle) -> None:
+    update = UpdateConfig(Parallelism=1, FailureAction=failure_action, Monitor=5 * 10**9)
+    _run_user(shop, spec(replicas(1), "app", update=update))
+    shop.crashing_images.add("app")
+    shop.wait(82)
+    shop.crashing_images.clear()
+
+    with capture_logs() as logs:
+        shop.wait(400)
+
+    assert _get_number(shop) == 2
+    assert _list_findings(shop) == [("renewal-waits", f"waits: service shop_web {obstacle}")]
+    assert [entry["event"] for entry in logs].count("secret.not_renewed") == 1
+
+    shop.call(rotate_secret_or_config(shop.env, SECRET, "key", None, SYSTEM))
+    shop.wait(130)
+    assert (_get_number(shop), _list_findings(shop)) == (4, [])
+
+
+def test_renewal_waits_for_the_canary_of_the_last_one(shop: Shop) -> None:
+    _run_user(shop, replace(spec(replicas(2)), Labels=CANARY))
+
+    shop.wait(400)
+    assert _get_number(shop) == 2
+
+    shop.control("web", RolloutCommand.PROMOTE)
+    shop.wait(60)
+    assert _get_number(shop) == 3
+
+
+def test_running_job_delays_no_renewal(shop: Shop) -> None:
+    _run_user(shop, spec(job(1, 1)))
+
+    shop.wait(290)
+
+    assert _get_number(shop) == 4
+
+
+def test_renewal_that_is_not_committed_becomes_an_error(shop: Shop) -> None:
+    deploy(shop, build_spec("key", renew="1m"))
+
+    findings = check_renewals(shop.view, shop.clock.now_ns() + 121 * 10**9)
+
+    assert [(f.Level, f.Reason) for f in findings] == [("error", "renewal-overdue")]
+
+
+def test_manager_starts_without_importing_the_loop() -> None:
+    code = "import sys, manager.wiring; sys.exit('manager.secrets.generate.loop' in sys.modules)"
+
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -1,0 +1,137 @@
+"""Deploying a generated secret again keeps its value, unless the file asks for another."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from api.access.principal import SYSTEM
+from api.cluster_errors import InvalidSpec, StaleVersion
+from api.types.secrets import SecretSpec
+from api.types.stacks import DeployState, StackSpec
+from manager.cluster.secrets import SECRET
+from manager.cluster.services.create import create_service
+from manager.secrets.update import update_secret_or_config
+from manager.stacks.deploy import StackRefused
+from tests.stateful.generated import build_spec, deploy, with_secret
+from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.unit.manager.stacks.harness import BROKEN, Shop, service
+
+_AUTO = {"skep.rotate": "auto"}
+
+
+def _build_stack(image: str = "v1", **options: str) -> StackSpec:
+    web = service("web", image, secrets=("shop_key",))
+    return StackSpec(Name="shop", Services=[web], Secrets=[build_spec("shop_key", **options)])
+
+
+def _get_value(shop: Shop) -> bytes:
+    """Return the value of the stack's secret, which its service must use."""
+    secret = shop.view.secrets.find(name="shop_key")
+    assert shop.get("web").spec.TaskTemplate.ContainerSpec.Secrets[0].SecretID == secret.id
+    return secret.spec.Data
+
+
+def test_update_keeps_the_value_and_stores_options_as_labels(shop: Shop) -> None:
+    first = deploy(shop, build_spec("key"))
+
+    second = deploy(shop, build_spec("key", length="32", renew="30d"))
+
+    assert (second.id, second.spec.Data) == (first.id, first.spec.Data)
+    assert second.spec.Labels == {"skep.generate.length": "32", "skep.generate.renew": "30d"}
+
+
+def test_update_of_only_the_labels_keeps_the_driver(shop: Shop) -> None:
+    first = deploy(shop, build_spec("key"))
+
+    second = deploy(shop, SecretSpec(Name="key", Labels={"team": "a"}))
+
+    assert second.spec == replace(first.spec, Labels={"team": "a"})
+
+
+def test_update_with_another_format_gives_services_a_new_value(shop: Shop) -> None:
+    web = replace(spec(replicas(1)), Name="shop_web")
+    shop.call(create_service(shop.env, with_secret(web, deploy(shop, build_spec("shop_key")))))
+
+    deploy(shop, build_spec("shop_key", format="hex", length="20"))
+
+    assert len(bytes.fromhex(_get_value(shop).decode())) == 20
+
+
+def test_outdated_update_creates_no_version(shop: Shop) -> None:
+    first = deploy(shop, build_spec("key"))
+    new = build_spec("key", format="hex")
+
+    with pytest.raises(StaleVersion):
+        shop.call(update_secret_or_config(shop.env, SECRET, "key", 1, new, SYSTEM))
+
+    assert [*shop.view.secrets] == [first]
+
+
+@pytest.mark.parametrize("is_to_file", [False, True])
+def test_change_between_a_file_and_the_driver_needs_the_rotate_label(shop, is_to_file) -> None:
+    specs = [SecretSpec(Name="key", Data=b"from a file"), build_spec("key")]
+    old, new = reversed(specs) if is_to_file else specs
+    deploy(shop, old)
+
+    with pytest.raises(InvalidSpec, match=r"skep\.rotate=auto"):
+        deploy(shop, new)
+    stored = deploy(shop, replace(new, Labels=_AUTO)).spec
+
+    assert (stored.Driver, stored.Data == b"from a file") == (new.Driver, is_to_file)
+
+
+def test_data_beside_the_driver_is_refused(shop: Shop) -> None:
+    with pytest.raises(InvalidSpec, match="takes no data"):
+        deploy(shop, replace(build_spec("key"), Data=b"mine"))
+
+
+def test_same_stack_again_changes_nothing_even_after_a_renewal(shop: Shop) -> None:
+    stack = _build_stack(renew="200s")
+    shop.deploy(stack)
+    first = _get_value(shop)
+    shop.wait(250)
+    renewed = _get_value(shop)
+
+    assert (shop.plan(stack).Changes, shop.start(stack).IsUnchanged) == ([], True)
+    assert _get_value(shop) == renewed != first
+
+
+def test_plan_of_a_new_generated_secret_can_be_deployed(shop: Shop) -> None:
+    assert shop.deploy(_build_stack(), PlanID=shop.plan(_build_stack()).ID) is DeployState.DEPLOYED
+
+
+def test_rollback_of_a_stack_restores_the_schedule_and_undoes_no_renewal(shop: Shop) -> None:
+    shop.deploy(_build_stack("v1"))
+    shop.deploy(_build_stack("v2", renew="200s"))
+    shop.wait(250)
+    renewed = _get_value(shop)
+
+    assert shop.roll_back() is DeployState.DEPLOYED
+    shop.wait(250)
+
+    assert (shop.images, _get_value(shop)) == ({"web": ["v1", "v1"]}, renewed)
+
+
+def test_failed_deploy_of_another_format_restores_the_value(shop: Shop) -> None:
+    shop.deploy(_build_stack())
+    first = _get_value(shop)
+
+    assert shop.deploy(_build_stack(BROKEN, format="hex")) is DeployState.ROLLED_BACK
+
+    assert _get_value(shop) == first
+
+
+def test_value_outlasts_a_failed_first_deploy(shop: Shop) -> None:
+    shop.start(_build_stack(BROKEN))
+    first = _get_value(shop)
+    assert shop.settle() is DeployState.ROLLED_BACK
+
+    shop.deploy(_build_stack())
+
+    assert _get_value(shop) == first
+
+
+def test_stack_with_invalid_settings_is_refused(shop: Shop) -> None:
+    with pytest.raises(StackRefused, match=r"secret shop_key: label skep\.generate\.length"):
+        shop.start(_build_stack(length="8"))
