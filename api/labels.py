@@ -120,6 +120,8 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.schedule.missed": Label(),
     "skep.schedule.overlap": Label(),
     "skep.schedule.timezone": Label(),
+    "skep.secrets.change-mode": Label(),
+    "skep.secrets.change-signal": Label(),
     "skep.secrets.env.NAME": Label(),
     "skep.stateful": Label(),
     "skep.stop-delay": Label(),

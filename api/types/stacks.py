@@ -82,6 +82,7 @@ class TaskForecast(Struct, frozen=True, kw_only=True):
 
     Started: int = 0
     Replaced: int = 0
+    Reloaded: int = 0
     Stopped: int = 0
     Unplaced: dict[str, int] = field(default_factory=dict)
 

@@ -90,6 +90,7 @@ def _describe_tasks(tasks: TaskForecast) -> Iterator[str]:
     counts = {
         "started": tasks.Started,
         "replaced": tasks.Replaced,
+        "reloaded": tasks.Reloaded,
         "stopped": tasks.Stopped,
         "without a node": sum(tasks.Unplaced.values()),
     }

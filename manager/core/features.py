@@ -111,6 +111,8 @@ FEATURES: Final = (
     Feature(
         name="expiry dates", schema=3, label="skep.expires", spec_types=(SecretSpec, ConfigSpec)
     ),
+    Feature(name="changes without a restart", schema=3, label="skep.secrets.change-mode"),
+    Feature(name="signals after a change", schema=3, label="skep.secrets.change-signal"),
     Feature(name="delayed stops", schema=3, label="skep.stop-delay"),
     Feature(
         name="stateful services", schema=3, label="skep.stateful", routes=("/cluster/claims/*",)

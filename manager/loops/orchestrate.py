@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 import structlog
 
+from api.change_mode import is_reloadable
 from api.errors import Unavailable
 from api.ids import new_object_id
 from api.types.services import UpdateState
@@ -41,6 +42,7 @@ from manager.loops.service_views import (
     get_abort_time_ns,
     should_rebalance,
 )
+from manager.secrets.reload.core.progress import get_ready_ns
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
@@ -179,6 +181,8 @@ class OrchestrateLoop:
         """
         if action is StoreAction.REMOVE:
             return self._is_service_removed(task)
+        if task.reload is not None and old is not None and _has_reload_result(old, task):
+            return True
         state = task.status.State
         has_new_state = state is not (TaskState.NEW if old is None else old.status.State)
         has_new_error = old is not None and task.status.Err != old.status.Err
@@ -198,6 +202,8 @@ class OrchestrateLoop:
             return self._must_wait_for_predecessor(task)
         if state is not TaskState.RUNNING:
             return False
+        if task.job_iteration is not None and is_reloadable(task.service_labels):
+            return True  # a secret may have been rotated while the task was starting
         return self._is_updating(task.service_id) or self._has_running_predecessor(task)
 
     def _is_being_drained(self, service_id: str) -> bool:
@@ -318,6 +324,11 @@ def is_equivalent_for_placement(old: Node, new: Node) -> bool:
         and old.role is new.role
         and old.description == new.description
     )
+
+
+def _has_reload_result(old: Task, task: Task) -> bool:
+    """Return whether a task's reload has just succeeded or failed."""
+    return old.reload != task.reload and bool(get_ready_ns(task))
 
 
 def _may_unblock_dependents(old: Task | None, task: Task) -> bool:

@@ -10,10 +10,12 @@ from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import RolloutState
 from manager.core.objects.service import Service
+from manager.core.objects.task import Task
 from manager.core.orchestrator.blocked_update import explain_blocked_update
 from manager.core.orchestrator.rebalance import AUTO, LABEL
 from manager.core.orchestrator.view import ServiceView, is_refused_by_scheduler
 from manager.core.rollout.changes import active_rollout, is_latest_update, stable_service
+from manager.core.store.additions import FIELDS
 from manager.core.store.query import View
 
 DEFAULT_HISTORY_LIMIT = 5
@@ -43,6 +45,7 @@ def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -
         stable=None if rollout is None else stable_service(view, service, rollout),
         aborted_ns=get_abort_time_ns(view, service),
         blocked_update=explain_blocked_update(view, service) if may_be_blocked else "",
+        may_store_reloads=view.schema >= FIELDS[Task]["reload"],
     )
 
 

@@ -13,7 +13,7 @@ from api.errors import SkepError
 from api.types.assignments import AssignedTask
 from api.types.nodes import EngineDescription, NodeDescription
 from api.types.services import ServiceSpec
-from api.types.tasks import TaskState, TaskStatus
+from api.types.tasks import ReloadStatus, TaskState, TaskStatus
 from api.wire_version import version_plugins
 from manager.cluster.services.create import create_service
 from manager.cluster.services.update import update_service
@@ -49,13 +49,18 @@ S = TaskState
 
 
 class SimulatedAgent:
-    """A node that runs no containers. `outcome` returns the state that a started task reaches."""
+    """A node that runs no containers. `outcome` returns the state that a started task reaches.
+
+    With `holds_reloads`, the test reports the reloads; otherwise they succeed at once.
+    """
 
     def __init__(self, cluster: ServiceCluster, node_id: str) -> None:
         self.cluster = cluster
         self.node_id = node_id
         self.outcome: Callable[[AssignedTask], TaskState] = lambda _: S.RUNNING
         self.holds_stops = False
+        self.holds_reloads = False
+        self.reloads: dict[str, ReloadStatus] = {}
         self.changes: list[AssignmentChange] = []
         self.assigned: dict[AssignmentKey, AssignedObject] = {}
         self.states: dict[str, TaskState] = {}
@@ -86,7 +91,10 @@ class SimulatedAgent:
         """Report a task's state."""
         self.states[task_id] = state
         status = TaskStatus(
-            Timestamp=to_api_time(self.cluster.now_ns()), State=state, Message=message
+            Timestamp=to_api_time(self.cluster.now_ns()),
+            State=state,
+            Message=message,
+            Reload=self.reloads.get(task_id),
         )
         await self.cluster.dispatch.report(self.node_id, self.session_id, [(task_id, status)])
 
@@ -104,6 +112,11 @@ class SimulatedAgent:
                     await self.report(task.ID, S.READY)
             elif state is not self.outcome(task):
                 await self.report(task.ID, self.outcome(task))
+            elif task.ReloadNumber and not self.holds_reloads:
+                reload = ReloadStatus(Number=task.ReloadNumber, IsHealthy=True)
+                if self.reloads.get(task.ID) != reload:
+                    self.reloads[task.ID] = reload
+                    await self.report(task.ID, state)
 
     async def _listen(self, session_id: str) -> None:
         with suppress(SkepError):

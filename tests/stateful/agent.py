@@ -12,12 +12,13 @@ from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import EngineDescription, NodeDescription
 from api.types.resources import ResourceObject
-from api.types.tasks import ContainerStatus, TaskState, TaskStatus
+from api.types.tasks import ContainerStatus, ReloadStatus, TaskState, TaskStatus
 from api.wire_version import version_plugins
 from manager.core.dispatcher.assign import AssignedObject, AssignmentKey
 from manager.core.dispatcher.node_status import Registration
 from process.tasks import wait_first
 from tests.stateful.leader import Leader
+from tests.stateful.specs import CHANGE_MODE
 from tests.unit.manager.loops.test_overlays import NodeView
 
 S = TaskState
@@ -29,12 +30,16 @@ _JOB_S = 3.0
 
 @dataclass
 class Container:
-    """A task's state on its node. files: its secrets and configs by name, as of its start."""
+    """A task's state on its node. files: its secrets and configs by name, as last written."""
 
     state: TaskState = S.ASSIGNED
     status: ContainerStatus | None = None
     files: dict[str, bytes] = field(default_factory=dict)
+    reload: ReloadStatus | None = None
     timer: asyncio.TimerHandle | None = None
+
+    def to_status(self) -> TaskStatus:
+        return TaskStatus(State=self.state, ContainerStatus=self.status, Reload=self.reload)
 
 
 class Agent:
@@ -133,7 +138,7 @@ class Agent:
             self._has_reports.clear()
             task_ids, self._unreported = self._unreported, {}
             reports = [
-                (id_, TaskStatus(State=container.state, ContainerStatus=container.status))
+                (id_, container.to_status())
                 for id_ in task_ids
                 if (container := self.containers.get(id_)) is not None
             ]
@@ -152,6 +157,26 @@ class Agent:
         elif state < S.STARTING:
             self.containers[task.ID].files = self._read_files(task)
             self._enter(task.ID, S.STARTING, then=(_START_S, S.RUNNING))
+        elif task.ReloadNumber:
+            self._reload(task)
+
+    def _reload(self, task: AssignedTask) -> None:
+        """Switch a container's files, and report a little later that it has stayed healthy."""
+        container = self.containers[task.ID]
+        if container.reload is not None and container.reload.Number == task.ReloadNumber:
+            return
+        if container.state is not S.RUNNING or CHANGE_MODE not in task.ServiceLabels:
+            self.errors.append(f"task {task.ID} of {task.ServiceName} cannot be reloaded")
+        container.files = self._read_files(task)
+        container.reload = ReloadStatus(Number=task.ReloadNumber)
+        self._enqueue_report(task.ID)
+
+        def confirm() -> None:
+            if container.reload.Number == task.ReloadNumber and container.state is S.RUNNING:
+                container.reload = ReloadStatus(Number=task.ReloadNumber, IsHealthy=True)
+                self._enqueue_report(task.ID)
+
+        asyncio.get_running_loop().call_later(_START_S, confirm)
 
     def _read_files(self, task: AssignedTask) -> dict[str, bytes]:
         container = task.Spec.ContainerSpec
@@ -183,6 +208,9 @@ class Agent:
         if then is not None:
             loop = asyncio.get_running_loop()
             container.timer = loop.call_later(then[0], self._enter, task_id, then[1])
+        self._enqueue_report(task_id)
+
+    def _enqueue_report(self, task_id: str) -> None:
         self._unreported[task_id] = None
         self._has_reports.set()
 

@@ -142,6 +142,9 @@ def check_converged(cluster: Cluster, service: Service) -> None:
         assert task.spec in (new, stable), f"{task.name} has an outdated spec"
         files = cluster.agents[task.node_id].containers[task.id].files
         assert {key: int(data) for key, data in files.items()} == content_values(view, task.spec)
+        if task.reload is not None:
+            assert task.reload.healthy_ns, f"the reload of {task.name} has no result"
+            assert task.reload.notified_ids == [*content_ids(task.spec).values()]
     mode = service.spec.Mode
     desired = len(NODES) if mode.Replicated is None else mode.Replicated.Replicas
     # In a global service's rollout, each node has one task, of either side.

@@ -28,6 +28,7 @@ from api.cluster_errors import (
     UsedByServices,
 )
 from api.errors import Conflict, NotFound, SkepError
+from api.task_labels import with_task_labels
 from api.types.networks import NetworkCreateRequest
 from api.types.nodes import DrainRequest
 from api.types.services import ServiceSpec
@@ -188,7 +189,8 @@ class ClusterMachine(RuleBasedStateMachine):
     def change_strategy(self, pick: int, kind: str, pause_s: float) -> None:
         service = self.pick(pick)
         if service.job is None:
-            self.update(service, replace(service.spec, Labels=KINDS[kind].Labels))
+            labels = with_task_labels(KINDS[kind].Labels, service.spec.Labels)
+            self.update(service, replace(service.spec, Labels=labels))
         self.cluster.wait(pause_s)
 
     @has_services

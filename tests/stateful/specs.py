@@ -21,6 +21,7 @@ CONTENTS = {"password": SECRET, "token": SECRET, "settings": CONFIG}
 NETWORKS = ("front", "back")
 REFERENCES = (*CONTENTS, *NETWORKS)
 BUDGET = "skep.max-unavailable"
+CHANGE_MODE = "skep.secrets.change-mode"
 PORT, HOST = "skep.http.port", "skep.http.host"
 
 
@@ -59,6 +60,10 @@ KINDS = {
         UpdateConfig=UpdateConfig(Parallelism=1, Order="start-first"),
     ),
     "global-job": spec(GLOBAL_JOB),
+}
+KINDS |= {
+    f"reload-{kind}": replace(KINDS[kind], Labels={**KINDS[kind].Labels, CHANGE_MODE: "signal"})
+    for kind in ("canary", "auto-rollback", "global-canary")
 }
 
 

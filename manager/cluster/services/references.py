@@ -25,6 +25,7 @@ from manager.core.validate.networks import NODE_LOCAL_DRIVERS
 from manager.gateway.core.admission import check_hosts
 from manager.secrets.core.names import get_original_name
 from manager.secrets.core.variables import check_variable_values
+from manager.secrets.reload.core.admission import check_variable_templates
 
 _Port = tuple[str, int]
 """A protocol and a published port number."""
@@ -77,6 +78,7 @@ def check_references(tx: Transaction, spec: ServiceSpec) -> None:
     ]:
         raise ReferencesMissing("config", missing)
     check_variable_values(tx, spec)
+    check_variable_templates(tx, spec)
 
 
 def _get_reference_name(stored: Secret | Config | None) -> str | None:

@@ -12,12 +12,13 @@ from manager.cluster.object_filters import has_labels, has_prefix, parse_label_f
 from manager.cluster.refs import resolve
 from manager.cluster.services.refs import resolve_service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.dirty import is_dirty
+from manager.core.orchestrator.dirty import is_stale
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout
 from manager.core.store.query import View
 from manager.core.store.tables import NODES
+from manager.secrets.reload.core.progress import is_reloading
 
 _SUPPORTED_FILTERS = frozenset(
     {"id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date"}
@@ -109,7 +110,9 @@ class TaskFilters:
         node = self._view.nodes.get(task.node_id)
         # The Docker CLI would otherwise wait for tasks on nodes that are down.
         is_reachable = not task.node_id or is_up(node)
-        return service is not None and is_reachable and not is_dirty(service, task, node)
+        if service is None or not is_reachable:
+            return False
+        return not is_stale(service, task, node) and not is_reloading(task)
 
 
 def _is_running(task: Task) -> bool:

@@ -2,7 +2,7 @@
 
 A task stays assigned until it is deleted, even after it has ended, because its container is kept
 as long as the task. A secret or config is sent with the first task that uses it, and is removed
-when the last such task has ended.
+when the last such task has ended or was reloaded with another version.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from manager.core.objects.task import Task, TaskNetwork
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.command import Action
 from manager.core.store.query import View
+from manager.secrets.reload.core.progress import get_reload_number
 
 AssignedObject: TypeAlias = AssignedTask | AssignedSecret | AssignedConfig | ClusterNetwork
 AssignmentKey: TypeAlias = tuple[type[AssignedObject], str]
@@ -46,6 +47,7 @@ class _SentTask(Struct, frozen=True, gc=False):
     networks: list[TaskNetwork]
     ports: list[PortConfig]
     spec: TaskSpec
+    reload_number: int
     has_ended: bool
 
 
@@ -120,6 +122,7 @@ def must_notify_node(old: Task | None, new: Task, action: Action) -> bool:
         old.desired_state is new.desired_state
         and old.networks is new.networks
         and old.endpoint is new.endpoint
+        and old.reload is new.reload
         and new.status.State <= TaskState.RUNNING
     ):
         return False
@@ -135,6 +138,7 @@ def _to_sent_task(task: Task) -> _SentTask:
         task.networks,
         task.endpoint.Ports,
         task.spec,
+        get_reload_number(task),
         task.status.State > TaskState.RUNNING,
     )
 
@@ -155,9 +159,10 @@ def _list_dependencies(sent: _SentTask) -> list[AssignmentKey]:
 
 
 def _needs_resend(old: _SentTask, new: _SentTask) -> bool:
-    """Return whether a task's desired state, networks or ports have changed."""
+    """Return whether a task's desired state, networks, ports or secrets have changed."""
     return (
         old.desired_state is not new.desired_state
+        or old.reload_number != new.reload_number
         or (old.networks is not new.networks and old.networks != new.networks)
         or (old.ports is not new.ports and old.ports != new.ports)
     )
@@ -203,6 +208,7 @@ def _to_assigned_task(task: Task, registry_auth: str) -> AssignedTask:
         Volumes=task.volumes,
         JobIteration=task.job_iteration,
         RegistryAuth=registry_auth,
+        ReloadNumber=get_reload_number(task),
     )
 
 

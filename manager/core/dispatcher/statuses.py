@@ -8,6 +8,7 @@ from api.errors import Forbidden, InvalidArgument
 from api.types.tasks import TaskState, TaskStatus
 from manager.core.objects.task import Task
 from manager.core.task_state import apply_status
+from manager.secrets.reload.core.progress import record_progress
 from process.times import from_api_time, to_api_time
 
 _AGENT_STATES = frozenset(
@@ -62,4 +63,6 @@ def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> T
         return task
     timestamp_ns = min(from_api_time(status.Timestamp) or now_ns, now_ns)
     timestamp_ns = max(timestamp_ns, from_api_time(old_status.Timestamp))
-    return apply_status(task, replace(status, Timestamp=to_api_time(timestamp_ns)), now_ns)
+    reload = None if task.reload is None else status.Reload
+    status = replace(status, Timestamp=to_api_time(timestamp_ns), Reload=reload)
+    return record_progress(apply_status(task, status, now_ns), now_ns)

@@ -23,6 +23,22 @@ class TaskNetwork(Struct, frozen=True, kw_only=True, gc=False):
     driver_options: dict[str, str] = field(default_factory=dict)
 
 
+class TaskReload(Struct, frozen=True, kw_only=True, gc=False):
+    """A running task's last switch to other versions of its secrets and configs.
+
+    number:        counts the task's reloads from 1; the node's reports repeat it.
+    notified_ids:  the secrets and configs that the task was last told of.
+    healthy_ns:    when the managers learned that the task stayed healthy; 0 until then.
+    failed_ns:     when they learned that the switch failed or the task is unhealthy; else 0.
+    """
+
+    number: int
+    requested_ns: int
+    notified_ids: list[str]
+    healthy_ns: int = 0
+    failed_ns: int = 0
+
+
 _NO_PORTS = PortStatus()
 
 
@@ -36,7 +52,8 @@ def intern_status(status: TaskStatus) -> TaskStatus:
 class Task(StoredObject, frozen=True, kw_only=True):
     """A task. It never moves: rescheduling creates a new task.
 
-    `spec` is the service's TaskTemplate and `spec_version` its version when the task was created.
+    `spec` is the service's TaskTemplate and `spec_version` its version when the task was created,
+    or at its last `reload`.
     `slot` is the replica number, from 1. It is 0 in global services, which have a task per node.
     `desired_state` is set by the managers, `status` is reported by the agent. `service_name` and
     `service_labels` are copies that outlive the service. `service_id` is "" for a standalone
@@ -76,6 +93,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
     running_ns: int = 0
     ended_ns: int = 0
     drained_node_id: str = ""
+    reload: TaskReload | None = None
     ending_task_id: str = ""
 
     @property

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from api.types.services import UpdateStatus
-from api.types.tasks import TaskState
+from api.types.tasks import TaskSpec, TaskState
 from manager.core.objects.task import Task
 
 
@@ -20,6 +20,15 @@ class SetDesiredState(Struct, frozen=True):
 
     task_id: str
     state: TaskState
+
+
+class ReloadTask(Struct, frozen=True):
+    """Give a running task a spec with other versions of its secrets and configs."""
+
+    task_id: str
+    spec: TaskSpec
+    spec_version: int
+    requested_ns: int
 
 
 class RejectTask(Struct, frozen=True):
@@ -65,6 +74,7 @@ class RollBack(Struct, frozen=True):
 Action = (
     CreateTask
     | SetDesiredState
+    | ReloadTask
     | RejectTask
     | SetWaitReason
     | DeleteTask

@@ -17,6 +17,7 @@ from manager.core.orchestrator.actions import (
     DeleteService,
     DeleteTask,
     RejectTask,
+    ReloadTask,
     RollBack,
     SetDesiredState,
     SetUpdateStatus,
@@ -26,6 +27,7 @@ from manager.core.revisions import delete_revisions, record_revision
 from manager.core.store.transaction import Transaction
 from manager.core.task_state import apply_status
 from manager.core.task_version import with_wire_version
+from manager.secrets.reload.core.progress import request_reload
 from process.times import to_api_time
 
 REJECTED_MESSAGE = "task rejected by constraint enforcer"
@@ -44,6 +46,8 @@ def apply_action(tx: Transaction, action: Action) -> None:
             task = tx.tasks.get(task_id)
             if task is not None and task.desired_state < state:
                 tx.tasks.update(replace(task, desired_state=state))
+        case ReloadTask():
+            _reload_task(tx, action)
         case RejectTask(task_id, reason):
             task = tx.tasks.get(task_id)
             if task is not None and task.status.State <= TaskState.RUNNING:
@@ -53,8 +57,7 @@ def apply_action(tx: Transaction, action: Action) -> None:
             if task is not None and task.status.State is TaskState.READY:
                 tx.tasks.update(replace(task, status=replace(task.status, Err=reason)))
         case DeleteTask(task_id):
-            if task_id in tx.tasks:
-                tx.tasks.remove(task_id)
+            _delete_task(tx, task_id)
         case _:
             _apply_service_action(tx, action)
 
@@ -65,6 +68,17 @@ def _create_task(tx: Transaction, task: Task) -> None:
     if service is not None:
         adopt_slot(tx, task)
         tx.tasks.create(allocate_task(with_wire_version(tx, task), service))
+
+
+def _reload_task(tx: Transaction, action: ReloadTask) -> None:
+    task = tx.tasks.get(action.task_id)
+    if task is not None and task.status.State is TaskState.RUNNING:
+        tx.tasks.update(request_reload(task, action.spec, action.spec_version, action.requested_ns))
+
+
+def _delete_task(tx: Transaction, task_id: str) -> None:
+    if task_id in tx.tasks:
+        tx.tasks.remove(task_id)
 
 
 def _apply_service_action(

@@ -17,6 +17,7 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.new_task import NO_ENDPOINT
 from manager.core.scheduler.constraint import is_met, parse_constraints
 from manager.secrets.core.references import secret_and_config_ids, without_versions
+from manager.secrets.reload.core.progress import get_reload_error
 
 _NO_PLACEMENT = Placement()
 
@@ -52,12 +53,17 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
     return not is_met(parse_constraints(constraints), node)
 
 
+def is_stale(service: Service, task: Task, node: Node | None) -> bool:
+    """Return whether a task is dirty, or has kept its old files because its reload failed."""
+    return is_dirty(service, task, node) or bool(get_reload_error(task))
+
+
 def needs_update(service: Service, task: Task, node: Node | None) -> bool:
-    """Return whether a rolling update replaces a task: it is dirty, or bound to other addresses.
+    """Return whether a rolling update replaces a task: it is stale, or bound to other addresses.
 
     The addresses of host-mode ports come from a label, so they play no part in a rollout.
     """
-    if is_dirty(service, task, node):
+    if is_stale(service, task, node):
         return True
     labels, ports = service.spec.Labels, task.endpoint.Spec.Ports
     if labels.get(ADDRESS_LABEL) == task.service_labels.get(ADDRESS_LABEL):

@@ -17,11 +17,18 @@ from manager.core.objects.node import Node
 from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.actions import Action, CreateTask, ReconcilePlan, SetDesiredState
+from manager.core.orchestrator.actions import (
+    Action,
+    CreateTask,
+    ReconcilePlan,
+    ReloadTask,
+    SetDesiredState,
+)
 from manager.core.orchestrator.dirty import is_canary_task
 from manager.core.orchestrator.new_task import new_task
 from manager.core.orchestrator.view import NewId, ServiceView, is_up
 from manager.core.scheduler.pipeline import fits_any
+from manager.secrets.reload.core.progress import request_reload
 
 SlotKey = int | str
 """A slot's number, or the node for a global service."""
@@ -52,6 +59,7 @@ class ServiceDraft:
         self._original_tasks = {task.id: task for task in view.tasks}
         self._tasks = dict(self._original_tasks)
         self._other_actions: list[Action] = []
+        self._reloads: list[Action] = []
         self._wake_times_ns: list[int] = []
         self._slots: dict[SlotKey, list[Task]] | None = None
 
@@ -188,6 +196,13 @@ class ServiceDraft:
         self._slots = None
         self._tasks[task.id] = replace(self._tasks[task.id], desired_state=state)
 
+    def reload(self, task: Task, version: Service) -> None:
+        """Plan a task's switch to the secrets and configs of a version of the service."""
+        spec, spec_version = version.spec.TaskTemplate, version.spec_version
+        self._slots = None
+        self._tasks[task.id] = request_reload(self._tasks[task.id], spec, spec_version, self.now_ns)
+        self._reloads.append(ReloadTask(task.id, spec, spec_version, self.now_ns))
+
     def add_action(self, action: Action) -> None:
         """Plan any other action."""
         self._other_actions.append(action)
@@ -197,7 +212,10 @@ class ServiceDraft:
         self._wake_times_ns.append(time_ns)
 
     def plan(self) -> ReconcilePlan:
-        """Return the actions: changes of desired states first, then task creations."""
+        """Return the actions: changes of desired states first, then task creations.
+
+        Reloads come last, so that none is committed without the status of its update.
+        """
         state_changes: list[Action] = []
         creations: list[Action] = []
         for task in self._tasks.values():
@@ -206,9 +224,8 @@ class ServiceDraft:
                 creations.append(CreateTask(task))
             elif before.desired_state is not task.desired_state:
                 state_changes.append(SetDesiredState(task.id, task.desired_state))
-        return ReconcilePlan(
-            [*state_changes, *creations, *self._other_actions], min(self._wake_times_ns, default=0)
-        )
+        actions = [*state_changes, *creations, *self._other_actions, *self._reloads]
+        return ReconcilePlan(actions, min(self._wake_times_ns, default=0))
 
 
 def _with_port_timeout(task: Task, rollout: Rollout | None) -> Task:

@@ -17,7 +17,7 @@ from manager.core.orchestrator.replicated import remove_slot, scale
 from manager.core.orchestrator.restart import restart_tasks, start_waiting_tasks
 from manager.core.orchestrator.roll_out import roll_out
 from manager.core.orchestrator.roll_out_global import restore_global, roll_out_global
-from manager.core.orchestrator.secret_rotation import rotate_rollout_tasks, rotate_waiting_tasks
+from manager.core.orchestrator.secret_rotation import rotate_job_tasks, rotate_rollout_tasks
 from manager.core.orchestrator.updater import update
 from manager.core.orchestrator.view import NewId, ServiceView
 from manager.drain.core.moves import move_drained_tasks
@@ -65,7 +65,7 @@ def _replace_outdated_tasks(draft: ServiceDraft) -> None:
         if draft.service.spec.Mode.Global is None:
             rebalance(draft)
     else:
-        rotate_waiting_tasks(draft)
+        rotate_job_tasks(draft)
 
 
 def _create_missing_tasks(draft: ServiceDraft) -> None:

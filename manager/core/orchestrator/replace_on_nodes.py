@@ -16,11 +16,12 @@ from api.types.tasks import TaskState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS, UpdateSettings
-from manager.core.orchestrator.dirty import is_dirty
+from manager.core.orchestrator.dirty import is_stale
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.new_task import NO_ENDPOINT
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_refused_by_scheduler
+from manager.secrets.reload.core.planning import holds_batch, try_reload
 
 _PLACEMENT_POLL_NS: Final = SECOND_NS
 
@@ -81,7 +82,7 @@ def _classify_node_tasks(
     draft: ServiceDraft, node_id: str, version: Service, since_ns: int
 ) -> _NodeTasks:
     def is_current(task: Task) -> bool:
-        return draft.service_for(task) is version and not is_dirty(
+        return draft.service_for(task) is version and not is_stale(
             version, task, draft.nodes[node_id]
         )
 
@@ -103,6 +104,8 @@ def _is_serving(node: _NodeTasks) -> bool:
 
 def _is_busy(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings, since_ns: int) -> bool:
     """Return whether a node's new task is still starting, or within `--update-delay`."""
+    if any(task.reload is not None for task in node.current):
+        return holds_batch(draft, node.current, policy)
     for task in node.current:
         is_canary = draft.view.stable is not None and node.version is draft.service
         if task.attempt or (task.meta.created_ns < since_ns and not is_canary):
@@ -159,6 +162,8 @@ def _stop_replaced_tasks(draft: ServiceDraft, node: _NodeTasks) -> None:
 
 
 def _replace(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings) -> None:
+    if try_reload(draft, node.outdated, node.version):
+        return
     if policy.is_start_first and not _has_host_port(node.version):
         draft.create(draft.target_state, node_id=node.node_id, version=node.version)
         draft.wake_at(draft.now_ns + _PLACEMENT_POLL_NS)

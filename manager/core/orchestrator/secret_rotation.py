@@ -1,4 +1,4 @@
-"""Replace tasks that use an outdated secret or config, in rollouts and in jobs.
+"""Replace or reload tasks that use an outdated secret or config, in rollouts and in jobs.
 
 For other services, the rolling updater does this. A *side* of a rollout is either its canary tasks
 or its stable tasks.
@@ -9,9 +9,10 @@ from __future__ import annotations
 from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
-from manager.core.orchestrator.dirty import has_older_versions, is_dirty
+from manager.core.orchestrator.dirty import has_older_versions, is_stale
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.restart import is_finished
+from manager.secrets.reload.core.planning import holds_batch, try_reload
 
 
 def rotate_rollout_tasks(draft: ServiceDraft) -> None:
@@ -25,6 +26,7 @@ def rotate_rollout_tasks(draft: ServiceDraft) -> None:
 
 
 def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
+    policy = update_policy(draft.service.spec, is_rollback=False)
     busy_count = 0
     waiting: list[Task] = []
     for tasks in slots:
@@ -32,21 +34,23 @@ def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
         outdated = [task for task in runnable if _is_outdated(draft, task)]
         current = [task for task in runnable if task not in outdated]
         if not outdated:
-            continue
-        if any(task.status.State is TaskState.RUNNING for task in current):
+            busy_count += holds_batch(draft, tasks, policy)
+        elif any(task.status.State is TaskState.RUNNING for task in current):
             for task in outdated:
                 draft.set_desired_state(task, TaskState.SHUTDOWN)
         elif current or _is_replacement_finished(draft, tasks[-1]):
             busy_count += 1
         else:
             waiting.append(outdated[0])
-    parallelism = update_policy(draft.service.spec, is_rollback=False).parallelism
+    parallelism = policy.parallelism
     for task in waiting[: max(parallelism - busy_count, 0)] if parallelism else waiting:
-        draft.create(draft.target_state, slot=task.slot, version=draft.service_for(task))
+        version = draft.service_for(task)
+        if not try_reload(draft, [task], version):
+            draft.create(draft.target_state, slot=task.slot, version=version)
 
 
 def _is_outdated(draft: ServiceDraft, task: Task) -> bool:
-    return is_dirty(draft.service_for(task), task, draft.nodes.get(task.node_id))
+    return is_stale(draft.service_for(task), task, draft.nodes.get(task.node_id))
 
 
 def _is_replacement_finished(draft: ServiceDraft, newest: Task) -> bool:
@@ -54,10 +58,15 @@ def _is_replacement_finished(draft: ServiceDraft, newest: Task) -> bool:
     return not _is_outdated(draft, newest) and is_finished(newest, draft.now_ns)
 
 
-def rotate_waiting_tasks(draft: ServiceDraft) -> None:
-    """Replace a job's outdated tasks that still wait to start. Running tasks finish their work."""
+def rotate_job_tasks(draft: ServiceDraft) -> None:
+    """Replace a job's outdated tasks that still wait to start. Running tasks finish their work.
+
+    If the job reloads, its running tasks all switch at once, since a job has no update policy.
+    """
     for task in draft.tasks:
-        if task.desired_state is TaskState.READY and has_older_versions(draft.service, task):
+        if task.desired_state is draft.target_state:
+            try_reload(draft, [task], draft.service)
+        elif task.desired_state is TaskState.READY and has_older_versions(draft.service, task):
             draft.set_desired_state(task, TaskState.SHUTDOWN)
             draft.create(
                 TaskState.READY,

@@ -3,7 +3,8 @@
 A slot is the position of one replica. `--update-order` decides whether the old task stops first or
 the new task starts first. A slot is busy while its new task starts, and then for `--update-delay`.
 A task that ends within `--update-monitor` of its start is a failure, which can trigger
-`--update-failure-action`.
+`--update-failure-action`. A task that only needs other secrets may be reloaded instead, and then
+counts as its own replacement.
 
 All progress is derived from the tasks. An update therefore continues under a new leader, and a
 second update only changes which slots are dirty. A rollback is an update to the previous spec that
@@ -28,6 +29,13 @@ from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
 from manager.drain.core import budget
 from manager.drain.core.lifecycle import is_healthy, is_moving_tasks
+from manager.secrets.reload.core.planning import try_reload
+from manager.secrets.reload.core.progress import (
+    get_ready_ns,
+    get_reload_error,
+    has_reload_failed,
+    is_reloading,
+)
 from process.times import from_api_time, to_api_time
 
 PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
@@ -185,11 +193,11 @@ def _measure_progress(
     failed = []
     for key, tasks in draft.slots().items():
         task = _find_task_created_by_update(draft, tasks, started_ns)
-        if task is None or (isinstance(key, str) and is_temporarily_down(draft.nodes.get(key))):
+        if task is None or _is_unreachable(draft, key, task):
             continue
         updated += 1
-        task_started_ns = _started_ns(task)
-        if task.status.State < TaskState.RUNNING:
+        task_started_ns = get_ready_ns(task)
+        if task.status.State < TaskState.RUNNING or is_reloading(task):
             busy += 1
             continue
         if task_started_ns + policy.delay_ns > draft.now_ns:
@@ -202,18 +210,27 @@ def _measure_progress(
     return _Progress(busy, delayed, failed, updated, monitor_until_ns)
 
 
+def _is_unreachable(draft: ServiceDraft, key: SlotKey, task: Task) -> bool:
+    """Return whether a slot can only proceed on a node that is down; the update does not wait."""
+    is_bound = isinstance(key, str) or is_reloading(task)
+    return is_bound and is_temporarily_down(draft.nodes.get(task.node_id))
+
+
 def _find_task_created_by_update(
     draft: ServiceDraft, tasks: list[Task], started_ns: int
 ) -> Task | None:
-    """Return the task that the update created in a slot, not a later restart of it.
+    """Return the task that the update created or reloaded in a slot, not a later restart of it.
 
     If that task was rescheduled to another node, return its replacement.
     """
     version = draft.service.spec_version
     ended = None
     for task in tasks:
-        is_first_attempt = task.spec_version == version and task.attempt == 0
-        if is_first_attempt and task.meta.created_ns >= started_ns:
+        if task.reload is None:
+            is_of_update = task.attempt == 0 and task.meta.created_ns >= started_ns
+        else:
+            is_of_update = task.reload.requested_ns >= started_ns
+        if is_of_update and task.spec_version == version:
             if draft.is_runnable(task):
                 return task
             ended = ended or (task if _has_ended(task) else None)
@@ -224,12 +241,9 @@ def _has_ended(task: Task) -> bool:
     return task.status.State in _EXITED_STATES
 
 
-def _started_ns(task: Task) -> int:
-    """Return when a task started to run, or ended without running."""
-    return task.running_ns or task.ended_ns
-
-
 def _failed_early(task: Task, policy: UpdateSettings) -> bool:
+    if task.reload is not None:
+        return has_reload_failed(task, policy.monitor_ns)
     if not _has_ended(task):
         return False
     return not task.running_ns or task.ended_ns - task.running_ns <= policy.monitor_ns
@@ -269,7 +283,8 @@ def _handle_failures(
 
 def _describe_task(task: Task) -> str:
     """Return a task's id and, if its node reported one, the reason of its failure."""
-    return f"{task.id}: {task.status.Err}" if task.status.Err else task.id
+    reason = get_reload_error(task) or task.status.Err
+    return f"{task.id}: {reason}" if reason else task.id
 
 
 def _replace_batch(
@@ -289,6 +304,9 @@ def _replace_batch(
     ordered = sorted(dirty_keys, key=lambda key: (_has_running_task(slots[key]), slot_order(key)))
     for key in ordered if not policy.parallelism else ordered[: max(capacity, 0)]:
         slot = slots[key]
+        if try_reload(draft, slot.dirty, draft.service):
+            busy_count += 1
+            continue
         if stop_count is not None and any(budget.is_available(draft, task) for task in slot.dirty):
             if stop_count <= 0:
                 return busy_count > 0

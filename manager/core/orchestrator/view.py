@@ -28,6 +28,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     rollout, stable:     during a rollout, its state and the service with its stable spec.
     aborted_ns:          when a global service's rollout was aborted, if that was its last update.
     blocked_update:      why a start-first update cannot proceed; "" if it can.
+    may_store_reloads:   all managers can read a task's `reload`.
     """
 
     service: Service
@@ -41,6 +42,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     stable: Service | None = None
     aborted_ns: int = 0
     blocked_update: str = ""
+    may_store_reloads: bool = True
 
 
 def is_up(node: Node | None) -> bool:

@@ -32,6 +32,7 @@ from manager.core.store.tables import ROLLOUTS, SERVICES
 from manager.core.store.transaction import Transaction
 from manager.notifications.core.queue import with_notification
 from manager.secrets.core.references import describe_older_versions
+from manager.secrets.reload.core.eligibility import is_reload
 from process.times import to_api_time
 
 _FULL_SHARE = 100
@@ -99,6 +100,8 @@ def record_service_change(tx: Transaction, before: Service, after: Service, auth
         if rollout is not None:  # no new revision: the rollout continues
             _publish_update_status(tx, after, _update_analysis(tx, rollout, policy))
         return
+    if rollout is None and is_reload(before.spec, after.spec):
+        return  # a canary would need new tasks, which the service's change mode declines
     stable = revisions[-2].number if rollout is None else supersede_rollout(tx, after, rollout)
     if policy.strategy is not Strategy.ROLLING and stable:
         _start_rollout(tx, after, stable, revisions[-1].number)

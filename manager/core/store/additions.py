@@ -37,7 +37,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Config: {"records": 3, "last_removed_number": 3},
     Node: {"gateway_networks": 3, "drain": 3},
     TaskStatus: {"Reload": 3},
-    Task: {"drained_node_id": 3, "ending_task_id": 3},
+    Task: {"drained_node_id": 3, "reload": 3, "ending_task_id": 3},
 }
 """The added fields and their schemas, by Struct (stored objects and Structs inside them)."""
 

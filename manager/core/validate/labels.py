@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
+from api import change_mode
 from api.cluster_errors import InvalidSpec
 from api.labels import LabelScope, check_labels
 from api.types.services import ServiceSpec
@@ -20,6 +21,11 @@ from manager.gateway.core.admission import check_http_labels, check_split_labels
 from manager.gateway.core.criteria import check_criteria_labels
 from manager.notifications.core import labels as notify_labels
 from manager.secrets.core.variables import check_variable_labels
+from manager.secrets.reload.core.admission import (
+    check_mode_label,
+    check_reloadable,
+    check_signal_label,
+)
 
 
 def _check_rollout_http_labels(spec: ServiceSpec) -> None:
@@ -35,6 +41,8 @@ _VALIDATORS: Mapping[str, Callable[[ServiceSpec], object]] = {
     stop_delay.LABEL: stop_delay.parse_stop_delay,
     budget.LABEL: budget.parse_budget,
     notify_labels.ADDRESS: lambda spec: notify_labels.check_notify_labels(spec.Labels),
+    change_mode.MODE_LABEL: check_mode_label,
+    change_mode.SIGNAL_LABEL: check_signal_label,
     "skep.http.": check_http_labels,
     "skep.rollout.": _check_rollout_http_labels,
 }
@@ -58,6 +66,7 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
     parse_rollout_policy(spec)
     check_stateful_service(spec)
     check_variable_labels(spec)
+    warnings += check_reloadable(spec)
     warnings += check_autoscaling(spec, stored)
     for prefix, check in _VALIDATORS.items():
         try:

@@ -26,6 +26,7 @@ from manager.core.rollout.failures import died_with_node
 from manager.core.rollout.reasons import is_halted, sanitize_line
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from manager.secrets.reload.core.progress import get_ready_ns, is_reloading
 from manager.stacks.core.diff import is_same_release
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
@@ -147,12 +148,12 @@ def _assess_tasks(
     failures = [t for t in _list_failures(view, revision, service) if _is_current(view, service, t)]
     policy = update_policy(service.spec, is_rollback=revision.state is DeployState.ROLLING_BACK)
     started = [task for task in replaced if _has_succeeded(view, task, revision, now_ns)]
-    monitored_ns = [t.running_ns + policy.monitor_ns for t in started if not t.ended_ns]
+    monitored_ns = [get_ready_ns(t) + policy.monitor_ns for t in started if not t.ended_ns]
     is_monitored = max(monitored_ns, default=0) > now_ns
     if len(started) >= wanted and not is_monitored and not is_updating(service):
         return progress
     # Only first attempts count as progress, or a crash loop would defer the deadline for ever.
-    times_ns = [max(t.running_ns, t.ended_ns) for t in started if not t.attempt]
+    times_ns = [max(get_ready_ns(t), t.ended_ns) for t in started if t.reload or not t.attempt]
     quiet_ns = max(policy.monitor_ns, policy.delay_ns)
     pending = _find_unplaced(view, service, tasks)
     wake_times_ns = [*monitored_ns, *([pending.meta.updated_ns + NO_NODE_NS] if pending else [])]
@@ -216,7 +217,9 @@ def _has_succeeded(
     """Return whether a task is healthy, has done its work, or had finished before the deploy."""
     if is_finished(task, now_ns):
         return task.status.State is TaskState.COMPLETE or task.ended_ns < revision.meta.created_ns
-    return task.job_iteration is None and is_target(task) and is_up(view.nodes.get(task.node_id))
+    if task.job_iteration is not None or is_reloading(task):
+        return False
+    return is_target(task) and is_up(view.nodes.get(task.node_id))
 
 
 def _has_failed_for_good(task: Task, now_ns: int) -> bool:

@@ -8,7 +8,7 @@ from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dependencies import find_service
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.dirty import is_dirty
+from manager.core.orchestrator.dirty import is_stale
 from manager.core.orchestrator.draft import SlotKey
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.restart import is_finished
@@ -55,5 +55,5 @@ def group_slots(
 
 
 def is_outdated(view: View | Transaction, service: Service, task: Task) -> bool:
-    """Return whether an update will replace a task. A job's tasks are never replaced."""
-    return service.job is None and is_dirty(service, task, view.nodes.get(task.node_id))
+    """Return whether an update will replace or reload a task. It leaves a job's tasks."""
+    return service.job is None and is_stale(service, task, view.nodes.get(task.node_id))

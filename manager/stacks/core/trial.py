@@ -25,6 +25,7 @@ from manager.core.scheduler.place import Unschedulable
 from manager.core.scheduler.scheduler import Scheduler
 from manager.core.store.tables import slot_key
 from manager.core.store.transaction import Transaction
+from manager.secrets.reload.core.eligibility import may_reload
 from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
 
 
@@ -58,8 +59,20 @@ def forecast_tasks(tx: Transaction, services: Iterable[Service]) -> dict[str, Ta
 def _compute_turnover(tx: Transaction, service: Service) -> _Turnover:
     slots = group_slots(tx, service, tx.now_ns)
     keys = _list_wanted_slots(tx, service, sorted(slots, key=slot_order))
+    reloaded_ids = {
+        task.id
+        for key in keys
+        for task in slots.get(key, ())
+        if active_rollout(tx, service.id) is None
+        and is_outdated(tx, service, task)
+        and may_reload(service, task, tx.nodes.get(task.node_id))
+    }
     current = {
-        key: [task for task in slots.get(key, ()) if not is_outdated(tx, service, task)]
+        key: [
+            task
+            for task in slots.get(key, ())
+            if task.id in reloaded_ids or not is_outdated(tx, service, task)
+        ]
         for key in keys
     }
     unfilled = [
@@ -78,6 +91,7 @@ def _compute_turnover(tx: Transaction, service: Service) -> _Turnover:
         forecast=TaskForecast(
             Started=sum(key not in slots for key in keys),
             Replaced=replaced,
+            Reloaded=len(reloaded_ids),
             Stopped=0 if service.job is not None else len(slots.keys() - current.keys()),
         ),
         new=[_build_pending_task(tx, service, key) for key in unfilled],

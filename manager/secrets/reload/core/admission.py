@@ -1,0 +1,101 @@
+"""Admission checks for services that get new secrets and configs without a restart."""
+
+from __future__ import annotations
+
+import json
+import posixpath
+
+from api.change_mode import (
+    MODE_LABEL,
+    RESERVED_PREFIX,
+    SIGNAL_LABEL,
+    ChangeMode,
+    get_change_mode,
+    is_reloadable,
+    split_target,
+)
+from api.cluster_errors import InvalidSpec
+from api.errors import InvalidArgument
+from api.secret_variables import VariableSource, find_sources, list_sources
+from api.signals import parse_signal
+from api.types.services import ServiceSpec
+from manager.core.store.transaction import Transaction
+
+_UNCATCHABLE_SIGNALS = ("KILL", "STOP")
+_MAX_QUOTED_LENGTH = 100
+
+
+def check_mode_label(spec: ServiceSpec) -> None:
+    """Reject an invalid change mode. Errors: InvalidSpec."""
+    mode = spec.Labels.get(MODE_LABEL, ChangeMode.RESTART)
+    if mode not in tuple(ChangeMode):
+        raise InvalidSpec(f"label {MODE_LABEL} is {_quote(mode)}: write restart, signal or none")
+
+
+def check_signal_label(spec: ServiceSpec) -> None:
+    """Reject a signal that is invalid, or would never be sent. Errors: InvalidSpec."""
+    signal = spec.Labels.get(SIGNAL_LABEL)
+    if signal is None:
+        return
+    if get_change_mode(spec.Labels) is not ChangeMode.SIGNAL:
+        raise InvalidSpec(f"label {SIGNAL_LABEL} has no effect without {MODE_LABEL}=signal")
+    try:
+        is_valid = parse_signal(signal) not in map(parse_signal, _UNCATCHABLE_SIGNALS)
+    except InvalidArgument:
+        is_valid = False
+    if not is_valid:
+        raise InvalidSpec(
+            f"label {SIGNAL_LABEL} is {_quote(signal)}: name a signal that a process can handle, "
+            "such as SIGHUP or SIGUSR1"
+        )
+
+
+def check_reloadable(spec: ServiceSpec) -> list[str]:
+    """Reject paths that conflict with the directory of secrets; return warnings.
+
+    Errors:  InvalidSpec.
+    """
+    container = spec.TaskTemplate.ContainerSpec
+    if container is None or not is_reloadable(spec.Labels):
+        return []
+    targets = [source.path for source in list_sources(spec.TaskTemplate)]
+    for mount in container.Mounts if targets else ():
+        if directory := split_target(posixpath.normpath(mount.Target))[0]:
+            raise InvalidSpec(
+                f"the mount at {_quote(mount.Target)} conflicts with {MODE_LABEL}, which makes "
+                f"{directory} a read-only mount of its own: choose another target"
+            )
+    for target in targets:
+        directory, name = split_target(target)
+        if directory and (not name or name.startswith(RESERVED_PREFIX)):
+            raise InvalidSpec(
+                f"the target {_quote(target)} conflicts with {MODE_LABEL}, which reserves "
+                f'{directory} and its names that begin with "{RESERVED_PREFIX}": choose another'
+            )
+    return [
+        f"a new version of {source.kind} {source.name} replaces the tasks despite {MODE_LABEL}, "
+        "because it is an environment variable"
+        for source in _list_variable_sources(spec)
+    ]
+
+
+def check_variable_templates(tx: Transaction, spec: ServiceSpec) -> None:
+    """Reject a template as a variable, which would go stale when a file that it includes changes.
+
+    Errors:  InvalidSpec.
+    """
+    for source in _list_variable_sources(spec) if is_reloadable(spec.Labels) else ():
+        content = tx.secrets.get(source.id) or tx.configs.get(source.id)
+        if content is not None and content.spec.Templating and content.spec.Templating.Name:
+            raise InvalidSpec(
+                f"{source.kind} {source.name} is a template and an environment variable, so it "
+                f"could not follow the files that it includes: use {MODE_LABEL}=restart"
+            )
+
+
+def _list_variable_sources(spec: ServiceSpec) -> list[VariableSource]:
+    return [*dict.fromkeys(find_sources(spec.TaskTemplate, spec.Labels).values())]
+
+
+def _quote(text: str) -> str:
+    return json.dumps(text[:_MAX_QUOTED_LENGTH])

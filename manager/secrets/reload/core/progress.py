@@ -1,0 +1,84 @@
+"""The progress of one task's reload.
+
+    requested ──► notified ──► healthy
+        │            │            │
+        └────────────┴────────────┴──► failed: the node cannot switch the files,
+                                               or the task becomes unhealthy or exits
+
+The request changes the task's spec at once. The node's reports cause the other steps.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from api.types.tasks import UNHEALTHY, TaskSpec, TaskState
+from manager.core.objects.task import Task, TaskReload
+from manager.secrets.core.references import secret_and_config_ids
+
+
+def request_reload(task: Task, spec: TaskSpec, spec_version: int, now_ns: int) -> Task:
+    """Return a task with a spec that names other versions, and the request to switch to them."""
+    reload = TaskReload(
+        number=get_reload_number(task) + 1,
+        requested_ns=now_ns,
+        notified_ids=list_notified_ids(task),
+    )
+    return replace(task, spec=spec, spec_version=spec_version, reload=reload)
+
+
+def record_progress(task: Task, now_ns: int) -> Task:
+    """Return a task whose reload reflects the status that its node has just reported."""
+    reload, report = task.reload, task.status.Reload
+    if reload is None:
+        return task
+    if report is not None and report.Number == reload.number and not report.Err:
+        reload = replace(reload, notified_ids=secret_and_config_ids(task.spec))
+        if report.IsHealthy and not reload.healthy_ns:
+            reload = replace(reload, healthy_ns=now_ns)
+    if not reload.failed_ns and (task.status.Err == UNHEALTHY or get_reload_error(task)):
+        reload = replace(reload, failed_ns=now_ns)
+    return task if reload == task.reload else replace(task, reload=reload)
+
+
+def get_reload_number(task: Task) -> int:
+    """Return the number of a task's last reload; 0 if it has had none."""
+    return 0 if task.reload is None else task.reload.number
+
+
+def list_notified_ids(task: Task) -> list[str]:
+    """Return the ids of the secrets and configs that a task started with, or was last told of."""
+    return secret_and_config_ids(task.spec) if task.reload is None else task.reload.notified_ids
+
+
+def get_reload_error(task: Task) -> str:
+    """Return why the node could not perform a task's last reload; "" if it could."""
+    report = task.status.Reload
+    if report is None or not report.Err or report.Number != get_reload_number(task):
+        return ""
+    return f"cannot switch to the new secrets and configs: {report.Err}"
+
+
+def is_reloading(task: Task) -> bool:
+    """Return whether a running task's reload has no result yet."""
+    reload = task.reload
+    has_result = reload is None or bool(reload.healthy_ns or reload.failed_ns)
+    return not has_result and task.status.State is TaskState.RUNNING
+
+
+def get_ready_ns(task: Task) -> int:
+    """Return when a task's last reload had a result, or else when the task began to run.
+
+    For a task that ended before that, return when it ended. Delays and monitors count from here.
+    """
+    if task.reload is None:
+        return task.running_ns or task.ended_ns
+    return task.reload.healthy_ns or task.reload.failed_ns or task.ended_ns
+
+
+def has_reload_failed(task: Task, monitor_ns: int) -> bool:
+    """Return whether a task failed during its last reload, or within `monitor_ns` after it."""
+    if task.reload is None:
+        return False
+    failed_ns = task.reload.failed_ns or task.ended_ns
+    return bool(failed_ns) and failed_ns - get_ready_ns(task) <= monitor_ns

@@ -1,0 +1,73 @@
+"""The labels, targets and mounts that a service which reloads may have."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from api.change_mode import MODE_LABEL, SIGNAL_LABEL
+from api.cluster_errors import InvalidSpec
+from api.types.containers import Mount
+from api.types.objects import Driver
+from api.types.secrets import SecretSpec
+from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import create_object
+from manager.core.validate.labels import check_service_labels
+from tests.fakes.service_cluster import service_cluster
+from tests.unit.manager.secrets.reload.core.test_eligibility import KEY, TOKEN, reference, service
+from tests.unit.manager.secrets.test_rotate import with_secret
+
+SIGNAL = {MODE_LABEL: "signal"}
+
+
+@pytest.mark.parametrize(
+    ("labels", "message"),
+    [
+        ({MODE_LABEL: "reload"}, "write restart, signal or none"),
+        ({MODE_LABEL: ""}, "write restart, signal or none"),
+        ({SIGNAL_LABEL: "HUP"}, "has no effect without"),
+        ({MODE_LABEL: "none", SIGNAL_LABEL: "HUP"}, "has no effect without"),
+        (SIGNAL | {SIGNAL_LABEL: "9"}, "a signal that a process can handle"),
+        (SIGNAL | {SIGNAL_LABEL: "sigstop"}, "a signal that a process can handle"),
+        (SIGNAL | {SIGNAL_LABEL: "\x1b[2J"}, r'"\\u001b\[2J": name a signal'),
+    ],
+)
+def test_invalid_labels_are_rejected(labels: dict[str, str], message: str) -> None:
+    with pytest.raises(InvalidSpec, match=message):
+        check_service_labels(service(KEY, labels=labels), [])
+
+
+@pytest.mark.parametrize("signal", ["SIGUSR1", "hup", "12", "RTMIN+3"])
+def test_signal_has_the_spellings_of_docker_kill(signal: str) -> None:
+    assert check_service_labels(service(KEY, labels=SIGNAL | {SIGNAL_LABEL: signal}), []) == []
+
+
+@pytest.mark.parametrize("target", ["..data", "..1/key", ".", "/var/run/secrets/..root"])
+def test_reserved_targets_are_rejected(target: str) -> None:
+    with pytest.raises(InvalidSpec, match="reserves"):
+        check_service_labels(service(reference("k", target), labels=SIGNAL), [])
+
+
+@pytest.mark.parametrize("target", ["/run/secrets/", "/run/secrets/a", "/var/run/secrets"])
+def test_mount_in_the_directory_of_secrets_is_rejected(target: str) -> None:
+    mounts = [Mount(Type="tmpfs", Target=target)]
+    assert check_service_labels(service(KEY, labels={}, Mounts=mounts), []) == []
+
+    with pytest.raises(InvalidSpec, match="choose another target"):
+        check_service_labels(service(KEY, labels=SIGNAL, Mounts=mounts), [])
+
+
+def test_secret_variable_gets_a_warning() -> None:
+    (warning,) = check_service_labels(service(KEY, TOKEN), [])
+
+    assert warning.startswith("a new version of secret t1 replaces the tasks")
+
+
+async def test_template_as_a_variable_is_rejected() -> None:
+    async with service_cluster() as cluster:
+        template = SecretSpec(Name="key", Data=b"x", Templating=Driver(Name="golang"))
+        secret = await create_object(cluster.cluster.env, SECRET, template)
+        labels = SIGNAL | {"skep.secrets.env.KEY": "key"}
+
+        with pytest.raises(InvalidSpec, match="secret key is a template"):
+            await cluster.create(replace(with_secret(secret.ID), Labels=labels))
