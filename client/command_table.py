@@ -96,6 +96,10 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("claim move", "client.commands.claim:MOVE", "bind a slot to another node"),
         Entry("claim release", "client.commands.claim:RELEASE", "let a slot start without its data"),
 
+        Entry("identity", "", "manage the keys that sign the tokens for Vault and cloud providers"),
+        Entry("identity keys", "client.commands.identity:KEYS", "list the public keys, or print them as PEM or JWKS"),
+        Entry("identity rotate", "client.commands.identity:ROTATE", "publish the next signing key"),
+
         Entry("cluster", "", "show the managers, and back up their state"),
         Entry("cluster status", "client.commands.cluster:STATUS", "show the managers' Raft roles and replication progress"),
         Entry("cluster label", "client.commands.cluster:LABEL", "set labels of the cluster, such as skep.rebalance=auto"),

@@ -35,6 +35,7 @@ from manager.cluster.manager_env import ManagerEnv
 from manager.consensus.consensus import Consensus
 from manager.events.env import EventsEnv
 from manager.gateway.acme_session import connect_acme
+from manager.identity.rpc import IdentityService
 from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
@@ -46,6 +47,7 @@ from manager.routes import (
     events,
     gateway,
     health,
+    identity,
     logs,
     networks,
     nodes,
@@ -98,6 +100,7 @@ ROUTES = (
     secrets_and_configs,
     gateway,
     health,
+    identity,
     logs,
     networks,
     nodes,
@@ -331,6 +334,7 @@ def _create_grpc_services(
         ),
         tunnels=TunnelService(tunnels, leader.create_getter(lambda term: term.node_broker)),
         ca=CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
+        identity=IdentityService(env.store, consensus.read_barrier),
         logs=LogsService(
             leader.create_getter(lambda term: term.log_broker),
             leader.create_getter(lambda term: term.node_broker),

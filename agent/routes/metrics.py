@@ -1,4 +1,4 @@
-"""Read-only endpoints on `--metrics-addr`: Prometheus metrics, and Traefik's HTTP provider."""
+"""Read-only endpoints on `--metrics-addr`: metrics, Traefik's provider, and the public keys."""
 
 from __future__ import annotations
 
@@ -15,12 +15,15 @@ from agent.core.swarm_status import is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
 from api.access.control import AccessControl
+from api.access.operation import Server
+from api.access.table import OPERATIONS
 from api.errors import SkepError
 from api.http.principals import get_principal
 from engine.system.env import ObjectCounts
 
 log = structlog.get_logger(__name__)
 
+_PATHS = frozenset(row.path for row in OPERATIONS if Server.METRICS_PORT in row.server)
 _MANAGER_TIMEOUT_S = 5.0
 _OK, _UNAVAILABLE = 200, 503
 _TEXT_PLAIN = b"text/plain"
@@ -29,7 +32,7 @@ _PROMETHEUS_MEDIA_TYPE = b"text/plain; version=0.0.4; charset=utf-8"
 
 @dataclass(frozen=True, slots=True)
 class NodeMetricsApp:
-    """An ASGI application that serves `/metrics` and `/traefik`."""
+    """An ASGI application that serves the operations of `Server.METRICS_PORT`."""
 
     data_root: Path
     counts: Callable[[], ObjectCounts]
@@ -51,26 +54,24 @@ class NodeMetricsApp:
     async def _respond(self, scope: Scope) -> tuple[int, bytes, bytes]:
         """Return the response's status, media type and body. Errors: those of the policy."""
         path = scope["path"]
-        if scope["method"] not in ("GET", "HEAD") or path not in ("/metrics", "/traefik"):
+        if scope["method"] not in ("GET", "HEAD") or path not in _PATHS:
             return 404, _TEXT_PLAIN, b"the metrics are at /metrics\n"
         async with self.access.check(get_principal(scope), "GET", path):
-            if path == "/traefik":
-                return await self._fetch_traefik_config(scope["query_string"])
-            return _OK, _PROMETHEUS_MEDIA_TYPE, await self._render_metrics()
+            if path == "/metrics":
+                return _OK, _PROMETHEUS_MEDIA_TYPE, await self._render_metrics()
+            if path == "/traefik":  # after an error response, Traefik keeps its last configuration
+                query = dict(parse_qsl(scope["query_string"].decode("latin-1")))
+                path = f"/cluster/traefik?{urlencode({'network': query.get('network', '')})}"
+            return await self._fetch_json(path.encode())
 
-    async def _fetch_traefik_config(self, query: bytes) -> tuple[int, bytes, bytes]:
-        """Return the status, media type and body of the manager's Traefik configuration.
-
-        After an error response, Traefik keeps its last configuration.
-        """
+    async def _fetch_json(self, target: bytes) -> tuple[int, bytes, bytes]:
+        """Return the status, media type and body of the local manager's response."""
         if not is_control_available(self.membership.status):
             return (
                 _UNAVAILABLE,
                 _TEXT_PLAIN,
                 b"this node is not a running manager: query a manager\n",
             )
-        network = dict(parse_qsl(query.decode("latin-1"))).get("network", "")
-        target = f"/cluster/traefik?{urlencode({'network': network})}".encode()
         try:
             async with asyncio.timeout(_MANAGER_TIMEOUT_S):
                 response = await fetch(self.manager, ManagerRequest(b"GET", target))

@@ -43,6 +43,11 @@ SKEP_OPERATIONS: Final = (
     Operation("ClusterBackup", "GET /cluster/backup", "reveal", "cluster", MANAGER_LOCAL, STREAM),
     Operation("ClusterRestore", "POST /cluster/restore", "create", "cluster", DAEMON),
 
+    Operation("SigningKeyList", "GET /cluster/identity/keys", "inspect", "cluster", LEADER),
+    Operation("SigningKeyRotate", "POST /cluster/identity/rotate", "update", "cluster", LEADER),
+    Operation("JsonWebKeySet", "GET /.well-known/jwks.json", "inspect", "system", HEALTH_PORT | METRICS_PORT),
+    Operation("OpenIdConfiguration", "GET /.well-known/openid-configuration", "inspect", "system", HEALTH_PORT | METRICS_PORT),
+
     Operation("NodeStatsList", "GET /cluster/stats/nodes", "list", "node", LEADER),
     Operation("ServiceStatsList", "GET /cluster/stats/services", "list", "service", LEADER),
     Operation("TaskStatsList", "GET /cluster/stats/tasks", "list", "task", LEADER),

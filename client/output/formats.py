@@ -18,20 +18,25 @@ T = TypeVar("T")
 
 
 def add_format_flags(
-    parser: argparse.ArgumentParser, *, quiet_help: str = "", json_help: str = ""
+    parser: argparse.ArgumentParser,
+    *,
+    quiet_help: str = "",
+    json_help: str = "",
+    own_formats: Sequence[str] = (),
 ) -> None:
     """Add --format, and -q if it has a text. `args.format` is "" for the default format.
 
-    `json_help` adds --json, for the commands that had it before --format.
+    `json_help` adds --json, for the commands that had it before --format. The command itself
+    prints its `own_formats`.
     """
     flags = parser.add_mutually_exclusive_group()
     flags.add_argument(
         "--format",
-        type=_parse_format,
+        type=lambda text: text if text in own_formats else _parse_format(text),
         default="",
         metavar="FORMAT",
-        help="table (default); json, with one object on each line; a Go template; "
-        "or 'table TEMPLATE'",
+        help=f"table (default); {''.join(f'{name}; ' for name in own_formats)}json, with one "
+        "object on each line; a Go template; or 'table TEMPLATE'",
     )
     parser.set_defaults(quiet=False, json=False)
     if quiet_help:

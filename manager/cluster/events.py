@@ -23,12 +23,23 @@ from manager.core.store.tables import (
     ROLLOUTS,
     SECRETS,
     SERVICES,
+    SIGNING_KEYS,
     STACK_REVISIONS,
 )
 from manager.core.store.watch import WatchFilter
+from manager.identity.core.status import to_key_event
 from manager.stacks.core.events import to_stack_event
 
-EVENT_TABLES = (NODES, SERVICES, ROLLOUTS, NETWORKS, SECRETS, CONFIGS, STACK_REVISIONS)
+EVENT_TABLES = (
+    NODES,
+    SERVICES,
+    ROLLOUTS,
+    NETWORKS,
+    SECRETS,
+    CONFIGS,
+    SIGNING_KEYS,
+    STACK_REVISIONS,
+)
 # Minimum interval between two writes to the client; events within it are batched.
 _BATCH_DELAY_S = 0.02
 
@@ -72,6 +83,8 @@ def _to_api_events(env: ManagerEnv, event: StoreEvent) -> list[ObjectEvent | Non
     if event.kind == ROLLOUTS.kind:
         service = env.store.view().services.get(event.object.id)
         return [] if service is None else [to_rollout_event(service, event)]
+    if event.kind == SIGNING_KEYS.kind:
+        return [to_key_event(event)]
     if event.kind == STACK_REVISIONS.kind:
         return [to_stack_event(event)]
     return [to_object_event(event), to_scaling_event(event)]

@@ -15,6 +15,8 @@ from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
+from manager.identity.key_check import check_key
+from manager.identity.loop import SigningKeyLoop
 from manager.leader.run_loops import Loop, TermLoops
 from manager.leader.service_loops import create_service_loops
 from manager.loops.agent_sessions import AgentSessions
@@ -130,6 +132,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "logs": log_broker.run,
             "overlays": overlays.run,
             "network keys": network_keys.run,
+            "signing keys": SigningKeyLoop(store, clock, partial(check_key, store)).run,
             "autoscale": autoscaling.run,
             "certificates": certificates.run,
             **create_service_loops(store, clock, store.now_ns, env.metrics_provider, monitor),

@@ -20,6 +20,7 @@ from api.http.listeners import (
     parse_address,
 )
 from api.http.server import ApiServer
+from manager.identity.rpc import IdentityService
 from manager.rpc.ca import CAService
 from manager.rpc.control import ManagerControlService
 from manager.rpc.dispatcher import DispatcherService
@@ -34,6 +35,7 @@ from process.version import installed_version
 from protos.skep.v1.ca_pb2_grpc import add_CAServicer_to_server
 from protos.skep.v1.control_pb2_grpc import add_ControlServicer_to_server
 from protos.skep.v1.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
+from protos.skep.v1.identity_pb2_grpc import add_IdentityServicer_to_server
 from protos.skep.v1.logs_pb2_grpc import add_LogsServicer_to_server
 from protos.skep.v1.membership_pb2_grpc import add_MembershipServicer_to_server
 from protos.skep.v1.overlay_pb2_grpc import add_OverlayServicer_to_server
@@ -92,6 +94,7 @@ class GrpcServices:
         control: ManagerControlService,
         dispatcher: DispatcherService,
         ca: CAService,
+        identity: IdentityService,
         logs: LogsService,
         tunnels: TunnelService,
         overlays: OverlayRpcService,
@@ -101,6 +104,7 @@ class GrpcServices:
         self._control = control
         self._dispatcher = dispatcher
         self._ca = ca
+        self._identity = identity
         self._logs = logs
         self._tunnels = tunnels
         self._overlays = overlays
@@ -112,6 +116,7 @@ class GrpcServices:
         add_ControlServicer_to_server(self._control, server)
         add_DispatcherServicer_to_server(self._dispatcher, server)
         add_CAServicer_to_server(self._ca, server)
+        add_IdentityServicer_to_server(self._identity, server)
         add_LogsServicer_to_server(self._logs, server)
         add_TunnelServicer_to_server(self._tunnels, server)
         add_OverlayServicer_to_server(self._overlays, server)

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import TypeVar
 
 import grpc.aio
+from msgspec.structs import replace
 
 from api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeState, NodeStatus
 from api.types.swarm import SwarmInitRequest
@@ -89,6 +90,16 @@ class SmallCluster:
         self.members.members = [
             member(number, f"m{number}", is_leader=number == 1) for number in range(1, managers + 1)
         ]
+
+    async def set_labels(self, labels: dict[str, str]) -> None:
+        """Add labels to the swarm, without validation."""
+
+        def change(tx: Transaction) -> None:
+            cluster = tx.clusters.require("c1")
+            spec = replace(cluster.spec, Labels={**cluster.spec.Labels, **labels})
+            tx.clusters.update(replace(cluster, spec=spec))
+
+        await self.store.update(change)
 
     def node(self, node_id: str) -> Node:
         """Return a node as it is now."""

@@ -24,6 +24,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.swarm_spec import merge_spec
 from manager.core.validate.swarm import check_swarm_spec
 from manager.gateway.core.acme_settings import check_acme_labels
+from manager.identity.core.settings import check_identity_labels
 from manager.notifications.core import labels as notify_labels
 from manager.secrets.vault.core.settings import check_vault_labels
 from pki.tokens import new_unlock_key
@@ -51,6 +52,7 @@ async def update_swarm(
     check_swarm_spec(new_spec)
     check_and_log_labels(new_spec.Labels, LabelScope.SWARM, [cluster.spec.Labels])
     check_acme_labels(env.store.view(), new_spec.Labels)
+    check_identity_labels(new_spec.Labels, cluster.spec.Labels)
     check_vault_labels(env.store.view(), new_spec.Labels)
     ca_config = normalise_ca_config(env.issuer, new_spec.CAConfig)
     root = await apply_ca_config(env.issuer, env.external_issuer, cluster.root, ca_config)

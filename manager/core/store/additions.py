@@ -46,6 +46,7 @@ KINDS: Final[dict[str, int]] = {
     "rollout": 2,
     "certificate": 3,
     "claim": 3,
+    "signing_key": 3,
     "stack_revision": 3,
     "acme_account": 3,
 }

@@ -23,6 +23,7 @@ from manager.core.store.tables import (
     ROLLOUTS,
     SECRETS,
     SERVICES,
+    SIGNING_KEYS,
     STACK_REVISIONS,
     TASKS,
     VOLUMES,
@@ -172,6 +173,7 @@ class View:
     rollouts = _RowsAttribute(ROLLOUTS)
     certificates = _RowsAttribute(CERTIFICATES)
     acme_accounts = _RowsAttribute(ACME_ACCOUNTS)
+    signing_keys = _RowsAttribute(SIGNING_KEYS)
 
     def __init__(self, state: StoreState) -> None:
         self._state = state

@@ -39,6 +39,7 @@ from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
+from manager.core.objects.signing_key import SigningKey
 from manager.core.objects.stack import StackRevision
 from manager.core.objects.task import Task, intern_status
 from manager.core.objects.volume import Volume
@@ -296,12 +297,13 @@ ROLLOUTS: Table[Rollout] = Table("rollout", Rollout, {})
 
 CERTIFICATES: Table[Certificate] = Table("certificate", Certificate, {})
 ACME_ACCOUNTS: Table[AcmeAccount] = Table("acme_account", AcmeAccount, {})
+SIGNING_KEYS: Table[SigningKey] = Table("signing_key", SigningKey, {})
 
 TABLES: Mapping[str, Table[Any]] = {
     table.kind: table
     for table in (
         CLUSTERS, NODES, SERVICES, TASKS, NETWORKS, CLAIMS,
         SECRETS, CONFIGS, VOLUMES, EXTENSIONS, RESOURCES, REVISIONS, ROLLOUTS,
-        CERTIFICATES, ACME_ACCOUNTS, STACK_REVISIONS,
+        CERTIFICATES, ACME_ACCOUNTS, SIGNING_KEYS, STACK_REVISIONS,
     )
 }  # fmt: skip

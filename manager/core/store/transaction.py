@@ -32,6 +32,7 @@ from manager.core.store.tables import (
     ROLLOUTS,
     SECRETS,
     SERVICES,
+    SIGNING_KEYS,
     STACK_REVISIONS,
     TASKS,
     VOLUMES,
@@ -147,6 +148,7 @@ class Transaction:
     rollouts = _EditableRowsAttribute(ROLLOUTS)
     certificates = _EditableRowsAttribute(CERTIFICATES)
     acme_accounts = _EditableRowsAttribute(ACME_ACCOUNTS)
+    signing_keys = _EditableRowsAttribute(SIGNING_KEYS)
 
     def __init__(self, draft: StoreDraft, now_ns: int) -> None:
         self._draft = draft

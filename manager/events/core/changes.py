@@ -15,6 +15,7 @@ from manager.core.object_events import ObjectEvent, to_object_event
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
+from manager.core.objects.signing_key import SigningKey
 from manager.core.objects.stack import StackRevision
 from manager.core.objects.task import Task
 from manager.core.rollout.events import to_rollout_event
@@ -23,6 +24,7 @@ from manager.core.store.tables import NODES, SERVICES
 from manager.events.core.cursor import EventPosition
 from manager.events.core.filters import EventFilter
 from manager.events.core.updates import Update, get_node_name
+from manager.identity.core.status import to_key_event
 from manager.stacks.core.events import to_stack_event
 
 FindObject = Callable[[str, str], Any]
@@ -58,6 +60,8 @@ def _to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent |
             return [_to_task_event(change.object, change.old)]
         case Rollout():
             return [to_rollout_event(subject, change)] if isinstance(subject, Service) else []
+        case SigningKey():
+            return [to_key_event(change)]
         case StackRevision():
             return [to_stack_event(change)]
         case _:
@@ -91,6 +95,8 @@ def _get_labels(subject: Any) -> Mapping[str, str]:
         case Task():
             container = subject.spec.ContainerSpec
             return {**((container and container.Labels) or {}), **subject.service_labels}
+        case SigningKey():
+            return {}
         case StackRevision():
             return {NAMESPACE_LABEL: subject.stack}
         case _:

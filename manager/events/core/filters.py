@@ -9,7 +9,18 @@ from api.filters import has_labels
 from api.types.cluster_events import GAP, ClusterEvent
 
 _KEYS = ("type", "action", "service", "stack", "node", "label")
-_TYPES = ("config", "container", "network", "node", "secret", "service", "stack", "task", GAP)
+_TYPES = (
+    "config",
+    "container",
+    "network",
+    "node",
+    "secret",
+    "service",
+    "signing-key",
+    "stack",
+    "task",
+    GAP,
+)
 
 
 class EventFilter:

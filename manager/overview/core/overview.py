@@ -13,6 +13,7 @@ from api.types.overview import Finding, Overview
 from api.types.overview import FindingLevel as Level
 from manager.core.store.query import View
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
+from manager.identity.core.status import check_signing_keys
 from manager.overview.core.cluster import (
     Voter,
     check_nodes,
@@ -63,6 +64,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     yield from check_quorum(observed.voters, has_leader=observed.has_leader)
     yield from check_versions(view)
     yield from check_root_rotation(view)
+    yield from check_signing_keys(view)
     yield from check_nodes(view)
     yield from check_stacks(view, now_ns)
     for service in view.services.scan():

@@ -1,0 +1,75 @@
+"""Decide which tokens a node gets for a task."""
+
+from __future__ import annotations
+
+import json
+from typing import Final
+
+from api.errors import Forbidden
+from api.label_values import parse_duration, unquote
+from api.types.tasks import TaskState
+from manager.core.objects.task import Task
+from manager.core.store.query import View
+from manager.core.task_state import is_terminal
+from manager.identity.core.claims import (
+    LOGIN_LIFETIME_S,
+    MAX_LIFETIME_S,
+    SYNC_AUDIENCE,
+    VAULT_AUDIENCE,
+    TokenRequest,
+    describe_task,
+)
+from manager.secrets.core.references import secret_and_config_ids
+from vault.core.sources import is_leased
+
+_DEFAULT_FILE_LIFETIME_S: Final = 3600
+
+
+class TokenRefused(Forbidden):
+    """The node may not have this token."""
+
+
+def authorize_token(
+    view: View, node_id: str, task_id: str, audience: str, lifetime_s: int
+) -> TokenRequest:
+    """Return the token that a node asks for; a lifetime of 0 is the longest.
+
+    Errors:  TokenRefused, InvalidArgument.
+    """
+    task, node = view.tasks.get(task_id), view.nodes.get(node_id)
+    if task is None or node is None or task.node_id != node_id or not _is_live(task):
+        raise TokenRefused(f"task {json.dumps(task_id[:64])} is not a live task of this node")
+    max_lifetime_s = list_audiences(view, task).get(audience)
+    if max_lifetime_s is None or audience == SYNC_AUDIENCE:
+        raise TokenRefused(
+            f"task {task.id} does not ask for tokens with the audience {json.dumps(audience[:64])}"
+        )
+    lifetime_s = min(lifetime_s or max_lifetime_s, max_lifetime_s, MAX_LIFETIME_S)
+    return TokenRequest(describe_task(task, node.description.Hostname), audience, lifetime_s)
+
+
+def list_audiences(view: View, task: Task) -> dict[str, int]:
+    """Map each audience that a task asks for to the longest lifetime of its tokens, in seconds."""
+    labels = task.service_labels
+    lifetime_ns = parse_duration(unquote(labels.get("skep.identity.lifetime", "")))
+    lifetime_s = lifetime_ns // 10**9 if lifetime_ns else _DEFAULT_FILE_LIFETIME_S
+    names = map(str.strip, unquote(labels.get("skep.identity.audience", "")).split(","))
+    audiences = dict.fromkeys(filter(None, names), lifetime_s)
+    if has_leased_secret(view, task):
+        audiences.setdefault(VAULT_AUDIENCE, LOGIN_LIFETIME_S)
+    return audiences
+
+
+def has_leased_secret(view: View, task: Task) -> bool:
+    """Return whether a task's node logs in to Vault for it."""
+    secrets = map(view.secrets.get, secret_and_config_ids(task.spec))
+    return any(secret is not None and is_leased(secret.spec) for secret in secrets)
+
+
+def _is_live(task: Task) -> bool:
+    """Return whether a task should run. A node cannot prolong that by withholding its status."""
+    return (
+        bool(task.service_id)
+        and task.desired_state <= TaskState.COMPLETE
+        and not is_terminal(task.status.State)
+    )

@@ -1,0 +1,126 @@
+"""The life of signing keys.
+
+               a day later, if Vault           the next key          its last token
+               accepts the key                 is activated          has expired
+    ─► PENDING ─────────────────────► ACTIVE ───────────────► RETIRED ──────────────► removed
+
+The first key is active at once. There is at most one pending key and one active key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import Enum, auto
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from api.errors import Conflict
+from api.types.identity import SigningKeyState as State
+from manager.core.objects.signing_key import SigningKey
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.identity.core.claims import CLOCK_SKEW_S, MAX_LIFETIME_S
+from manager.identity.core.settings import DAY_NS, get_rotation_ns, is_configured
+
+_RETENTION_NS: Final = (MAX_LIFETIME_S + CLOCK_SKEW_S) * 10**9
+_MAX_KEYS: Final = 10
+
+
+class KeyAction(Enum):
+    """A scheduled change of the keys."""
+
+    PUBLISH = auto()
+    ACTIVATE = auto()
+    REMOVE = auto()
+
+
+class KeyStep(Struct, frozen=True):
+    """An action, its time, and its key, unless it creates one."""
+
+    action: KeyAction
+    due_ns: int
+    key: SigningKey | None = None
+
+
+def find_key(state: View | Transaction, key_state: State) -> SigningKey | None:
+    """Return the pending or the active key."""
+    return next((key for key in state.signing_keys if key.state is key_state), None)
+
+
+def iter_steps(state: View | Transaction) -> Iterator[KeyStep]:
+    """Yield the scheduled steps, in no order."""
+    cluster = next(iter(state.clusters), None)
+    if cluster is None:
+        return
+    active, pending = find_key(state, State.ACTIVE), find_key(state, State.PENDING)
+    rotation_ns = get_rotation_ns(cluster)
+    notice_ns = DAY_NS if rotation_ns is None else min(DAY_NS, rotation_ns // 2)
+    if pending is not None:
+        yield KeyStep(KeyAction.ACTIVATE, pending.since_ns + notice_ns, pending)
+    elif active is not None and rotation_ns is not None:
+        yield KeyStep(KeyAction.PUBLISH, active.since_ns + rotation_ns - notice_ns)
+    elif active is None and is_configured(cluster):
+        yield KeyStep(KeyAction.PUBLISH, 0)
+    for key in state.signing_keys:
+        if key.state is State.RETIRED:
+            yield KeyStep(KeyAction.REMOVE, key.since_ns + _RETENTION_NS, key)
+
+
+def compute_end_ns(view: View, key: SigningKey) -> int | None:
+    """Return when a key is due to leave its state; None if never."""
+    cluster = next(iter(view.clusters))
+    if key.state is State.ACTIVE:
+        if (pending := find_key(view, State.PENDING)) is not None:
+            return compute_end_ns(view, pending)
+        rotation_ns = get_rotation_ns(cluster)
+        return None if rotation_ns is None else key.since_ns + rotation_ns
+    return next(step.due_ns for step in iter_steps(view) if step.key == key)
+
+
+def publish_key(tx: Transaction, new_key: SigningKey) -> SigningKey:
+    """Store a new key, unless one is pending; return the key that signs next."""
+    if pending := find_key(tx, State.PENDING):
+        return pending
+    state = State.ACTIVE if find_key(tx, State.ACTIVE) is None else State.PENDING
+    return tx.signing_keys.create(replace(new_key, state=state, since_ns=tx.now_ns))
+
+
+def activate_key(tx: Transaction, key_id: str) -> None:
+    """Let a key sign, if it is still pending, and retire the active key."""
+    key = tx.signing_keys.get(key_id)
+    if key is None or key.state is not State.PENDING:
+        return
+    if old := find_key(tx, State.ACTIVE):
+        tx.signing_keys.update(
+            replace(old, state=State.RETIRED, since_ns=tx.now_ns, private_pem="")
+        )
+    tx.signing_keys.update(replace(key, state=State.ACTIVE, since_ns=tx.now_ns, hold_reason=""))
+
+
+def hold_key(tx: Transaction, key_id: str, reason: str) -> None:
+    """Record why a pending key does not sign yet."""
+    key = tx.signing_keys.get(key_id)
+    if key is not None and key.state is State.PENDING and key.hold_reason != reason:
+        tx.signing_keys.update(replace(key, hold_reason=reason))
+
+
+def rotate_keys(tx: Transaction, new_key: SigningKey, *, is_now: bool, is_revoking: bool) -> None:
+    """Start a rotation on request.
+
+    is_now:       activate the pending key, or else the new key.
+    is_revoking:  activate the new key, and remove all others, since any of them may have leaked.
+    Errors:       Conflict.
+    """
+    if is_revoking:
+        for key in list(tx.signing_keys):
+            tx.signing_keys.remove(key.id)
+    next_key = publish_key(tx, new_key)
+    if len(tx.signing_keys) > _MAX_KEYS:
+        raise Conflict(
+            f"the cluster publishes {_MAX_KEYS} keys already: wait a day, until the retired keys "
+            "are removed, or remove them with --revoke"
+        )
+    if is_now:
+        activate_key(tx, next_key.id)

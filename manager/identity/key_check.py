@@ -1,0 +1,66 @@
+"""Ask Vault whether it trusts a key, before that key signs.
+
+A Vault with a fixed list of public keys does not learn of a new key. The check logs in with an
+audience that no role accepts: Vault verifies the signature first, so its refusal tells whether it
+knows the key.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from api.cluster_errors import InvalidSpec
+from manager.core.objects.signing_key import SigningKey
+from manager.core.store.query import View
+from manager.gateway.core.ca_labels import get_swarm_labels
+from manager.identity.core.claims import TokenRequest
+from manager.identity.tokens import issue_token
+from manager.secrets.vault.core.settings import load_settings
+from manager.store.replicated_store import ReplicatedStore
+from vault.core.settings import ADDRESS, VaultSettings
+from vault.core.sources import parse_source
+from vault.errors import VaultRefused, VaultUnavailable
+
+_REQUEST: Final = TokenRequest({"sub": "key-check", "kind": "key-check"}, "skep-key-check")
+_MAX_SECRET_ROLES: Final = 3
+UNKNOWN_KEY_HINT: Final = "give Vault the output of `skep identity keys --format pem`"
+
+
+def is_unknown_key(error: VaultRefused) -> bool:
+    """Return whether Vault refused a login because of the token's signature."""
+    return "token signature" in error.message
+
+
+async def check_key(store: ReplicatedStore, key: SigningKey) -> str:
+    """Return why the cluster could not log in to its Vault with a key, or ""."""
+    view = store.view()
+    if not get_swarm_labels(view).get(ADDRESS):
+        return ""
+    from vault.client import VaultClient  # noqa: PLC0415 - slow to import
+
+    token = await issue_token(store, _REQUEST, key)
+    try:
+        settings = load_settings(view)
+        async with VaultClient(settings.address, settings.ca_pem, settings.namespace) as client:
+            for role in _list_roles(view, settings):
+                try:
+                    await client.login_jwt(settings.auth_path, role, token)
+                except VaultRefused as error:
+                    if is_unknown_key(error):
+                        return f"Vault does not trust it: {UNKNOWN_KEY_HINT}"
+    except InvalidSpec as error:
+        return error.reason
+    except VaultUnavailable:
+        return "Vault is sealed or unreachable, and cannot confirm that it trusts the key"
+    return ""
+
+
+def _list_roles(view: View, settings: VaultSettings) -> list[str]:
+    """Return roles that may exist. Vault checks no signature for an unknown role."""
+    roles = set()
+    for secret in view.secrets.scan():
+        with suppress(InvalidSpec):
+            if (source := parse_source(secret.spec)) and source.role:
+                roles.add(source.role)
+    return [settings.sync_role, settings.role, *sorted(roles)[:_MAX_SECRET_ROLES]]

@@ -1,0 +1,45 @@
+"""Operations on the signing keys."""
+
+from __future__ import annotations
+
+from api.types.identity import SigningKeyState, SigningKeyStatus
+from manager.core.features import IDENTITY, FeatureUnavailable
+from manager.core.objects.signing_key import SigningKey
+from manager.core.store.transaction import Transaction
+from manager.identity.core.documents import describe_keys
+from manager.identity.core.keyring import find_key, publish_key, rotate_keys
+from manager.identity.signing import generate_key
+from manager.store.replicated_store import ReplicatedStore
+
+
+async def ensure_active_key(store: ReplicatedStore) -> SigningKey:
+    """Return the key that signs. The leader creates the first key when it is first needed.
+
+    Errors:  FeatureUnavailable, NotLeader.
+    """
+    view = store.view()
+    if key := find_key(view, SigningKeyState.ACTIVE):
+        return key
+    if view.schema < IDENTITY.schema:
+        raise FeatureUnavailable(IDENTITY)
+    new_key = await generate_key()
+
+    def change(tx: Transaction) -> SigningKey:
+        return find_key(tx, SigningKeyState.ACTIVE) or publish_key(tx, new_key)
+
+    return await store.update(change)
+
+
+async def list_keys(store: ReplicatedStore) -> list[SigningKeyStatus]:
+    """Return the public keys; there is at least one. Errors: as `ensure_active_key`."""
+    await ensure_active_key(store)
+    return describe_keys(store.view())
+
+
+async def rotate_key(
+    store: ReplicatedStore, *, is_now: bool, is_revoking: bool
+) -> list[SigningKeyStatus]:
+    """Publish the next key, or with a flag activate it; return the keys. Errors: Conflict."""
+    new_key = await generate_key()
+    await store.update(lambda tx: rotate_keys(tx, new_key, is_now=is_now, is_revoking=is_revoking))
+    return describe_keys(store.view())

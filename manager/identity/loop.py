@@ -1,0 +1,93 @@
+"""Create, activate and remove signing keys on schedule."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+import structlog
+
+from manager.core.features import IDENTITY
+from manager.core.objects.signing_key import SigningKey
+from manager.core.store.apply import StoreEvent
+from manager.core.store.query import View
+from manager.core.store.tables import CLUSTERS, SIGNING_KEYS
+from manager.core.store.transaction import Transaction
+from manager.core.store.watch import WatchFilter
+from manager.identity.core.keyring import (
+    KeyAction,
+    KeyStep,
+    activate_key,
+    hold_key,
+    iter_steps,
+    publish_key,
+)
+from manager.identity.signing import generate_key
+from manager.loops.controller import NEVER, run_controller
+from manager.store.replicated_store import ReplicatedStore
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+CheckKey = Callable[[SigningKey], Awaitable[str]]
+"""Returns why the cluster could not log in to its Vault with a key, or ""."""
+
+# The wall clock may jump while the loop sleeps. A held key is checked again at this interval.
+_MAX_SLEEP_S: Final = 60.0
+
+
+class SigningKeyLoop:
+    """Carries out the steps of `core/keyring.py` when they are due."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock, check_key: CheckKey) -> None:
+        self._store = store
+        self._clock = clock
+        self._check_key = check_key
+
+    async def run(self) -> None:
+        """Rotate keys until cancelled."""
+        await run_controller(
+            self, self._store, self._clock, WatchFilter(CLUSTERS), WatchFilter(SIGNING_KEYS)
+        )
+
+    def resync(self, view: View) -> None:
+        """Do nothing: `reconcile` reads the current state."""
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Do nothing: `reconcile` reads the current state."""
+
+    async def reconcile(self) -> float:
+        """Carry out the steps that are due; return the seconds until the next check."""
+        view = self._store.view()
+        steps = list(iter_steps(view))
+        if not steps:
+            return NEVER
+        for step in steps:
+            if step.due_ns <= self._store.now_ns() and view.schema >= IDENTITY.schema:
+                await self._carry_out(step)
+        return _MAX_SLEEP_S
+
+    async def _carry_out(self, step: KeyStep) -> None:
+        key = step.key or await generate_key()
+        reason = await self._check_key(key) if step.action is KeyAction.ACTIVATE else ""
+        if reason and reason == key.hold_reason:
+            return
+
+        def change(tx: Transaction) -> None:
+            if step not in iter_steps(tx):  # a command has changed the keys meanwhile
+                return
+            match step.action:
+                case KeyAction.PUBLISH:
+                    publish_key(tx, key)
+                case KeyAction.ACTIVATE if reason:
+                    hold_key(tx, key.id, reason)
+                case KeyAction.ACTIVATE:
+                    activate_key(tx, key.id)
+                case KeyAction.REMOVE:
+                    tx.signing_keys.remove(key.id)
+
+        await self._store.update(change)
+        if reason:
+            log.warning("signing_key.held", key_id=key.id, reason=reason)
+        else:
+            log.info("signing_key.changed", key_id=key.id, action=step.action.name.lower())

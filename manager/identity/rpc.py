@@ -1,0 +1,48 @@
+"""The Identity gRPC service: nodes get tokens for their tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import grpc.aio
+import msgspec
+
+from manager.identity.core.audiences import authorize_token, has_leased_secret
+from manager.identity.core.claims import VAULT_AUDIENCE
+from manager.identity.tokens import issue_token
+from manager.rpc.auth import caller
+from manager.secrets.vault.core.settings import load_settings
+from manager.store.replicated_store import ReplicatedStore
+from protos.skep.v1.identity_pb2 import IssueTokenRequest, IssueTokenResponse
+from protos.skep.v1.identity_pb2_grpc import IdentityServicer
+
+
+class IdentityService(IdentityServicer):
+    """Runs on every manager. Only the leader can create the first key."""
+
+    def __init__(self, store: ReplicatedStore, read_barrier: Callable[[], Awaitable[None]]) -> None:
+        self._store = store
+        self._read_barrier = read_barrier
+
+    async def IssueToken(
+        self, request: IssueTokenRequest, context: grpc.aio.ServicerContext[Any, Any]
+    ) -> IssueTokenResponse:
+        """Sign a token for a task of the caller's node.
+
+        Errors:  TokenRefused, InvalidArgument, FeatureUnavailable, Unavailable.
+        """
+        # A manager that is cut off must not sign for a task that has ended since.
+        await self._read_barrier()
+        view = self._store.view()
+        granted = authorize_token(
+            view, caller().node_id, request.task_id, request.audience, request.lifetime_s
+        )
+        task = view.tasks.require(request.task_id)
+        is_for_leases = request.audience == VAULT_AUDIENCE and has_leased_secret(view, task)
+        settings = msgspec.msgpack.encode(load_settings(view)) if is_for_leases else b""
+        return IssueTokenResponse(
+            token=await issue_token(self._store, granted),
+            lifetime_s=granted.lifetime_s,
+            vault_settings=settings,
+        )

@@ -1,0 +1,20 @@
+"""Issue identity tokens."""
+
+from __future__ import annotations
+
+from api.ids import new_object_id
+from manager.cluster.swarm.cluster_object import get_cluster
+from manager.core.objects.signing_key import SigningKey
+from manager.identity.core.claims import TokenRequest, build_claims
+from manager.identity.keys import ensure_active_key
+from manager.identity.signing import sign_claims
+from manager.store.replicated_store import ReplicatedStore
+
+
+async def issue_token(
+    store: ReplicatedStore, request: TokenRequest, key: SigningKey | None = None
+) -> str:
+    """Return a JWT, by default signed with the active key. Errors: as `ensure_active_key`."""
+    key = key or await ensure_active_key(store)
+    cluster = get_cluster(store.view().clusters)
+    return await sign_claims(key, build_claims(cluster, request, store.now_ns(), new_object_id()))
