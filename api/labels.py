@@ -82,6 +82,7 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.identity.key-rotation": Label((LabelScope.SWARM,)),
     "skep.ingress.health-port": Label(),
     "skep.ingress.policy": Label(),
+    "skep.keep-versions": Label((LabelScope.SECRET, LabelScope.SWARM)),
     "skep.max-unavailable": Label(),
     "skep.overlay.key-rotation": Label((LabelScope.SWARM,)),
     "skep.overlay.port": Label((LabelScope.NETWORK_OPTIONS,)),

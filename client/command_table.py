@@ -66,10 +66,16 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("autoscale ls", "client.commands.autoscale:LS", "list the autoscaled services"),
         Entry("autoscale status", "client.commands.autoscale:STATUS", "show a service's metrics and last decisions"),
 
-        Entry("secret", "", "create new versions of secrets"),
+        Entry("secret", "", "rotate secrets, and show and roll back their versions"),
         Entry("secret rotate", "client.commands.rotate:SECRET", "create a new version, and update the services that use it"),
-        Entry("config", "", "create new versions of configs"),
+        Entry("secret rollback", "client.commands.rotate:SECRET_ROLLBACK", "return to an earlier version, and update the services"),
+        Entry("secret history", "client.commands.versions:SECRET_HISTORY", "show the versions, and who made them"),
+        Entry("secret usage", "client.commands.versions:SECRET_USAGE", "show which task runs with which version"),
+        Entry("config", "", "rotate configs, and show and roll back their versions"),
         Entry("config rotate", "client.commands.rotate:CONFIG", "create a new version, and update the services that use it"),
+        Entry("config rollback", "client.commands.rotate:CONFIG_ROLLBACK", "return to an earlier version, and update the services"),
+        Entry("config history", "client.commands.versions:CONFIG_HISTORY", "show the versions, and who made them"),
+        Entry("config usage", "client.commands.versions:CONFIG_USAGE", "show which task runs with which version"),
     ),
     "Observe and debug": (
         Entry("events", "client.commands.events:EVENTS", "print the events of objects, tasks and containers on all nodes"),

@@ -87,7 +87,19 @@ SKEP_OPERATIONS: Final = (
     Operation("StackRollback", "POST /stacks/{name}/rollback", "update", "stack", LEADER),
 
     Operation("SecretRotate", "POST /secrets/{id}/rotate", "update", "secret", LEADER),
+    Operation("SecretPlan", "POST /secrets/{id}/plan", "update", "secret", LEADER),
+    Operation("SecretRollback", "POST /secrets/{id}/rollback", "update", "secret", LEADER),
+    Operation("SecretRotation", "GET /secrets/{id}/rotation", "inspect", "secret", MANAGER),
+    Operation("SecretVersions", "GET /secrets/{id}/versions", "inspect", "secret", MANAGER),
+    Operation("SecretUsage", "GET /secrets/{id}/usage", "inspect", "secret", MANAGER),
+    Operation("SecretUsageList", "GET /cluster/secrets/usage", "list", "secret", MANAGER),
     Operation("ConfigRotate", "POST /configs/{id}/rotate", "update", "config", LEADER),
+    Operation("ConfigPlan", "POST /configs/{id}/plan", "update", "config", LEADER),
+    Operation("ConfigRollback", "POST /configs/{id}/rollback", "update", "config", LEADER),
+    Operation("ConfigRotation", "GET /configs/{id}/rotation", "inspect", "config", MANAGER),
+    Operation("ConfigVersions", "GET /configs/{id}/versions", "inspect", "config", MANAGER),
+    Operation("ConfigUsage", "GET /configs/{id}/usage", "inspect", "config", MANAGER),
+    Operation("ConfigUsageList", "GET /cluster/configs/usage", "list", "config", MANAGER),
 )
 """Skep's additions to the API, which its OpenAPI document describes."""
 

@@ -1,4 +1,4 @@
-"""Request and response types for rotating secrets and configs."""
+"""Request and response types for the versions of secrets and configs."""
 
 from __future__ import annotations
 
@@ -32,13 +32,120 @@ class ContentVersion(Struct, frozen=True, kw_only=True):
 class RotateResponse(Struct, frozen=True, kw_only=True):
     """The id and number of the newest version, and the services that are updated to it.
 
+    RestoredVersion: after a rollback, the number that the content had before.
     Jobs: the job services among Services, which use the new version from their next task on.
     Unchanged: the newest version already had this content.
     """
 
     ID: str
     Version: int = 0
+    RestoredVersion: int = 0
     Services: list[str]
     Jobs: list[str] = []
     Unchanged: bool = False
     Warnings: list[str] = []
+
+
+class RollbackRequest(Struct, frozen=True, kw_only=True):
+    """The number of the version to return to; 0 for the one before the current version."""
+
+    To: int = 0
+
+
+class UpdateAction(StrEnum):
+    """How a new version reaches a service."""
+
+    RESTART = "restart"
+    SIGNAL = "signal"
+    SWITCH = "switch"
+    """The files change, and the tasks get no signal."""
+    NEXT_RUN = "next run"
+    """The service is a job."""
+    REREAD = "reread"
+    """A label names the secret, and the managers or gateways read it."""
+
+
+class PlannedUpdate(Struct, frozen=True, kw_only=True):
+    """The effect of a rotation on one service. Strategy is that of a rollout that would start."""
+
+    Service: str
+    Action: UpdateAction
+    Tasks: int = 0
+    Strategy: str = ""
+
+
+class RotationPlan(Struct, frozen=True, kw_only=True):
+    """The result of a dry run. Version is the number that the content would have."""
+
+    Version: int
+    Unchanged: bool
+    Updates: list[PlannedUpdate]
+    Warnings: list[str]
+
+
+class RotationState(StrEnum):
+    """How far a version has come in one service."""
+
+    UPDATING = "updating"
+    DONE = "done"
+    PAUSED = "paused"
+    """A rollout waits at a manual step, or a user has paused it."""
+    HALTED = "halted"
+    """A failure or an obstacle has stopped the update."""
+    ROLLING_BACK = "rolling back"
+    ROLLED_BACK = "rolled back"
+
+
+class ServiceRotation(Struct, frozen=True, kw_only=True):
+    """The progress of a version in one service.
+
+    IsPending: tasks have another version, or the update that replaces them has not ended.
+    """
+
+    Service: str
+    State: RotationState
+    Message: str
+    IsPending: bool = False
+
+
+class RotationStatus(Struct, frozen=True, kw_only=True):
+    """The progress of a version in the services that use its name, other than jobs."""
+
+    IsCurrent: bool
+    Services: list[ServiceRotation]
+
+
+class HistoryEntry(Struct, frozen=True, kw_only=True):
+    """One version of a secret or config. A rollback gives an earlier ID a new number.
+
+    RestoredVersion: the number that the ID had before.
+    UsedBy: the services that have this version now.
+    KeptFor: the services and stacks whose rollbacks need it.
+    """
+
+    Version: int
+    ID: str
+    CreatedAt: str
+    Author: str
+    Cause: Cause
+    RestoredVersion: int = 0
+    IsCurrent: bool = False
+    UsedBy: list[str] = []
+    KeptFor: list[str] = []
+
+
+class VersionUse(Struct, frozen=True, kw_only=True):
+    """One use of a version: by a task, by a service without tasks, or by a label.
+
+    Use: `service`, `stable` or `canary`; `certificate`; or `label NAME`.
+    """
+
+    Name: str
+    Version: int
+    ID: str
+    IsCurrent: bool
+    Service: str
+    Use: str
+    Task: str = ""
+    Node: str = ""
+    State: str = ""

@@ -1,36 +1,102 @@
-"""`skep secret rotate` and `skep config rotate`: create a new version under the same name."""
+"""`rotate` and `rollback` of `skep secret` and `skep config`: change the current version."""
 
 from __future__ import annotations
 
 import argparse
-import base64
 import sys
 from functools import partial
 from pathlib import Path
 
 from api.errors import InvalidArgument
-from api.types.contents import RotateResponse
+from api.types.contents import (
+    ContentVersion,
+    PlannedUpdate,
+    RollbackRequest,
+    RotateResponse,
+    RotationPlan,
+    UpdateAction,
+)
 from client.command import Command
-from client.connection.api_client import api_path, connect
+from client.commands.rotation_watch import WAIT_HELP, add_wait_flags, watch_rotation
+from client.connection.api_client import ApiClient, api_path, connect
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
 from client.output.terminal import print_lines, print_warning
 
 _MAX_DATA_BYTES = 1000 * 1024
+_EFFECTS = {
+    UpdateAction.RESTART: "{tasks} would be restarted",
+    UpdateAction.SIGNAL: "{tasks} would get the new file and a signal",
+    UpdateAction.SWITCH: "{tasks} would get the new file, without a signal",
+    UpdateAction.NEXT_RUN: "the job would not run again; its next tasks would get this version",
+    UpdateAction.REREAD: "a label names it; no task would be restarted",
+}
 
 
-def _add_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
+def _add_common_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar=kind.upper(), help=f"name of the {kind}")
-    parser.add_argument("file", metavar="FILE", help="the new content; - for standard input")
-    add_format_flags(parser, quiet_help="print only the services that get the new version")
+    add_wait_flags(parser)
+    add_format_flags(parser, quiet_help="print only the services that get the version")
+
+
+def _add_rotate_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
+    _add_common_arguments(kind, parser)
+    parser.add_argument(
+        "file",
+        metavar="FILE",
+        nargs="?" if kind == "secret" else None,
+        help="the new content; - for standard input",
+    )
+    parser.add_argument(
+        "--dry-run", action="store_true", help="validate, and show the effects; change nothing"
+    )
 
 
 def _rotate(kind: str, args: argparse.Namespace) -> int:
-    """Create the new version, and print the services that will be updated to use it."""
     api = connect(args)
-    body = {"Data": base64.b64encode(_read_data(args.file)).decode()}
+    body = ContentVersion(Data=None if args.file is None else _read_data(args.file))
+    if args.dry_run:
+        _print_plan(
+            args, api.post(api_path(f"{kind}s", args.name, "plan"), RotationPlan, body=body)
+        )
+        return ExitCode.OK
     result = api.post(api_path(f"{kind}s", args.name, "rotate"), RotateResponse, body=body)
     outcome = "already has this content" if result.Unchanged else "has a new version"
+    return _finish(api, args, kind, result, outcome)
+
+
+def _add_rollback_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
+    _add_common_arguments(kind, parser)
+    parser.add_argument(
+        "--to",
+        type=_parse_number,
+        default=0,
+        metavar="VERSION",
+        help=f"a number from `skep {kind} history`; by default the version before the current one",
+    )
+
+
+def _parse_number(text: str) -> int:
+    if not text.isdecimal() or not 0 < int(text) < 2**63:
+        raise argparse.ArgumentTypeError(f"{text!r} is not the number of a version")
+    return int(text)
+
+
+def _roll_back(kind: str, args: argparse.Namespace) -> int:
+    api, path = connect(args), api_path(f"{kind}s", args.name, "rollback")
+    result = api.post(path, RotateResponse, body=RollbackRequest(To=args.to))
+    outcome = (
+        f"is back at the content of version {result.RestoredVersion}, as version {result.Version}"
+    )
+    return _finish(
+        api, args, kind, result, "already has this content" if result.Unchanged else outcome
+    )
+
+
+def _finish(
+    api: ApiClient, args: argparse.Namespace, kind: str, result: RotateResponse, outcome: str
+) -> int:
+    """Print the services that get the version, and wait for them."""
     lines = [f"{args.name} {outcome}; it goes to {', '.join(result.Services) or 'no service'}."]
     lines += (
         f"The job {job} does not run again; its next tasks get this version." for job in result.Jobs
@@ -41,7 +107,25 @@ def _rotate(kind: str, args: argparse.Namespace) -> int:
         print_object(args, result, lines)
     for warning in result.Warnings:
         print_warning(warning)
-    return ExitCode.OK
+    return watch_rotation(api, args, kind, result)
+
+
+def _print_plan(args: argparse.Namespace, plan: RotationPlan) -> None:
+    outcome = "already has this content, as" if plan.Unchanged else "would get"
+    lines = [f"{args.name} {outcome} version {plan.Version}."]
+    lines += [*map(_format_update, plan.Updates)] or ["No service would be updated."]
+    if args.quiet:
+        print_lines(update.Service for update in plan.Updates)
+    else:
+        print_object(args, plan, lines)
+    for warning in plan.Warnings:
+        print_warning(warning)
+
+
+def _format_update(update: PlannedUpdate) -> str:
+    tasks = f"{update.Tasks} task{'' if update.Tasks == 1 else 's'}"
+    rollout = f", in a {update.Strategy} rollout" if update.Strategy else ""
+    return f"{update.Service}: {_EFFECTS[update.Action].format(tasks=tasks)}{rollout}"
 
 
 def _read_data(name: str) -> bytes:
@@ -55,20 +139,35 @@ def _read_data(name: str) -> bytes:
     return data
 
 
-def _define_command(kind: str, *examples: str) -> Command:
+def _define_rotate(kind: str, details: str, *examples: str) -> Command:
     return Command(
-        description=f"Create a new version of a {kind} under the same name. Each service that uses "
-        f"the {kind} is then updated by its own update settings; `skep rollout status --watch "
-        "SERVICE` waits for the result.",
+        description=f"Create a new version of a {kind} under the same name, and wait while each "
+        f"service that uses the {kind} is updated by its own update settings.{details}\n\n"
+        f"{WAIT_HELP}",
         examples=examples,
-        add_arguments=partial(_add_arguments, kind),
+        add_arguments=partial(_add_rotate_arguments, kind),
         run=partial(_rotate, kind),
     )
 
 
-SECRET = _define_command(
+def _define_rollback(kind: str, name: str) -> Command:
+    return Command(
+        description=f"Make an earlier version of a {kind} current again, under a new number, and "
+        f"wait while the services are updated.\n\n{WAIT_HELP}",
+        examples=(f"skep {kind} rollback {name}", f"skep {kind} rollback {name} --to 3"),
+        add_arguments=partial(_add_rollback_arguments, kind),
+        run=partial(_roll_back, kind),
+    )
+
+
+SECRET = _define_rotate(
     "secret",
+    " Without FILE, a generated secret is generated anew, and a secret of Vault or of a driver is "
+    "fetched again.",
     "skep secret rotate db-password password.txt",
     "openssl rand -hex 32 | skep secret rotate session-key -",
+    "skep secret rotate --dry-run db-password password.txt",
 )
-CONFIG = _define_command("config", "skep config rotate nginx-conf nginx.conf")
+CONFIG = _define_rotate("config", "", "skep config rotate nginx-conf nginx.conf")
+SECRET_ROLLBACK = _define_rollback("secret", "db-password")
+CONFIG_ROLLBACK = _define_rollback("config", "nginx-conf")

@@ -28,6 +28,7 @@ from manager.core.store.tables import (
 )
 from manager.core.store.watch import WatchFilter
 from manager.identity.core.status import to_key_event
+from manager.secrets.core.events import to_version_event
 from manager.stacks.core.events import to_stack_event
 
 EVENT_TABLES = (
@@ -87,4 +88,4 @@ def _to_api_events(env: ManagerEnv, event: StoreEvent) -> list[ObjectEvent | Non
         return [to_key_event(event)]
     if event.kind == STACK_REVISIONS.kind:
         return [to_stack_event(event)]
-    return [to_object_event(event), to_scaling_event(event)]
+    return [to_object_event(event), to_scaling_event(event) or to_version_event(event)]

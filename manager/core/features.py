@@ -99,6 +99,17 @@ FEATURES: Final = (
         label="skep.rollout",
         is_used=policy.uses_new_syntax,
     ),
+    Feature(
+        name="rollbacks and dry runs of secrets and configs",
+        schema=3,
+        routes=("/secrets/*/rollback", "/configs/*/rollback", "/secrets/*/plan", "/configs/*/plan"),
+    ),
+    Feature(
+        name="limits on kept versions",
+        schema=3,
+        label="skep.keep-versions",
+        spec_types=(SecretSpec, ConfigSpec, SwarmSpec),
+    ),
     Feature(name="autoscaling policies", schema=3, label="skep.autoscale"),
     Feature(name="stack plans and deploys", schema=3, routes=("/stacks/*",)),
     Feature(

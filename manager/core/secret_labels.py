@@ -33,6 +33,8 @@ SECRET_LABELS: Final[Mapping[str, Validator]] = {
 }
 """The labels whose value is a secret's name, or a comma-separated list of names."""
 
+SWARM_REFERRER: Final = "(the swarm)"
+
 _STACK_LABEL: Final = "com.docker.stack.namespace"
 
 
@@ -118,10 +120,15 @@ def _iter_references(labels: Labels) -> Iterator[tuple[str, str]]:
 
 def _iter_uses(view: View | Transaction, secret: Secret) -> Iterator[tuple[str, str, Labels]]:
     """Yield (referrer name, label, all labels of the referrer) for each use of a secret."""
-    referrers = [(s.spec.Name, s.spec.Labels) for s in view.services if not s.is_removed]
-    referrers += [("(the swarm)", cluster.spec.Labels) for cluster in view.clusters]
+    return (use[1:] for use in iter_label_uses(view) if use[0].id == secret.id)
+
+
+def iter_label_uses(view: View | Transaction) -> Iterator[tuple[Secret, str, str, Labels]]:
+    """Yield (secret, referrer name, label, all labels of the referrer) for all secrets."""
+    services = {s.id: s for label in SECRET_LABELS for s in view.services.by(label=label)}
+    referrers = [(s.spec.Name, s.spec.Labels) for s in services.values() if not s.is_removed]
+    referrers += [(SWARM_REFERRER, cluster.spec.Labels) for cluster in view.clusters]
     for referrer, labels in referrers:
         for label, name in _iter_references(labels):
-            referenced = find_secret(view, labels, name)
-            if referenced is not None and referenced.id == secret.id:
-                yield referrer, label, labels
+            if (secret := find_secret(view, labels, name)) is not None:
+                yield secret, referrer, label, labels

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from secrets import token_bytes
 
-from manager.core.store.tables import SECRETS
+from manager.core.store.tables import CONFIGS, SECRETS, Table
 from manager.drain.loop import DrainLoop
 from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
@@ -25,7 +25,10 @@ from manager.loops.rollouts import RolloutLoop
 from manager.loops.schedule import ScheduleLoop
 from manager.notifications.loop import NotificationLoop
 from manager.ports.metrics_provider import MetricsProvider
+from manager.secrets.core.history import T
+from manager.secrets.core.names import is_older_version
 from manager.secrets.generate.core.settings import is_generated
+from manager.secrets.retention_loop import RetentionLoop
 from manager.stacks.loop import StackLoop
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
@@ -54,6 +57,8 @@ def create_service_loops(
         "orphans": OrphanLoop(store, clock, now_ns).run,
         "timetables": CronJobLoop(store, clock, now_ns).run,
         "rollouts": RolloutLoop(store, clock, now_ns, reports).run,
+        "secret_versions": partial(_remove_old_versions, store, clock, SECRETS),
+        "config_versions": partial(_remove_old_versions, store, clock, CONFIGS),
         "stacks": StackLoop(store, clock, now_ns).run,
         "renewals": partial(
             run_on_demand,
@@ -74,3 +79,7 @@ async def _run_renewals(store: ReplicatedStore, clock: Clock) -> None:
     from manager.secrets.generate.loop import RenewalLoop  # noqa: PLC0415 - most clusters never need it
 
     await RenewalLoop(store, clock, token_bytes).run()
+
+
+async def _remove_old_versions(store: ReplicatedStore, clock: Clock, table: Table[T]) -> None:
+    await run_on_demand(store, table, is_older_version, RetentionLoop(store, clock, table).run)

@@ -37,11 +37,11 @@ async def rotate_secret_or_config(
 
     Errors:  InvalidArgument, Conflict, those of `store_version`, and those of the source.
     """
-    newest = _resolve_newest(kind, env.store.view().rows(kind.table), ref)
-    value, cause = await _choose_value(env, kind, newest, data)
+    newest = resolve_newest(kind, env.store.view().rows(kind.table), ref)
+    value, cause = await choose_value(env, kind, newest, data)
 
     def change(tx: Transaction) -> RotateResponse:
-        if data is None and _resolve_newest(kind, tx.rows(kind.table), ref).id != newest.id:
+        if data is None and resolve_newest(kind, tx.rows(kind.table), ref).id != newest.id:
             raise Conflict(f"{kind.table.kind} {ref} got another version meanwhile: try again")
         return store_version(
             tx, kind, ref, value, author=principal.author, cause=cause, labels=labels
@@ -72,7 +72,7 @@ def store_version(
     Errors:        a NotFound subclass, AmbiguousRef, InvalidSpec, and those of a service update.
     """
     rows = tx.rows(kind.table)
-    newest = _resolve_newest(kind, rows, ref)
+    newest = resolve_newest(kind, rows, ref)
     name = get_original_name(newest)
     new_labels = dict(newest.spec.Labels if labels is None else labels)
     new_labels.pop(VERSION_OF_LABEL, None)
@@ -112,9 +112,10 @@ def distribute_version(
     )
 
 
-async def _choose_value(
+async def choose_value(
     env: ClusterEnv, kind: SecretOrConfigKind[T], newest: T, data: bytes | None
 ) -> tuple[bytes, Cause]:
+    """Return the user's data, or else the source's next value. Errors: InvalidArgument."""
     subject = f"{kind.table.kind} {get_original_name(newest)}"
     source = find_source(newest)
     if data is not None:
@@ -131,7 +132,7 @@ async def _choose_value(
     return await source.fetch(env, newest), source.cause
 
 
-def _resolve_newest(kind: SecretOrConfigKind[T], rows: Rows[T], ref: str) -> T:
+def resolve_newest(kind: SecretOrConfigKind[T], rows: Rows[T], ref: str) -> T:
     """Return the current version of a reference, or the named version if that has been removed."""
     requested = resolve(kind.table, rows, ref)
     return rows.find(name=get_original_name(requested)) or requested

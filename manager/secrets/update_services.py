@@ -21,6 +21,7 @@ from manager.core.rollout.changes import active_rollout, record_service_change, 
 from manager.core.specs_in_use import specs_in_use
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.references import secret_and_config_ids, with_versions
+from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
 
 _UNFINISHED_STATES = (UpdateState.UPDATING, UpdateState.PAUSED)
@@ -28,7 +29,7 @@ _UNFINISHED_STATES = (UpdateState.UPDATING, UpdateState.PAUSED)
 
 def update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -> list[Service]:
     """Update each service by its own policy, and return these services as they were before."""
-    services = [service for service in tx.services if _uses_old_version(tx, service, new_ids)]
+    services = [s for s in list_services_using(tx, new_ids) if _uses_old_version(tx, s, new_ids)]
     for service in services:
         for spec in specs_in_use(tx, service):
             check_variable_values(tx, _with_new_ids(spec, new_ids))
@@ -38,8 +39,6 @@ def update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) ->
 
 def _uses_old_version(tx: Transaction, service: Service, new_ids: Mapping[str, str]) -> bool:
     """Return whether the service, or the stable side of its rollout, has a version to replace."""
-    if service.is_removed:
-        return False
     specs = [service.spec]
     rollout = active_rollout(tx, service.id)
     if rollout is not None and _has_distinct_sides(tx, service, rollout):

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
-from collections.abc import Callable, Sequence
-from typing import Final, TypeVar
+from collections.abc import Sequence
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -38,8 +37,6 @@ from manager.stacks.core.machine import fail
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.trial import forecast_tasks
 from manager.stacks.transitions import start_revision, store_revision
-
-R = TypeVar("R")
 
 _PLAN_ID_LENGTH: Final = 16
 _SUMMARY_NAMES: Final = 5
@@ -95,7 +92,7 @@ async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> Stac
 
 async def _plan(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
     try:
-        return await _run_on_draft(env, lambda tx: _try_deploy(tx, request))
+        return await env.store.dry_run(lambda tx: _try_deploy(tx, request))
     except ChangeTooLarge as error:
         raise InvalidArgument(
             f"stack {request.Spec.Name} is too large for one deploy ({error.message}): split it, "
@@ -140,7 +137,7 @@ async def roll_back_stack(
     Errors:  NotFound, StackRefused, InvalidArgument, DeployInProgress.
     """
     check_deadline(request.Deadline)
-    faults = await _run_on_draft(env, lambda tx: _try_rollback(tx, stack, request.Revision))
+    faults = await env.store.dry_run(lambda tx: _try_rollback(tx, stack, request.Revision))
 
     def change(tx: Transaction) -> StackDeployResponse:
         if not request.Revision and (number := _abort(tx, stack, principal.author)):
@@ -156,11 +153,6 @@ async def roll_back_stack(
         return _commit(changeset, baseline, summary, request.Deadline)
 
     return await env.store.update(change)
-
-
-async def _run_on_draft(env: ClusterEnv, change: Callable[[Transaction], R]) -> R:
-    await env.store.update(lambda _: None)  # the state must be current
-    return await asyncio.to_thread(env.store.create_draft().run, change)
 
 
 def _try_deploy(tx: Transaction, request: StackDeployRequest) -> StackPlan:

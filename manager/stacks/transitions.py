@@ -17,7 +17,7 @@ from manager.core.objects.secret import Secret
 from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.ca_labels import check_ca_labels
-from manager.secrets.core.names import is_older_version
+from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.core.versions import remove_version, retire_version
 from manager.stacks.apply import apply_baseline
@@ -137,7 +137,7 @@ def _remove_services(tx: Transaction, object_ids: Collection[str]) -> None:
 
 
 def _clean_up(tx: Transaction, stack: str, object_ids: Collection[str]) -> list[str]:
-    """Remove these objects, and unused older versions; return the names of objects still in use.
+    """Remove these objects, and the rest of pruned secrets; return the names of those in use.
 
     A removed secret that a kept revision needs becomes an older version, until that revision goes.
     """
@@ -152,10 +152,15 @@ def _clean_up(tx: Transaction, stack: str, object_ids: Collection[str]) -> list[
     spared_ids = {id_ for spec in specs for id_ in secret_and_config_ids(spec.TaskTemplate)}
     for content in list_contents(tx, stack):
         is_listed = content.id in object_ids
-        if is_listed or (is_older_version(content) and content.id not in spared_ids):
+        if is_listed or (_is_pruned(tx, content) and content.id not in spared_ids):
             is_removed = _try_removal(tx, partial(_remove_content, tx, content))
             in_use += [content.spec.Name] if is_listed and not is_removed else []
     return in_use
+
+
+def _is_pruned(tx: Transaction, content: Secret | Config) -> bool:
+    """Return whether a version's name is gone. Other older versions are left to their policy."""
+    return tx.rows(get_kind(content).table).find(name=get_original_name(content)) is None
 
 
 def _try_removal(tx: Transaction, remove: Callable[[], None]) -> bool:

@@ -112,6 +112,11 @@ class ReplicatedStore:
         states = [*self._watchers.replaced_since(table, object_id, version), current]
         return states if states[0].meta.version_index == version else []
 
+    async def dry_run(self, change: Callable[[Transaction], R]) -> R:
+        """Run a change in a thread, on a draft of the current state, and commit nothing."""
+        await self.update(lambda _: None)  # the state must be current
+        return await asyncio.to_thread(self.create_draft().run, change)
+
     def create_draft(self) -> EntryBuilder:
         """Return a draft of the current state, on which any thread can try changes."""
         return EntryBuilder(self._state, self.now_ns(), self._limits, FieldReader())

@@ -9,6 +9,7 @@ import msgspec
 from manager.ports.leadership import ApiRequest
 from manager.routes import (
     nodes,
+    secret_versions,
     secrets_and_configs,
     services,
     stacks,
@@ -31,7 +32,17 @@ class ManagerApp:
     def __init__(self, cluster: SmallCluster) -> None:
         self.app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store)
         self.app.state.cluster_env = cluster.env
-        for routes in (secrets_and_configs, nodes, traefik, services, stacks, stats, swarm, tasks):
+        for routes in (
+            secrets_and_configs,
+            secret_versions,
+            nodes,
+            traefik,
+            services,
+            stacks,
+            stats,
+            swarm,
+            tasks,
+        ):
             self.app.include_router(routes.router)
 
     async def request(

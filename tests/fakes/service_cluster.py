@@ -23,6 +23,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.results import CheckResultCache
+from manager.core.store.tables import SECRETS
 from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
@@ -40,6 +41,7 @@ from manager.loops.reap import ReapLoop
 from manager.loops.rollouts import RolloutLoop
 from manager.loops.schedule import ScheduleLoop
 from manager.notifications.loop import NotificationLoop
+from manager.secrets.retention_loop import RetentionLoop
 from process.times import to_api_time
 from tests.fakes.clock import FakeClock
 from tests.fakes.metrics_provider import FakeMetricsProvider
@@ -173,6 +175,7 @@ class ServiceCluster:
             AllocateLoop(store, clock).run,
             ScheduleLoop(store, clock, store.now_ns).run,
             ReapLoop(store, clock).run,
+            RetentionLoop(store, clock, SECRETS).run,
             ConstraintEnforcerLoop(store, clock).run,
             OrphanLoop(store, clock, store.now_ns).run,
             CronJobLoop(store, clock, store.now_ns).run,

@@ -3,6 +3,8 @@
 To add a kind: write its Struct in `manager/core/objects`, add a `Table(...)` here and to TABLES,
 and add a line each to `query.View` and `transaction.Transaction`. Apply, watch, snapshot and
 restore need no change.
+
+The index `content` has the ids of the secrets and configs that an object refers to.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from api.cluster_errors import (
     ServiceExists,
 )
 from api.errors import NoSuchNetwork, NotFound
+from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.objects.certificate import AcmeAccount, Certificate
 from manager.core.objects.claim import Claim
@@ -45,6 +48,7 @@ from manager.core.objects.task import Task, intern_status
 from manager.core.objects.volume import Volume
 from manager.core.store.errors import NoSuchObject
 from manager.gateway.core.certificate_label import get_certificate_settings, list_host_names
+from manager.secrets.core.references import secret_and_config_ids
 
 T = TypeVar("T", bound=StoredObject)
 
@@ -204,6 +208,28 @@ def _networks_of_task(task: Task) -> list[str]:
     ]
 
 
+def _content_ids(*specs: ServiceSpec | None) -> set[str]:
+    return {id_ for spec in specs if spec for id_ in secret_and_config_ids(spec.TaskTemplate)}
+
+
+def _contents_of_service(service: Service) -> list[str]:
+    return [*_content_ids(service.spec, service.previous_spec)]
+
+
+def _contents_of_task(task: Task) -> list[str]:
+    return [*set(secret_and_config_ids(task.spec))]
+
+
+def _contents_of_revision(revision: Revision) -> list[str]:
+    return [*_content_ids(revision.spec)]
+
+
+def _contents_of_stack(revision: StackRevision) -> list[str]:
+    snapshots = (revision.snapshot, revision.baseline)
+    ids = _content_ids(*(saved.spec for s in snapshots for saved in s.services.values()))
+    return [*ids.union(content.id for snapshot in snapshots for content in snapshot.contents)]
+
+
 def _slot(task: Task) -> tuple[str, ...]:
     return (slot_key(task.service_id, task.slot),) if task.service_id and task.slot else ()
 
@@ -233,6 +259,7 @@ SERVICES: Table[Service] = Table(
         **_SPEC_INDEXES,
         "name": TableIndex(_service_names, ("spec", "is_removed"), ignores_case=True),
         "runtime": TableIndex(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
+        "content": TableIndex(_contents_of_service, ("spec", "previous_spec")),
         "host": TableIndex(_hosts, ("spec", "is_removed")),
         "https_host": TableIndex(_https_hosts, ("spec", "is_removed")),
     },
@@ -249,6 +276,7 @@ TASKS: Table[Task] = Table(
         "node": _attribute_index("node_id"),
         "slot": TableIndex(_slot, ("service_id", "slot")),
         "network": TableIndex(_networks_of_task, ("networks",)),
+        "content": TableIndex(_contents_of_task, ("spec",)),
     },
     shared=frozenset({"spec", "service_labels", "endpoint", "log_driver"}),
     repeated=frozenset({"networks", "generic_resources", "volumes"}),
@@ -287,11 +315,22 @@ RESOURCES: Table[Resource] = Table(
 )
 
 REVISIONS: Table[Revision] = Table(
-    "revision", Revision, {"service": _attribute_index("service_id")}, shared=frozenset({"spec"})
+    "revision",
+    Revision,
+    {
+        "service": _attribute_index("service_id"),
+        "content": TableIndex(_contents_of_revision, ("spec",)),
+    },
+    shared=frozenset({"spec"}),
 )
 
 STACK_REVISIONS: Table[StackRevision] = Table(
-    "stack_revision", StackRevision, {"stack": _attribute_index("stack")}
+    "stack_revision",
+    StackRevision,
+    {
+        "stack": _attribute_index("stack"),
+        "content": TableIndex(_contents_of_stack, ("snapshot", "baseline")),
+    },
 )
 ROLLOUTS: Table[Rollout] = Table("rollout", Rollout, {})
 

@@ -16,6 +16,7 @@ from api.types.secrets import SecretSpec
 from manager.core.validate.containers import SAMPLE_CONTEXT
 from manager.core.validate.names import check_file_name
 from manager.core.validate.storable import check_storable
+from manager.secrets.core.keep_label import parse_keep_count
 from manager.secrets.generate.core.settings import check_generate_labels, is_generated
 from vault.core.sources import Mode, parse_source
 
@@ -26,6 +27,7 @@ CONFIG_LIMIT_BYTES = 1000 * 1024
 def check_secret_spec(spec: SecretSpec) -> None:
     """Reject an invalid secret. Errors: InvalidSpec, Unimplemented."""
     check_file_name(spec.Name)
+    parse_keep_count(spec.Labels)
     _check_templating(spec.Templating, spec.Data)
     check_generate_labels(spec)
     if (source := parse_source(spec)) is not None:
@@ -49,6 +51,7 @@ def check_secret_spec(spec: SecretSpec) -> None:
 def check_config_spec(spec: ConfigSpec) -> None:
     """Reject an invalid config. Errors: InvalidSpec."""
     check_file_name(spec.Name)
+    parse_keep_count(spec.Labels)
     _check_templating(spec.Templating, spec.Data)
     check_generate_labels(spec)
     _check_size("config", spec.Data, CONFIG_LIMIT_BYTES)

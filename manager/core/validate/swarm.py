@@ -12,6 +12,7 @@ from api.types.swarm import CAConfig, SwarmSpec
 from manager.core.network_keys import check_rotation_label
 from manager.core.validate.names import quoted
 from manager.core.validate.storable import check_storable
+from manager.secrets.core.keep_label import parse_keep_count
 
 SWARM_NAME = "default"
 MIN_CERT_EXPIRY_NS = 3600 * 10**9
@@ -31,6 +32,7 @@ def check_swarm_spec(spec: SwarmSpec) -> None:
         raise InvalidSpec("ElectionTick must be greater than HeartbeatTick, and both positive")
     _check_ca_config(spec.CAConfig)
     check_rotation_label(spec)
+    parse_keep_count(spec.Labels)
     check_storable(spec)
 
 

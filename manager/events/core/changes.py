@@ -25,6 +25,7 @@ from manager.events.core.cursor import EventPosition
 from manager.events.core.filters import EventFilter
 from manager.events.core.updates import Update, get_node_name
 from manager.identity.core.status import to_key_event
+from manager.secrets.core.events import to_version_event
 from manager.stacks.core.events import to_stack_event
 
 FindObject = Callable[[str, str], Any]
@@ -65,7 +66,7 @@ def _to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent |
         case StackRevision():
             return [to_stack_event(change)]
         case _:
-            return [to_object_event(change), to_scaling_event(change)]
+            return [to_object_event(change), to_scaling_event(change) or to_version_event(change)]
 
 
 def _to_task_event(task: Task, old: Task | None) -> ObjectEvent | None:

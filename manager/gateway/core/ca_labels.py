@@ -14,7 +14,7 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.pem import UnusablePem, read_certificates
 
-_CA_LABELS: Final = ("skep.acme.ca", "skep.vault.ca")
+CA_LABELS: Final = ("skep.acme.ca", "skep.vault.ca")
 
 
 def get_swarm_labels(state: View | Transaction) -> Mapping[str, str]:
@@ -41,7 +41,7 @@ def check_ca_labels(tx: Transaction, name: str) -> None:
 
     Errors:  InvalidArgument.
     """
-    for label in _CA_LABELS:
+    for label in CA_LABELS:
         if unquote(get_swarm_labels(tx).get(label, "")).lower() != name.lower():
             continue
         try:

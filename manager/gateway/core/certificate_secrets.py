@@ -20,7 +20,7 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import CertificateSettings
 from manager.gateway.core.pem import CertificateBundle, KeyMismatch, UnusablePem, read_bundle
-from manager.secrets.core.names import VERSION_OF_LABEL
+from manager.secrets.core.history import list_versions
 from process.times import to_api_time
 
 _MAX_LISTED_NAMES: Final = 5
@@ -109,9 +109,7 @@ def _list_ids(secrets: Sequence[Secret]) -> tuple[str, ...]:
 
 
 def _find_last_two_versions(state: View | Transaction, newest: Secret) -> list[Secret]:
-    older = state.secrets.by(label=f"{VERSION_OF_LABEL}={newest.spec.Name}")
-    older.sort(key=lambda secret: secret.meta.created_ns)
-    return [newest, *older[-1:]]
+    return list_versions(state.secrets, newest.spec.Name)[:-3:-1]
 
 
 def _read_bundle(

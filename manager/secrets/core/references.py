@@ -6,15 +6,18 @@ Rotating a secret or config creates a new *version*: an object with the same nam
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
 from api.types.tasks import TaskSpec
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
 from manager.secrets.core.names import VERSION_OF_LABEL
+
+if TYPE_CHECKING:  # the store's tables import this module
+    from manager.core.store.query import View
+    from manager.core.store.transaction import Transaction
 
 
 def secret_and_config_ids(spec: TaskSpec) -> list[str]:

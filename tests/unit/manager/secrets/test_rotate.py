@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 import pytest
 from msgspec.structs import replace
 
@@ -23,8 +21,8 @@ from api.types.cluster_networks import (
     PortConfig,
 )
 from api.types.objects import Driver
-from api.types.secrets import FileTarget, SecretReference, SecretSpec
-from api.types.services import ServiceSpec, UpdateConfig
+from api.types.secrets import SecretSpec
+from api.types.services import UpdateConfig
 from api.types.tasks import TaskState
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.remove import remove_network
@@ -33,36 +31,27 @@ from manager.cluster.secrets_and_configs import create_object, remove_object, up
 from manager.cluster.services.create import create_service
 from manager.cluster.services.revisions import roll_back_to_revision
 from manager.cluster.services.rollout import control_rollout, retry_rollout
-from manager.cluster.services.update import roll_back_service, update_service, with_new_spec
+from manager.cluster.services.update import update_service, with_new_spec
 from manager.core.objects.network import Network
-from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.changes import record_service_change
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.traffic import compute_target_weights
 from manager.core.store.transaction import Transaction
 from manager.secrets.rotate import rotate_secret_or_config
 from tests.fakes.access import user
-from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
-
-
-def with_secret(secret_id: str) -> ServiceSpec:
-    service_spec = spec(replicas(1))
-    reference = SecretReference(SecretID=secret_id, SecretName="key", File=FileTarget(Name="key"))
-    container = replace(service_spec.TaskTemplate.ContainerSpec, Secrets=[reference])
-    return replace(
-        service_spec, TaskTemplate=replace(service_spec.TaskTemplate, ContainerSpec=container)
-    )
-
-
-def secret_values(cluster: ServiceCluster, service_id: str) -> list[bytes]:
-    """Return the secret values of the running tasks."""
-    secrets = cluster.store.view().secrets
-    return [
-        secrets.require(reference.SecretID).spec.Data
-        for task in cluster.running(service_id)
-        for reference in task.spec.ContainerSpec.Secrets
-    ]
+from tests.unit.manager.secrets.harness import (
+    CANARY,
+    change_container,
+    roll_back,
+    rotate,
+    secret_values,
+    start,
+    wait_for_pause,
+    wait_for_tasks,
+    with_secret,
+)
 
 
 async def test_new_version_reaches_every_service_and_can_be_rolled_back() -> None:
@@ -90,53 +79,6 @@ async def test_unchanged_content_creates_no_version() -> None:
 
         assert (secret.ID, []) == (again.ID, again.Services)
         assert {"a": "b"} == cluster.store.view().secrets.require(secret.ID).spec.Labels
-
-
-CANARY = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "0:pause,100"}
-
-
-async def start(cluster: ServiceCluster, **changes: object) -> str:
-    """Run the service `web` with the secret `key`, whose value is `one`."""
-    secret = await create_object(cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"one"))
-    service_id = await cluster.create(replace(with_secret(secret.ID), **changes))
-    await cluster.settle(lambda: set(secret_values(cluster, service_id)) == {b"one"})
-    return service_id
-
-
-async def rotate(cluster: ServiceCluster, data: bytes) -> list[str]:
-    return (
-        await rotate_secret_or_config(cluster.cluster.env, SECRET, "key", data, SYSTEM)
-    ).Services
-
-
-async def change_container(cluster: ServiceCluster, service_id: str, **changes: object) -> None:
-    current = cluster.service(service_id).spec
-    container = replace(current.TaskTemplate.ContainerSpec, **changes)
-    template = replace(current.TaskTemplate, ContainerSpec=container)
-    await cluster.change(service_id, replace(current, TaskTemplate=template))
-
-
-async def roll_back(cluster: ServiceCluster, service_id: str) -> list[str] | None:
-    version = cluster.service(service_id).meta.version_index
-    return (await roll_back_service(cluster.cluster.env, service_id, version)).Warnings
-
-
-async def wait_for_pause(cluster: ServiceCluster, service_id: str) -> None:
-    await cluster.settle(
-        lambda: cluster.store.view().rollouts.require(service_id).state is RolloutState.PAUSED
-    )
-
-
-async def wait_for_tasks(
-    cluster: ServiceCluster, service_id: str, expected: dict[tuple[str, bytes], int]
-) -> None:
-    """Wait until the running tasks have these images and values."""
-
-    def count() -> Counter[tuple[str, bytes]]:
-        images = [task.spec.ContainerSpec.Image for task in cluster.running(service_id)]
-        return Counter(zip(images, secret_values(cluster, service_id), strict=True))
-
-    await cluster.settle(lambda: count() == expected)
 
 
 @pytest.mark.parametrize("labels", [{}, CANARY], ids=["rollback", "abort"])

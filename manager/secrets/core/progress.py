@@ -1,0 +1,132 @@
+"""Assess how far a version has come in the services that use its name.
+
+Every service reaches a state other than UPDATING and ROLLING_BACK by itself, so that no wait lasts
+for ever: an update that makes no progress counts as halted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from api.types.contents import RotationState, ServiceRotation
+from api.types.services import ServiceSpec
+from api.types.tasks import TaskState
+from manager.core.dependencies import describe_unmet_dependencies
+from manager.core.objects.rollout import Rollout, RolloutState
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.defaults import SECOND_NS, update_policy
+from manager.core.orchestrator.updater import PAUSED_STATES, get_blocked_reason, is_updating
+from manager.core.orchestrator.view import is_up
+from manager.core.rollout.changes import active_rollout, describe, stable_service
+from manager.core.rollout.reasons import is_halted, sanitize_line
+from manager.core.store.query import View
+from manager.drain.core.lifecycle import is_healthy
+from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.core.usage import is_active, list_services_using, list_task_versions
+from manager.stacks.core.slots import count_wanted_tasks
+
+OBSTACLE_TIMEOUT_NS: Final = 30 * SECOND_NS
+"""How long an update may stand still for a known reason, such as a task without a node."""
+SILENCE_TIMEOUT_NS: Final = 600 * SECOND_NS
+"""How long it may stand still without one, as during the pull of a large image."""
+
+
+def assess_rotation(
+    view: View, version_id: str, other_ids: Collection[str], now_ns: int
+) -> list[ServiceRotation]:
+    """Return the progress of a version, by service name. `other_ids` are the other versions."""
+    all_ids = {version_id, *other_ids}
+    services = sorted(list_services_using(view, all_ids), key=lambda service: service.spec.Name)
+    return [
+        _assess_service(view, service, set(other_ids), now_ns)
+        for service in services
+        if service.job is None and _has_any(service.spec, all_ids)
+    ]
+
+
+def _assess_service(
+    view: View, service: Service, other_ids: set[str], now_ns: int
+) -> ServiceRotation:
+    tasks = [task for task in view.tasks.by(service=service.id) if _is_relevant(view, task)]
+    state, message = _judge(view, service, tasks, other_ids, now_ns)
+    previous = service.previous_spec if is_updating(service) else None
+    has_outdated_tasks = any(not other_ids.isdisjoint(list_task_versions(task)) for task in tasks)
+    return ServiceRotation(
+        Service=service.spec.Name,
+        State=state,
+        Message=sanitize_line(message),
+        IsPending=has_outdated_tasks or (previous is not None and _has_any(previous, other_ids)),
+    )
+
+
+def _judge(
+    view: View, service: Service, tasks: list[Task], other_ids: set[str], now_ns: int
+) -> tuple[RotationState, str]:
+    status = service.update_status
+    message = "" if status is None else status.Message
+    rollout = active_rollout(view, service.id)
+    is_paused = status is not None and is_updating(service) and status.State in PAUSED_STATES
+    idle_ns = now_ns - _get_last_progress_ns(service, tasks)
+    if _has_any(service.spec, other_ids):
+        if is_updating(service) and not is_paused and idle_ns < SILENCE_TIMEOUT_NS:
+            return RotationState.ROLLING_BACK, message
+        return RotationState.ROLLED_BACK, message or "the service uses another version"
+    if rollout is not None and _has_any(stable_service(view, service, rollout).spec, other_ids):
+        return _get_rollout_state(rollout), describe(rollout)
+    if rollout is None and is_paused:
+        return RotationState.HALTED, message
+    ready = sum(_is_ready(service, task, other_ids, now_ns) for task in tasks)
+    summary = f"{ready} of {len(tasks)} tasks run with this version" if tasks else "no tasks"
+    is_new = not view.tasks.count(service=service.id) and count_wanted_tasks(view, service) > 0
+    # The rollout of another change goes on; only its tasks are replaced.
+    if ready == len(tasks) and not is_new and (rollout is not None or not is_updating(service)):
+        return RotationState.DONE, summary
+    obstacle = _find_obstacle(view, service, tasks)
+    is_stuck = idle_ns > (OBSTACLE_TIMEOUT_NS if obstacle else SILENCE_TIMEOUT_NS)
+    reason = obstacle or ("no progress" if is_stuck else "")
+    state = RotationState.HALTED if is_stuck else RotationState.UPDATING
+    return state, "; ".join(filter(None, (summary, reason)))
+
+
+def _has_any(spec: ServiceSpec, ids: set[str]) -> bool:
+    return not ids.isdisjoint(secret_and_config_ids(spec.TaskTemplate))
+
+
+def _get_rollout_state(rollout: Rollout) -> RotationState:
+    if rollout.state is not RolloutState.PAUSED:
+        return RotationState.UPDATING
+    return RotationState.HALTED if is_halted(rollout) else RotationState.PAUSED
+
+
+def _is_relevant(view: View, task: Task) -> bool:
+    """Return whether to wait for a task. A task on a node that is down cannot report."""
+    return is_active(task) and (not task.node_id or is_up(view.nodes.get(task.node_id)))
+
+
+def _is_ready(service: Service, task: Task, other_ids: set[str], now_ns: int) -> bool:
+    """Return whether a task is healthy with the version. One in a crash loop must first last."""
+    monitor_ns = update_policy(service.spec, is_rollback=False).monitor_ns
+    has_lasted = not task.consecutive_early_exits or now_ns >= task.running_ns + monitor_ns
+    return is_healthy(task) and has_lasted and other_ids.isdisjoint(list_task_versions(task))
+
+
+def _get_last_progress_ns(service: Service, tasks: list[Task]) -> int:
+    """Return the end of the last change's delay and monitoring. Crash loops do not count."""
+    policy = update_policy(service.spec, is_rollback=False)
+    times_ns = [task.meta.updated_ns for task in tasks if not task.consecutive_early_exits]
+    return max([service.meta.updated_ns, *times_ns]) + max(policy.delay_ns, policy.monitor_ns)
+
+
+def _find_obstacle(view: View, service: Service, tasks: list[Task]) -> str:
+    for task in tasks:
+        if task.status.Err:
+            return task.status.Err
+    if any(
+        task.consecutive_early_exits and task.status.State < TaskState.RUNNING for task in tasks
+    ):
+        return "its tasks keep failing"
+    if dependencies := describe_unmet_dependencies(view, service):
+        return f"waits for {dependencies}"
+    return get_blocked_reason(service.update_status)

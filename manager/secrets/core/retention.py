@@ -1,0 +1,68 @@
+"""Decide which older versions of a secret or config to remove.
+
+A version is *surplus* if its name has more versions than `skep.keep-versions` asks for. It is
+removed unless something needs it. The default count spares the versions that release 0.2 made,
+because their users were promised that they stay.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from api.cluster_errors import InvalidSpec
+from api.types.contents import Cause
+from manager.core.objects.secret import Secret
+from manager.core.store.query import View
+from manager.core.store.tables import Table
+from manager.core.store.transaction import Transaction
+from manager.secrets.core.history import T, find_rolled_back, list_versions
+from manager.secrets.core.keep_label import KEEP_ALL, parse_keep_count
+from manager.secrets.core.usage import collect_label_uses, is_active, list_services_using
+
+DEFAULT_KEEP_COUNT: Final = 10
+
+
+def split_surplus(view: View | Transaction, table: Table[T], name: str) -> tuple[list[T], list[T]]:
+    """Return a name's surplus versions, oldest first: the removable ones, and the needed ones."""
+    rows = view.rows(table)
+    versions = list_versions(rows, name)
+    surplus = _list_surplus(view, versions)
+    if not surplus:
+        return [], []
+    # A gateway serves the previous version of a certificate until its key is rotated too.
+    needed_ids = set(collect_label_uses(view)) if len(surplus) == len(versions) - 1 else set()
+    newest = versions[-1]
+    # A sync recognizes the value that a rollback has left, and does not store it again.
+    has_source = isinstance(newest, Secret) and newest.spec.Driver is not None
+    if has_source and (rolled_back := find_rolled_back(rows, newest)):
+        needed_ids.add(rolled_back.id)
+    needed_ids.update(version.id for version in surplus if _is_needed(view, version.id))
+    return (
+        [version for version in surplus if version.id not in needed_ids],
+        [version for version in surplus if version.id in needed_ids],
+    )
+
+
+def list_keepers(view: View | Transaction, version_id: str) -> list[str]:
+    """Return the services and stacks that have a version in a spec or in a revision."""
+    services = {service.spec.Name for service in list_services_using(view, [version_id])}
+    stacks = {f"stack {rev.stack}" for rev in view.stack_revisions.by(content=version_id)}
+    return [*sorted(services), *sorted(stacks)]
+
+
+def _list_surplus(view: View | Transaction, versions: list[T]) -> list[T]:
+    if not versions:
+        return []
+    label_sets = (versions[-1].spec.Labels, *(cluster.spec.Labels for cluster in view.clusters))
+    try:
+        count = next(filter(None, map(parse_keep_count, label_sets)), None)
+    except InvalidSpec:  # an older release stored the label without validation
+        count = KEEP_ALL
+    if count is not None:
+        return versions[:-count]
+    return [v for v in versions[:-DEFAULT_KEEP_COUNT] if v.records[0].cause is not Cause.UNKNOWN]
+
+
+def _is_needed(view: View | Transaction, version_id: str) -> bool:
+    has_tasks = any(map(is_active, view.tasks.by(content=version_id)))
+    return has_tasks or bool(list_keepers(view, version_id))

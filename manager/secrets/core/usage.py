@@ -1,0 +1,132 @@
+"""Find the tasks, services and labels that use the versions of a secret or config."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import TypeAlias
+
+from msgspec.structs import replace
+
+from api.label_values import unquote
+from api.types.contents import VersionUse
+from api.types.services import ServiceSpec
+from api.types.tasks import TaskState
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.dirty import is_canary_task
+from manager.core.rollout.changes import active_rollout, stable_service
+from manager.core.secret_labels import SWARM_REFERRER, iter_label_uses
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.events.core.updates import get_node_name
+from manager.gateway.core.ca_labels import CA_LABELS, get_swarm_labels
+from manager.gateway.core.certificate_label import CERTIFICATE, get_certificate_settings
+from manager.gateway.core.certificate_secrets import load_secret_certificate
+from manager.secrets.core.history import T
+from manager.secrets.core.names import get_original_name, is_older_version
+from manager.secrets.core.references import secret_and_config_ids
+
+LabelUses: TypeAlias = Mapping[str, Sequence[tuple[str, str]]]
+"""For the id of a version, the name of each referrer and the kind of its use."""
+
+
+def list_task_versions(task: Task) -> list[str]:
+    """Return the ids of the secrets and configs that a task runs with."""
+    return secret_and_config_ids(task.spec)
+
+
+def is_active(task: Task) -> bool:
+    """Return whether a task runs, is stopping, or will start."""
+    state = task.status.State
+    is_wanted = task.desired_state <= TaskState.COMPLETE
+    return state <= TaskState.RUNNING and (is_wanted or state > TaskState.ASSIGNED)
+
+
+def list_services_using(view: View | Transaction, ids: Collection[str]) -> list[Service]:
+    """Return the services that have any of these versions in a spec or a revision."""
+    service_ids = {service.id for id_ in ids for service in view.services.by(content=id_)}
+    service_ids |= {rev.service_id for id_ in ids for rev in view.revisions.by(content=id_)}
+    services = filter(None, map(view.services.get, sorted(service_ids)))
+    return [service for service in services if not service.is_removed]
+
+
+def collect_label_uses(view: View | Transaction) -> LabelUses:
+    """Return the uses by labels, which name a secret instead of holding its id."""
+    uses: dict[str, list[tuple[str, str]]] = {}
+    for id_, referrer, use in _iter_label_uses(view):
+        uses.setdefault(id_, []).append((referrer, use))
+    return uses
+
+
+def list_uses(view: View, versions: Sequence[T], label_uses: LabelUses) -> list[VersionUse]:
+    """Return the uses of one name, newest version first, given the result of `list_versions`."""
+    blanks = {
+        version.id: VersionUse(
+            Name=get_original_name(version),
+            Version=version.records[-1].number,
+            ID=version.id,
+            IsCurrent=not is_older_version(version),
+            Service="",
+            Use="",
+        )
+        for version in versions
+    }
+    uses = [*_iter_task_uses(view, blanks)]
+    with_tasks = {(use.ID, use.Service, use.Use) for use in uses}
+    uses += [
+        replace(blanks[id_], Service=service.spec.Name, Use=side)
+        for service in list_services_using(view, blanks)
+        for side, spec in _list_sides(view, service).items()
+        for id_ in blanks.keys() & secret_and_config_ids(spec.TaskTemplate)
+        if (id_, service.spec.Name, side) not in with_tasks
+    ]
+    uses += [
+        replace(blank, Service=referrer, Use=use)
+        for id_, blank in blanks.items()
+        for referrer, use in label_uses.get(id_, ())
+    ]
+    return sorted(uses, key=lambda use: (-use.Version, use.Service, use.Use))
+
+
+def _iter_task_uses(view: View, blanks: Mapping[str, VersionUse]) -> Iterator[VersionUse]:
+    tasks = {task.id: task for id_ in blanks for task in view.tasks.by(content=id_)}
+    sides: dict[str, dict[str, ServiceSpec]] = {}
+    for task in sorted(filter(is_active, tasks.values()), key=lambda task: task.slot):
+        service, node = view.services.get(task.service_id), view.nodes.get(task.node_id)
+        side = "service"
+        if service is not None:
+            if service.id not in sides:
+                sides[service.id] = _list_sides(view, service)
+            if stable := sides[service.id].get("stable"):
+                side = "canary" if is_canary_task(service, stable, task, node) else "stable"
+        is_stopping = task.desired_state > TaskState.COMPLETE
+        for id_ in blanks.keys() & list_task_versions(task):
+            yield replace(
+                blanks[id_],
+                Service=task.service_name,
+                Use=side,
+                Task=task.name,
+                Node="" if node is None else get_node_name(node),
+                State="stopping" if is_stopping else task.status.State.value,
+            )
+
+
+def _list_sides(view: View, service: Service) -> dict[str, ServiceSpec]:
+    rollout = active_rollout(view, service.id)
+    if rollout is None:
+        return {"service": service.spec}
+    return {"canary": service.spec, "stable": stable_service(view, service, rollout).spec}
+
+
+def _iter_label_uses(view: View | Transaction) -> Iterator[tuple[str, str, str]]:
+    for secret, referrer, label, _ in iter_label_uses(view):
+        yield secret.id, referrer, f"label {label}"
+    for service in view.services.by(label=CERTIFICATE):
+        settings = get_certificate_settings(service.spec.Labels)
+        if settings is not None and not settings.is_acme and not service.is_removed:
+            for id_ in load_secret_certificate(view, service.spec, settings).secret_ids:
+                yield id_, service.spec.Name, "certificate"
+    for label in CA_LABELS:
+        name = unquote(get_swarm_labels(view).get(label, ""))
+        if content := view.secrets.find(name=name) or view.configs.find(name=name):
+            yield content.id, SWARM_REFERRER, f"label {label}"

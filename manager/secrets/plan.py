@@ -1,0 +1,64 @@
+"""The dry run of a rotation: make it on a draft of the state, and note its effects."""
+
+from __future__ import annotations
+
+from api.types.contents import PlannedUpdate, RotationPlan, UpdateAction
+from manager.cluster.env import ClusterEnv
+from manager.cluster.secrets_and_configs import SecretOrConfigKind
+from manager.core.objects.service import Service
+from manager.core.store.tables import ROLLOUTS, SERVICES
+from manager.core.store.transaction import Transaction
+from manager.secrets.core.history import T, list_older_versions
+from manager.secrets.core.usage import is_active, list_task_versions
+from manager.secrets.rotate import choose_value, resolve_newest, store_version
+
+
+async def plan_rotation(
+    env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str, data: bytes | None
+) -> RotationPlan:
+    """Return the effects of a rotation, and change nothing. Errors: those of the rotation."""
+    newest = resolve_newest(kind, env.store.view().rows(kind.table), ref)
+    value, cause = await choose_value(env, kind, newest, data)
+
+    def change(tx: Transaction) -> RotationPlan:
+        response = store_version(tx, kind, ref, value, author="", cause=cause)
+        rows = tx.rows(kind.table)
+        older_ids = {v.id for v in list_older_versions(rows, rows.require(response.ID).spec.Name)}
+        updates = {
+            name: PlannedUpdate(Service=name, Action=UpdateAction.REREAD)
+            for name in response.Services
+        }
+        rollout_ids = {new.id for table, _, new in tx.changes() if table is ROLLOUTS and new}
+        for table, before, after in tx.changes():
+            if table is SERVICES and isinstance(before, Service) and isinstance(after, Service):
+                updates[after.spec.Name] = PlannedUpdate(
+                    Service=after.spec.Name,
+                    Action=_choose_action(before, after),
+                    Tasks=_count_tasks(tx, after, older_ids),
+                    Strategy=_get_strategy(tx, after) if after.id in rollout_ids else "",
+                )
+        return RotationPlan(
+            Version=response.Version,
+            Unchanged=response.Unchanged,
+            Updates=[*updates.values()],
+            Warnings=response.Warnings,
+        )
+
+    return await env.store.dry_run(change)
+
+
+def _choose_action(_before: Service, after: Service) -> UpdateAction:
+    return UpdateAction.RESTART if after.job is None else UpdateAction.NEXT_RUN
+
+
+def _count_tasks(tx: Transaction, service: Service, older_ids: set[str]) -> int:
+    """Return the number of tasks that would be replaced or notified."""
+    tasks = tx.tasks.by(service=service.id) if service.job is None else []
+    return sum(is_active(t) and not older_ids.isdisjoint(list_task_versions(t)) for t in tasks)
+
+
+def _get_strategy(tx: Transaction, service: Service) -> str:
+    rollout = tx.rollouts.require(service.id)
+    if rollout.is_finished:
+        return ""
+    return "blue-green" if rollout.is_blue_green else "canary"

@@ -1,0 +1,89 @@
+"""Show the history of a secret or config, its uses, and the progress of its rotation."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.types.contents import HistoryEntry, RotationStatus, VersionUse
+from manager.cluster.env import ClusterEnv
+from manager.cluster.refs import resolve
+from manager.cluster.secrets_and_configs import SecretOrConfigKind
+from manager.core.store.query import View
+from manager.secrets.core.history import T, list_versions
+from manager.secrets.core.names import get_original_name, is_older_version
+from manager.secrets.core.progress import assess_rotation
+from manager.secrets.core.retention import list_keepers
+from manager.secrets.core.usage import collect_label_uses, list_uses
+from process.times import to_api_time
+
+_NAMES_PER_YIELD: Final = 50
+
+
+def list_history(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list[HistoryEntry]:
+    """Return the versions of a name, newest first. Errors: a NotFound subclass, AmbiguousRef."""
+    view = env.store.view()
+    versions = _resolve_versions(view, kind, ref)
+    users: dict[str, set[str]] = {version.id: set() for version in versions}
+    for use in list_uses(view, versions, collect_label_uses(view)):
+        users[use.ID].add(use.Service)
+    entries = []
+    for version in versions:
+        entries += [
+            HistoryEntry(
+                Version=record.number,
+                ID=version.id,
+                CreatedAt=to_api_time(record.created_ns),
+                Author=record.author,
+                Cause=record.cause,
+                RestoredVersion=record.restored_number,
+            )
+            for record in version.records
+        ]
+        entries[-1] = replace(
+            entries[-1],
+            IsCurrent=not is_older_version(version),
+            UsedBy=sorted(users[version.id]),
+            KeptFor=[n for n in list_keepers(view, version.id) if n not in users[version.id]],
+        )
+    return sorted(entries, key=lambda entry: -entry.Version)
+
+
+def list_usage(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list[VersionUse]:
+    """Return the uses of all versions of a name. Errors: a NotFound subclass, AmbiguousRef."""
+    view = env.store.view()
+    return list_uses(view, _resolve_versions(view, kind, ref), collect_label_uses(view))
+
+
+async def list_all_usage(env: ClusterEnv, kind: SecretOrConfigKind[T]) -> list[VersionUse]:
+    """Return the uses of all secrets or all configs, by name."""
+    view = env.store.view()
+    rows, label_uses = view.rows(kind.table), collect_label_uses(view)
+    names = {get_original_name(version) for version in rows.scan() if not kind.is_hidden(version)}
+    uses: list[VersionUse] = []
+    for count, name in enumerate(sorted(names), 1):
+        uses += list_uses(view, list_versions(rows, name), label_uses)
+        if count % _NAMES_PER_YIELD == 0:
+            await asyncio.sleep(0)
+    return uses
+
+
+def inspect_rotation(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> RotationStatus:
+    """Return how far one version has come. Errors: a NotFound subclass, AmbiguousRef."""
+    view = env.store.view()
+    version = resolve(kind.table, view.rows(kind.table), ref)
+    other_ids = {other.id for other in _resolve_versions(view, kind, ref)} - {version.id}
+    return RotationStatus(
+        IsCurrent=not is_older_version(version),
+        Services=assess_rotation(view, version.id, other_ids, env.store.now_ns()),
+    )
+
+
+def _resolve_versions(view: View, kind: SecretOrConfigKind[T], ref: str) -> list[T]:
+    """Return all versions of a name, even if its current version has been removed."""
+    rows = view.rows(kind.table)
+    if rows.find(name=ref) is None and (older := list_versions(rows, ref)):
+        return older
+    return list_versions(rows, get_original_name(resolve(kind.table, rows, ref)))

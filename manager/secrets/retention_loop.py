@@ -1,0 +1,117 @@
+"""Remove the older versions of secrets or configs that their policy no longer keeps."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, Final, Generic
+
+import structlog
+
+from manager.core.objects.cluster import Cluster
+from manager.core.objects.config import Config
+from manager.core.objects.secret import Secret
+from manager.core.store.apply import StoreEvent
+from manager.core.store.command import Action
+from manager.core.store.query import View
+from manager.core.store.tables import (
+    CLUSTERS,
+    REVISIONS,
+    SERVICES,
+    STACK_REVISIONS,
+    TABLES,
+    TASKS,
+    Table,
+)
+from manager.core.store.transaction import Transaction
+from manager.core.store.watch import WatchFilter
+from manager.loops.controller import run_controller
+from manager.loops.delay_queue import DelayQueue
+from manager.loops.isolation import RETRY_S, isolate
+from manager.secrets.core.history import T
+from manager.secrets.core.keep_label import KEEP_LABEL
+from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
+from manager.secrets.core.retention import split_surplus
+from manager.secrets.core.versions import RECORDS_SCHEMA, remove_version
+from manager.store.replicated_store import ReplicatedStore
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+RELEASE_DELAY_S: Final = 10.0
+"""The time between the end of a version's last use and its removal.
+
+`docker stack rm` lists the secrets, removes the services, and then fails on a secret that is gone.
+"""
+_MAX_REMOVALS: Final = 50
+"""The most versions that one transaction removes."""
+
+
+class RetentionLoop(Generic[T]):
+    """Checks a name when it gets a new version or policy, or a user of a surplus version ends."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock, table: Table[T]) -> None:
+        self._store = store
+        self._clock = clock
+        self._table: Table[T] = table
+        self._queue = DelayQueue()
+        self._needed: dict[str, str] = {}
+        """The name of each surplus version that is still needed, by id."""
+
+    async def run(self) -> None:
+        """Remove versions until cancelled."""
+        tables: tuple[Table[Any], ...] = (CLUSTERS, SERVICES, REVISIONS, STACK_REVISIONS, TASKS)
+        filters = map(WatchFilter, (self._table, *tables))
+        await run_controller(self, self._store, self._clock, *filters)
+
+    def resync(self, view: View) -> None:
+        """Enqueue every name that has older versions."""
+        self._queue, self._needed = DelayQueue(), {}
+        self._enqueue_all(view)
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Enqueue the names that a change may affect."""
+        new, old = event.object, event.old
+        if isinstance(new, Secret | Config):
+            if event.action is Action.REMOVE:
+                self._needed.pop(new.id, None)
+                self._enqueue(get_original_name(new), RELEASE_DELAY_S)
+            elif old is None or old.spec != new.spec:
+                self._enqueue(get_original_name(new), 0)
+        elif isinstance(new, Cluster):
+            if old is None or old.spec.Labels.get(KEEP_LABEL) != new.spec.Labels.get(KEEP_LABEL):
+                self._enqueue_all(self._store.view())
+        elif self._needed and event.action is not Action.CREATE:
+            for id_ in TABLES[event.kind].indexes["content"].keys(old or new):
+                if id_ in self._needed:
+                    self._enqueue(self._needed[id_], RELEASE_DELAY_S)
+
+    async def reconcile(self) -> float:
+        """Apply the policy to the names that are due."""
+        for name in self._queue.pop_due(self._clock.now_s()):
+            with isolate(self._table.kind, name, partial(self._enqueue, delay_s=RETRY_S)):
+                await self._apply_policy(name)
+        return self._queue.delay_s(self._clock.now_s())
+
+    async def _apply_policy(self, name: str) -> None:
+        view = self._store.view()
+        if view.schema < RECORDS_SCHEMA:  # the numbers of the other versions would shift
+            return
+        removable, needed = split_surplus(view, self._table, name)
+        self._needed.update((version.id, name) for version in needed)
+        if removable:
+            numbers = await self._store.update(partial(self._remove_surplus, name=name))
+            log.info("versions.removed", kind=self._table.kind, name=name, numbers=numbers)
+            self._enqueue(name, 0)
+
+    def _remove_surplus(self, tx: Transaction, name: str) -> list[int]:
+        removable = split_surplus(tx, self._table, name)[0][:_MAX_REMOVALS]
+        for version in removable:
+            remove_version(tx, self._table, version)
+        return [version.records[-1].number for version in removable]
+
+    def _enqueue_all(self, view: View) -> None:
+        for version in view.rows(self._table).by(label=VERSION_OF_LABEL):
+            self._enqueue(get_original_name(version), 0)
+
+    def _enqueue(self, name: str, delay_s: float) -> None:
+        self._queue.add(name, self._clock.now_s() + delay_s)

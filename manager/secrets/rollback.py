@@ -1,0 +1,70 @@
+"""Roll a secret or config back: make an older version current again, under a new number.
+
+The version keeps its id, so the tasks that still run with it are not replaced.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.access.principal import Principal
+from api.errors import Conflict, NotFound
+from api.types.contents import Cause, RotateResponse
+from manager.cluster.env import ClusterEnv
+from manager.cluster.secrets_and_configs import SecretOrConfigKind
+from manager.core.objects.secret import Secret
+from manager.core.store.transaction import Transaction
+from manager.secrets.core.history import T, list_versions
+from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name, is_older_version
+from manager.secrets.core.versions import make_current
+from manager.secrets.rotate import distribute_version, resolve_newest
+
+_MAX_LISTED_NUMBERS: Final = 20
+
+
+async def roll_back_secret_or_config(
+    env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str, number: int, principal: Principal
+) -> RotateResponse:
+    """Return to the content of a version, by default (0) the one before the current version.
+
+    The labels and the driver stay as they are now.
+    Errors:  a NotFound subclass, AmbiguousRef, Conflict, and the errors of a service update.
+    """
+
+    def change(tx: Transaction) -> RotateResponse:
+        rows = tx.rows(kind.table)
+        newest = resolve_newest(kind, rows, ref)
+        name, author = get_original_name(newest), principal.author
+        subject = f"{kind.table.kind} {name}"
+        target = rows.require(_find_target(subject, list_versions(rows, name), number).id)
+        if not newest.spec.Data or not target.spec.Data:
+            raise Conflict(
+                f"{subject} has no stored value to return to, because each task fetches its own: "
+                f"`skep secret rotate {name}` makes the tasks fetch it again"
+            )
+        if not is_older_version(target):
+            return distribute_version(tx, kind, target, author, is_new=False)
+        if isinstance(target, Secret) and isinstance(newest, Secret):
+            rows.update(replace(target, spec=replace(target.spec, Driver=newest.spec.Driver)))
+        labels = {key: text for key, text in newest.spec.Labels.items() if key != VERSION_OF_LABEL}
+        current = make_current(tx, kind.table, target, labels, author=author, cause=Cause.ROLLBACK)
+        response = distribute_version(tx, kind, current, author, is_new=True)
+        return replace(response, RestoredVersion=current.records[-1].restored_number)
+
+    return await env.store.update(change)
+
+
+def _find_target(subject: str, versions: Sequence[T], number: int) -> T:
+    if not number:
+        older = [version for version in versions if is_older_version(version)]
+        if not older:
+            raise Conflict(f"{subject} has no older version to return to")
+        return older[-1]
+    by_number = {record.number: version for version in versions for record in version.records}
+    if number not in by_number:
+        kept = ", ".join(map(str, sorted(by_number)[-_MAX_LISTED_NUMBERS:]))
+        raise NotFound(f"{subject} has no version {number}: its newest versions are {kept}")
+    return by_number[number]

@@ -1,0 +1,21 @@
+"""The label `skep.keep-versions`."""
+
+from __future__ import annotations
+
+import pytest
+
+from api.cluster_errors import InvalidSpec
+from manager.secrets.core.keep_label import KEEP_ALL, KEEP_LABEL, parse_keep_count
+
+
+@pytest.mark.parametrize(("text", "count"), [("1", 1), ('"25"', 25), ("All", KEEP_ALL)])
+def test_count_is_a_number_or_all(text: str, count: int) -> None:
+    assert parse_keep_count({KEEP_LABEL: text}) == count
+
+
+@pytest.mark.parametrize(
+    "text", ["", "0", "-1", "1001", "3d", "\u0663", pytest.param("9" * 5000, id="huge")]
+)
+def test_other_values_are_refused(text: str) -> None:
+    with pytest.raises(InvalidSpec, match="from 1 to 1000"):
+        parse_keep_count({KEEP_LABEL: text})

@@ -1,0 +1,111 @@
+"""The progress of a rotation, which always comes to a result."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from api.types.contents import RotationState, ServiceRotation
+from api.types.secrets import SecretSpec
+from api.types.services import UpdateConfig
+from api.types.tasks import Placement
+from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import create_object
+from manager.cluster.services.rollout import control_rollout
+from manager.core.rollout.machine import RolloutCommand
+from manager.secrets.queries import inspect_rotation
+from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.unit.manager.core.orchestrator.world import replicas
+from tests.unit.manager.secrets.harness import (
+    CANARY,
+    change_container,
+    fail_tasks_with,
+    rotate,
+    secret_values,
+    start,
+    wait_for_pause,
+    wait_for_tasks,
+    with_secret,
+)
+
+
+async def wait_for_result(cluster: ServiceCluster, step_s: float = 0) -> ServiceRotation:
+    def assess() -> ServiceRotation:
+        [progress] = inspect_rotation(cluster.cluster.env, SECRET, "key").Services
+        return progress
+
+    def has_ended() -> bool:
+        cluster.advance(step_s)
+        return assess().State not in (RotationState.UPDATING, RotationState.ROLLING_BACK)
+
+    await cluster.settle(has_ended)
+    return assess()
+
+
+async def test_rotation_is_done_once_every_task_has_the_version() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster, Mode=replicas(3))
+        await rotate(cluster, b"two")
+
+        result = await wait_for_result(cluster)
+
+        assert (result.State, result.IsPending) == (RotationState.DONE, False)
+        assert secret_values(cluster, service_id) == [b"two"] * 3
+
+
+@pytest.mark.parametrize(
+    ("action", "state", "values"),
+    [
+        ("pause", RotationState.HALTED, [b"one"] * 2),
+        ("rollback", RotationState.ROLLED_BACK, [b"one"] * 3),
+        ("continue", RotationState.HALTED, []),
+    ],
+)
+async def test_bad_value_ends_by_the_failure_action(
+    action: str, state: RotationState, values: list[bytes]
+) -> None:
+    async with service_cluster() as cluster:
+        policy = UpdateConfig(Parallelism=1, FailureAction=action)
+        service_id = await start(cluster, Mode=replicas(3), UpdateConfig=policy)
+        await wait_for_tasks(cluster, service_id, {("a", b"one"): 3})
+        fail_tasks_with(cluster, b"bad")
+        await rotate(cluster, b"bad")
+
+        result = await wait_for_result(cluster, step_s=0.4)
+
+        assert (result.State, secret_values(cluster, service_id)) == (state, values)
+
+
+async def test_manual_step_of_a_canary_is_a_result() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster, Labels=CANARY)
+        await rotate(cluster, b"two")
+
+        assert (await wait_for_result(cluster)).State is RotationState.PAUSED
+        await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
+        assert (await wait_for_result(cluster)).State is RotationState.ROLLED_BACK
+
+
+async def test_rollout_of_another_change_is_not_awaited() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster, Labels=CANARY)
+        await change_container(cluster, service_id, Image="b")
+        await wait_for_pause(cluster, service_id)
+        await rotate(cluster, b"two")
+
+        assert (await wait_for_result(cluster)).State is RotationState.DONE
+        assert secret_values(cluster, service_id) == [b"two"] * 2
+
+
+async def test_task_without_a_node_halts_the_rotation() -> None:
+    async with service_cluster() as cluster:
+        secret = await create_object(cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"1"))
+        service = with_secret(secret.ID)
+        template = replace(service.TaskTemplate, Placement=Placement(Constraints=["node.id==none"]))
+        await cluster.create(replace(service, TaskTemplate=template))
+        await rotate(cluster, b"2")
+
+        result = await wait_for_result(cluster, step_s=0.4)
+
+        assert result.State is RotationState.HALTED
+        assert "no suitable node" in result.Message

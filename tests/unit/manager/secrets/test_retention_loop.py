@@ -1,0 +1,114 @@
+"""Removal of older versions by their policy."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from api.types.secrets import SecretSpec
+from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import create_object
+from manager.cluster.services.remove import remove_service
+from manager.core.store.tables import SECRETS
+from manager.core.store.transaction import Transaction
+from manager.secrets.core.keep_label import KEEP_LABEL
+from manager.secrets.core.retention import split_surplus
+from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.unit.manager.secrets.harness import (
+    numbers,
+    rotate,
+    start,
+    store_unnumbered_versions,
+    wait_for_tasks,
+)
+
+
+async def create(cluster: ServiceCluster, count: int, labels: dict[str, str]) -> None:
+    await create_object(
+        cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"1", Labels=labels)
+    )
+    for number in range(2, count + 1):
+        await rotate(cluster, b"%d" % number)
+
+
+async def label_swarm(cluster: ServiceCluster, count: str) -> None:
+    def change(tx: Transaction) -> None:
+        [swarm] = tx.clusters
+        tx.clusters.update(replace(swarm, spec=replace(swarm.spec, Labels={KEEP_LABEL: count})))
+
+    await cluster.store.update(change)
+
+
+def list_removable(cluster: ServiceCluster) -> list[bytes]:
+    return [version.spec.Data for version in split_surplus(cluster.store.view(), SECRETS, "key")[0]]
+
+
+@pytest.mark.parametrize(
+    ("swarm", "secret", "oldest"), [("", "", 4), ("2", "", 12), ("2", "3", 11), ("2", "all", 1)]
+)
+async def test_label_of_the_secret_precedes_the_swarm_and_the_default(
+    swarm: str, secret: str, oldest: int
+) -> None:
+    async with service_cluster() as cluster:
+        if swarm:
+            await label_swarm(cluster, swarm)
+
+        await create(cluster, 13, {KEEP_LABEL: secret} if secret else {})
+
+        await cluster.settle(lambda: numbers(cluster) == [*range(oldest, 14)])
+        assert list_removable(cluster) == []
+
+
+async def test_versions_of_release_0_2_stay_until_a_label_says_otherwise() -> None:
+    async with service_cluster() as cluster:
+        await store_unnumbered_versions(cluster, 70)
+        for number in range(71, 83):
+            await rotate(cluster, b"%d" % number)
+        await cluster.settle(lambda: numbers(cluster) == [*range(1, 71), *range(73, 83)])
+
+        await label_swarm(cluster, "2")
+
+        await cluster.settle(lambda: numbers(cluster) == [81, 82])
+
+
+async def test_version_stays_while_a_revision_or_the_previous_spec_needs_it() -> None:
+    async with service_cluster() as cluster:
+        await label_swarm(cluster, "1")
+        service_id = await start(cluster)
+        for number in range(2, 13):
+            await rotate(cluster, b"%d" % number)
+            await wait_for_tasks(cluster, service_id, {("a", b"%d" % number): 1})
+        await cluster.settle(lambda: list_removable(cluster) == [])
+        # Each rotation interrupted an update, so the previous spec still has version 1.
+        assert numbers(cluster) == [1, *range(3, 13)]
+
+        await remove_service(cluster.cluster.env, service_id)
+
+        await cluster.settle(lambda: numbers(cluster) == [12])
+
+
+async def test_version_stays_while_the_task_of_a_removed_service_stops() -> None:
+    async with service_cluster() as cluster:
+        await label_swarm(cluster, "1")
+        service_id = await start(cluster)
+        for agent in cluster.agents.values():
+            agent.holds_stops = True
+        await remove_service(cluster.cluster.env, service_id)
+        await rotate(cluster, b"two")
+        assert (numbers(cluster), list_removable(cluster)) == ([1, 2], [])
+
+        for agent in cluster.agents.values():
+            agent.holds_stops = False
+            await agent.work()
+
+        await cluster.settle(lambda: numbers(cluster) == [2])
+
+
+async def test_new_leader_finishes_the_removal() -> None:
+    async with service_cluster() as cluster:
+        await cluster.depose()
+        await create(cluster, 3, {KEEP_LABEL: "1"})
+
+        cluster.lead()
+
+        await cluster.settle(lambda: numbers(cluster) == [3])

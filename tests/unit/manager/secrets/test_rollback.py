@@ -1,0 +1,124 @@
+"""Rollbacks of a secret: an older version becomes current under a new number."""
+
+from __future__ import annotations
+
+import pytest
+
+from api.access.principal import SYSTEM
+from api.errors import Conflict, NotFound
+from api.types.contents import Cause
+from api.types.secrets import SecretSpec
+from api.types.services import UpdateConfig
+from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import create_object
+from manager.secrets.rotate import rotate_secret_or_config, store_version
+from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.unit.manager.core.orchestrator.world import replicas
+from tests.unit.manager.secrets.harness import (
+    CANARY,
+    fail_tasks_with,
+    numbers,
+    roll_back,
+    roll_back_secret,
+    rotate,
+    start,
+    wait_for_pause,
+    wait_for_tasks,
+)
+
+
+async def sync(cluster: ServiceCluster, data: bytes) -> bool:
+    """Store a value as a loop does; return whether it became a version."""
+    response = await cluster.store.update(
+        lambda tx: store_version(
+            tx, SECRET, "key", data, author="", cause=Cause.SYNCED, is_automatic=True
+        )
+    )
+    return not response.Unchanged
+
+
+async def test_bad_value_stops_after_the_first_batch_and_the_rollback_spares_the_others() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(
+            cluster, Mode=replicas(3), UpdateConfig=UpdateConfig(Parallelism=1)
+        )
+        await wait_for_tasks(cluster, service_id, {("a", b"one"): 3})
+        fail_tasks_with(cluster, b"bad")
+        await rotate(cluster, b"bad")
+        await cluster.settle(
+            lambda: getattr(cluster.service(service_id).update_status, "State", "") == "paused"
+        )
+        spared = {task.id for task in cluster.running(service_id)}
+
+        response = await roll_back_secret(cluster)
+
+        await wait_for_tasks(cluster, service_id, {("a", b"one"): 3})
+        assert (response.Version, response.RestoredVersion, response.Services) == (3, 1, ["web"])
+        assert len(spared) == 2
+        assert spared < {task.id for task in cluster.running(service_id)}
+
+
+async def test_rollback_ends_the_canary_of_a_rotation() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster, Labels=CANARY)
+        stable = cluster.running(service_id)
+        await rotate(cluster, b"two")
+        await wait_for_pause(cluster, service_id)
+
+        await roll_back_secret(cluster)
+
+        await cluster.settle(lambda: cluster.running(service_id) == stable)
+        assert cluster.store.view().rollouts.require(service_id).is_finished
+
+
+async def test_every_number_stays_a_target_and_the_labels_stay() -> None:
+    async with service_cluster() as cluster:
+        env = cluster.cluster.env
+        await create_object(env, SECRET, SecretSpec(Name="key", Data=b"1"))
+        await rotate(cluster, b"2")
+        await rotate_secret_or_config(env, SECRET, "key", b"3", SYSTEM, {"a": "b"})
+        values = []
+
+        for number in (1, 0, 1, 1):
+            await roll_back_secret(cluster, number)
+            values.append(cluster.store.view().secrets.find(name="key").spec.Data)
+
+        assert values == [b"1", b"3", b"1", b"1"]
+        assert numbers(cluster) == [1, 2, 3, 4, 5, 6]
+        assert cluster.store.view().secrets.find(name="key").spec.Labels == {"a": "b"}
+
+
+async def test_missing_target_is_refused() -> None:
+    async with service_cluster() as cluster:
+        await start(cluster)
+
+        with pytest.raises(Conflict, match="secret key has no older version"):
+            await roll_back_secret(cluster)
+        with pytest.raises(NotFound, match="no version 7: its newest versions are 1"):
+            await roll_back_secret(cluster, 7)
+
+
+async def test_sync_does_not_undo_a_rollback_but_brings_the_next_change() -> None:
+    async with service_cluster() as cluster:
+        await start(cluster)
+        await sync(cluster, b"two")
+        await sync(cluster, b"bad")
+        await roll_back_secret(cluster)
+        await roll_back_secret(cluster, 1)
+
+        assert [await sync(cluster, data) for data in (b"bad", b"fixed", b"bad")] == [
+            False,
+            True,
+            True,
+        ]
+
+
+async def test_sync_does_not_undo_the_rollback_of_a_service() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster)
+        await sync(cluster, b"two")
+        await roll_back(cluster, service_id)
+        rolled_back = cluster.service(service_id).spec
+
+        assert not await sync(cluster, b"two")
+        assert cluster.service(service_id).spec == rolled_back
