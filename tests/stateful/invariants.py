@@ -12,7 +12,7 @@ from manager.core.objects.task import Task
 from manager.core.rollout.reasons import GATE
 from manager.core.store.query import View
 from tests.stateful.cluster import NODES, Cluster
-from tests.stateful.specs import CONTENTS, content_ids, content_values
+from tests.stateful.specs import CONTENTS, content_ids, content_versions
 
 S = TaskState
 
@@ -141,7 +141,8 @@ def check_converged(cluster: Cluster, service: Service) -> None:
         assert task.status.State is S.RUNNING, f"{task.name} is {task.status.State.value}"
         assert task.spec in (new, stable), f"{task.name} has an outdated spec"
         files = cluster.agents[task.node_id].containers[task.id].files
-        assert {key: int(data) for key, data in files.items()} == content_values(view, task.spec)
+        versions = content_versions(view, task.spec)
+        assert files == {name: version.spec.Data for name, version in versions.items()}
         if task.reload is not None:
             assert task.reload.healthy_ns, f"the reload of {task.name} has no result"
             assert task.reload.notified_ids == [*content_ids(task.spec).values()]

@@ -50,7 +50,7 @@ from manager.drain.operations import drain_node
 from manager.gateway.core.admission import HostTaken
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import DeployInProgress, StackRefused
-from tests.stateful import autoscale, claims, gateway, invariants, stacks
+from tests.stateful import autoscale, claims, gateway, generated, invariants, stacks
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.specs import (
     CONTENTS,
@@ -108,6 +108,8 @@ class ClusterMachine(RuleBasedStateMachine):
 
     def attempt(self, operation: Coroutine[Any, Any, Any], *refusals: type[SkepError]) -> bool:
         """Run an operation; return False if it was refused with one of these errors."""
+        if generated.is_scheduled(self.cluster):  # a renewal may be committed just before
+            refusals += (StaleVersion,)
         if self.stack.is_deploying:  # its rollback or prune may be committed just before
             refusals += (NoSuchService, StaleVersion)
         try:
@@ -357,6 +359,17 @@ class ClusterMachine(RuleBasedStateMachine):
                 self.min_values.setdefault(service.id, {})[name] = value
         cluster.wait(pause_s)
 
+    @has_services
+    @rule(pick=picks, pause_s=pauses)
+    def use_generated_secret(self, pick: int, pause_s: float) -> None:
+        """Give a service a secret that is renewed during all later steps."""
+        spec = generated.build_spec(generated.NAME, renew=f"{generated.INTERVAL_S}s")
+        if not generated.is_scheduled(self.cluster):
+            generated.deploy(self.cluster, spec)
+        secret, service = self.cluster.view.secrets.find(name=spec.Name), self.pick(pick)
+        self.update(service, generated.with_secret(service.spec, secret))
+        self.cluster.wait(pause_s)
+
     @rule()
     def prune(self) -> None:
         """Remove every secret, config and network that the manager does not protect."""
@@ -421,6 +434,7 @@ class ClusterMachine(RuleBasedStateMachine):
     def converge(self, finishes_rollouts: bool) -> None:
         """Once all faults are repaired, every service reaches its spec, and the cluster rests."""
         cluster = self.cluster
+        generated.end_schedule(cluster)
         cluster.crashing_images.clear()
         cluster.leader.metrics.is_down = False
         for node_id in NODES:
@@ -473,6 +487,7 @@ class ClusterMachine(RuleBasedStateMachine):
         claims.check_slots_stay_with_their_data(self.cluster, self.data_nodes)
         invariants.check_drains(self.cluster)
         autoscale.check_counts(self.cluster, self.autoscaled)
+        generated.check_no_early_renewal(self.cluster)
         self.stack.check_ends_whole()
         self._check_rotations_last()
         self._check_jobs_stay_completed()

@@ -14,6 +14,8 @@ from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import TaskSpec
 from manager.cluster.configs import CONFIG
 from manager.cluster.secrets import SECRET
+from manager.core.objects.config import Config
+from manager.core.objects.secret import Secret
 from manager.core.store.query import View
 from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB, job, replicas, spec
 
@@ -109,9 +111,22 @@ def content_ids(template: TaskSpec) -> dict[str, str]:
     }
 
 
-def content_values(view: View, template: TaskSpec) -> dict[str, int]:
-    """Return the values of a template's secrets and configs; a rotation makes a value larger."""
+def content_versions(view: View, template: TaskSpec) -> dict[str, Secret | Config]:
+    """Return the versions of a template's secrets and configs by name."""
     return {
-        name: int(view.rows(CONTENTS.get(name, SECRET).table).require(content_id).spec.Data)
+        name: view.rows(CONTENTS.get(name, SECRET).table).require(content_id)
         for name, content_id in content_ids(template).items()
+    }
+
+
+def content_values(view: View, template: TaskSpec) -> dict[str, int]:
+    """Return the values of a template's secrets and configs; a rotation makes a value larger.
+
+    A generated secret is represented by the number of its version.
+    """
+    return {
+        name: version.records[-1].number
+        if getattr(version.spec, "Driver", None)
+        else int(version.spec.Data)
+        for name, version in content_versions(view, template).items()
     }
