@@ -39,7 +39,7 @@ class Feature(Struct, frozen=True, kw_only=True):
 
     routes:   patterns of paths, with `*` for a variable part.
     label:    the label, or label prefix, that enables the feature on specs of `spec_types`.
-    driver:   the secret driver that also enables the feature.
+    driver:   the secret driver that also enables the feature; `*` for any.
     is_used:  if set, decides whether a service spec uses the feature, instead of the label.
     """
 
@@ -142,6 +142,7 @@ FEATURES: Final = (
         spec_types=(SecretSpec, SwarmSpec),
         driver="vault",
     ),
+    Feature(name="secret drivers", schema=3, spec_types=(SecretSpec,), driver="*"),
     IDENTITY,
     Feature(name="canaries by header", schema=3, label="skep.rollout.header"),
     Feature(name="canaries by cookie", schema=3, label="skep.rollout.cookie"),
@@ -211,7 +212,7 @@ def _is_in_spec(feature: Feature, spec: Spec) -> bool:
         feature.driver
         and isinstance(spec, SecretSpec)
         and spec.Driver
-        and spec.Driver.Name == feature.driver
+        and fnmatchcase(spec.Driver.Name, feature.driver)
     ):
         return True
     return isinstance(spec, feature.spec_types) and bool(_labels(feature, spec))

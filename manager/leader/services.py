@@ -11,6 +11,7 @@ from typing import TypeVar
 from manager.autoscale.loop import AutoscaleLoop
 from manager.core.network_keys import SECRET_BYTES
 from manager.core.rollout.results import CheckResultCache
+from manager.core.store.tables import SECRETS
 from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.monitor import RolloutMonitor
@@ -23,6 +24,7 @@ from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
 from manager.loops.log_broker import LogBroker
 from manager.loops.network_keys import NetworkKeyLoop
+from manager.loops.on_demand import run_on_demand
 from manager.loops.overlays import OverlayLoop
 from manager.loops.raise_schema import SchemaLoop
 from manager.loops.roles import RoleLoop
@@ -31,6 +33,7 @@ from manager.ports.issuer import Issuer
 from manager.ports.manager_status import StatusSource
 from manager.ports.members import RaftMembers
 from manager.ports.metrics_provider import MetricsProvider
+from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.stats.core.store import StatsStore
 from manager.stats.loop import StatsLoop
 from manager.store.replicated_store import ReplicatedStore
@@ -128,6 +131,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "rotation": RootRotationLoop(store, env.issuer).run,
             "schema": SchemaLoop(store, env.members, env.statuses, clock).run,
             "dispatch": dispatch.run,
+            "secret drivers": partial(_run_secret_drivers, store, clock, dispatch),
             "stats": StatsLoop(store, clock, sessions.stats).run,
             "logs": log_broker.run,
             "overlays": overlays.run,
@@ -138,3 +142,12 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             **create_service_loops(store, clock, store.now_ns, env.metrics_provider, monitor),
         },
     )
+
+
+async def _run_secret_drivers(store: ReplicatedStore, clock: Clock, dispatch: DispatchLoop) -> None:
+    async def run() -> None:
+        from manager.secrets.drivers.loop import DriverLoop  # noqa: PLC0415 - only if it is used
+
+        await DriverLoop(store, clock, dispatch).run()
+
+    await run_on_demand(store, SECRETS, lambda secret: is_plugin_secret(secret.spec), run)

@@ -19,6 +19,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.controller import NEVER, run_controller
+from manager.secrets.drivers.core.values import DriverValues
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
@@ -43,6 +44,7 @@ class DispatchLoop:
         self._store = store
         self._clock = clock
         self._sessions = sessions
+        self.driver_values = DriverValues()
         self._outboxes: dict[str, _Outbox] = {}
         self._pending_nodes: dict[str, None] = {}
 
@@ -63,6 +65,12 @@ class DispatchLoop:
         if outbox is not None and must_notify_node(event.old, task, event.action):
             outbox.add(task.id)
             self._pending_nodes[task.node_id] = None
+
+    def resend(self, node_id: str, task_id: str) -> None:
+        """Compute a task's assignment again, after a change outside the store."""
+        if (outbox := self._outboxes.get(node_id)) is not None:
+            outbox.add(task_id)
+            outbox.wake(self._clock.now_s())
 
     async def reconcile(self) -> float:
         """Wake the stream of the next node that has pending changes."""
@@ -92,7 +100,9 @@ class DispatchLoop:
             while True:
                 view = self._store.view()
                 assignments = NodeAssignments(
-                    node_id, supported_version(view.nodes.require(node_id).description)
+                    node_id,
+                    supported_version(view.nodes.require(node_id).description),
+                    self.driver_values,
                 )
                 yield assignments.compute_complete(view), True
                 while (task_ids := await outbox.next_batch()) is not None:

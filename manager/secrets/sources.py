@@ -12,6 +12,7 @@ from api.types.secrets import SecretSpec
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
+from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.generate.core import settings as generate_settings
 from manager.secrets.generate.core.values import generate_value
 
@@ -57,6 +58,12 @@ SOURCES: Final[tuple[Source, ...]] = (
         cause=Cause.GENERATED,
         has_same_value=generate_settings.has_same_value,
         collect_labels=generate_settings.collect_labels,
+    ),
+    Source(
+        matches=is_plugin_secret,
+        fetch=fetch_no_data,
+        cause=Cause.RENEWED,
+        refusal="its driver supplies the value",
     ),
 )
 

@@ -8,7 +8,7 @@ when the last such task has ended or was reloaded with another version.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TypeAlias
 
 from msgspec import Struct
@@ -23,6 +23,7 @@ from manager.core.objects.task import Task, TaskNetwork
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.command import Action
 from manager.core.store.query import View
+from manager.secrets.drivers.core.values import DriverValues
 from manager.secrets.reload.core.progress import get_reload_number
 
 AssignedObject: TypeAlias = AssignedTask | AssignedSecret | AssignedConfig | ClusterNetwork
@@ -49,14 +50,18 @@ class _SentTask(Struct, frozen=True, gc=False):
     spec: TaskSpec
     reload_number: int
     has_ended: bool
+    missing_ids: Sequence[str] = ()  # of the secrets whose drivers have not answered yet
 
 
 class NodeAssignments:
     """Tracks the assignments sent to one node, whose agent supports `wire_version`."""
 
-    def __init__(self, node_id: str, wire_version: int = VERSION) -> None:
+    def __init__(
+        self, node_id: str, wire_version: int = VERSION, driver_values: DriverValues | None = None
+    ) -> None:
         self._node_id = node_id
         self._wire_version = wire_version
+        self._driver_values = driver_values or DriverValues()
         self._sent: dict[str, _SentTask] = {}
         # Reference counts of the secrets, configs and networks that the sent tasks use.
         self._ref_counts: Counter[AssignmentKey] = Counter()
@@ -75,7 +80,12 @@ class NodeAssignments:
         tasks = view.tasks
         for task_id in task_ids:
             old, task = self._sent.get(task_id), self._task_if_assignable(tasks.get(task_id))
-            new = _to_sent_task(task) if task is not None else None
+            new = None
+            if task is not None:
+                task, missing_ids = self._driver_values.resolve(task, view)
+                if missing_ids and _waits_for_secrets(old, task):
+                    continue
+                new = _to_sent_task(task, missing_ids)
             self._count_dependencies(old, -1, old_counts)
             self._count_dependencies(new, 1, old_counts)
             if task is not None and new is not None:
@@ -87,7 +97,10 @@ class NodeAssignments:
                 removed.append((AssignedTask, task_id))
         added = [key for key, count in old_counts.items() if not count and self._ref_counts[key]]
         dropped = [key for key, count in old_counts.items() if count and not self._ref_counts[key]]
-        return AssignmentChange([*_load_objects(added, view), *items], [*removed, *dropped])
+        objects = (
+            self._driver_values.get(id_) or _load_object(kind, id_, view) for kind, id_ in added
+        )
+        return AssignmentChange([*filter(None, objects), *items], [*removed, *dropped])
 
     def _task_if_assignable(self, task: Task | None) -> Task | None:
         """Return the task if it must be sent to the node."""
@@ -132,7 +145,17 @@ def must_notify_node(old: Task | None, new: Task, action: Action) -> bool:
     return after.has_ended and not before.has_ended and bool(_list_dependencies(before))
 
 
-def _to_sent_task(task: Task) -> _SentTask:
+def _waits_for_secrets(sent: _SentTask | None, task: Task) -> bool:
+    """Return whether a task is held back while values of secret drivers are missing.
+
+    A task that the node already has is always sent to a new session, or the node would remove it.
+    """
+    if task.desired_state > TaskState.COMPLETE or task.status.State > TaskState.RUNNING:
+        return False
+    return task.status.State is TaskState.ASSIGNED if sent is None else sent.spec != task.spec
+
+
+def _to_sent_task(task: Task, missing_ids: Sequence[str] = ()) -> _SentTask:
     return _SentTask(
         task.desired_state,
         task.networks,
@@ -140,6 +163,7 @@ def _to_sent_task(task: Task) -> _SentTask:
         task.spec,
         get_reload_number(task),
         task.status.State > TaskState.RUNNING,
+        missing_ids,
     )
 
 
@@ -153,7 +177,11 @@ def _list_dependencies(sent: _SentTask) -> list[AssignmentKey]:
         return networks
     return [
         *networks,
-        *((AssignedSecret, secret.SecretID) for secret in container.Secrets),
+        *(
+            (AssignedSecret, secret.SecretID)
+            for secret in container.Secrets
+            if secret.SecretID not in sent.missing_ids
+        ),
         *((AssignedConfig, config.ConfigID) for config in container.Configs),
     ]
 
@@ -210,14 +238,6 @@ def _to_assigned_task(task: Task, registry_auth: str) -> AssignedTask:
         RegistryAuth=registry_auth,
         ReloadNumber=get_reload_number(task),
     )
-
-
-def _load_objects(keys: Iterable[AssignmentKey], view: View) -> Iterable[AssignedObject]:
-    """Yield the secrets, configs and networks with these keys."""
-    for kind, object_id in keys:
-        item = _load_object(kind, object_id, view)
-        if item is not None:
-            yield item
 
 
 def _load_object(kind: type[AssignedObject], object_id: str, view: View) -> AssignedObject | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from api.cluster_errors import InvalidSpec, Unimplemented
+from api.cluster_errors import InvalidSpec
 from api.container_templates import TEMPLATE_NAME
 from api.templates.errors import CallError, TemplateError
 from api.templates.execute import render
@@ -17,7 +17,8 @@ from manager.core.validate.containers import SAMPLE_CONTEXT
 from manager.core.validate.names import check_file_name
 from manager.core.validate.storable import check_storable
 from manager.secrets.core.keep_label import parse_keep_count
-from manager.secrets.generate.core.settings import check_generate_labels, is_generated
+from manager.secrets.drivers.core.admission import check_plugin_secret, is_plugin_secret
+from manager.secrets.generate.core.settings import check_generate_labels
 from vault.core.sources import Mode, parse_source
 
 SECRET_LIMIT_BYTES = 500 * 1024
@@ -25,7 +26,7 @@ CONFIG_LIMIT_BYTES = 1000 * 1024
 
 
 def check_secret_spec(spec: SecretSpec) -> None:
-    """Reject an invalid secret. Errors: InvalidSpec, Unimplemented."""
+    """Reject an invalid secret. Errors: InvalidSpec."""
     check_file_name(spec.Name)
     parse_keep_count(spec.Labels)
     _check_templating(spec.Templating, spec.Data)
@@ -38,12 +39,10 @@ def check_secret_spec(spec: SecretSpec) -> None:
                 )
             check_storable(spec)
             return
-    elif spec.Driver is not None and not is_generated(spec):
-        if not spec.Driver.Name:
-            raise InvalidSpec("secret driver must have a name")
-        raise Unimplemented(
-            f"secret driver {spec.Driver.Name}: secrets of drivers are not supported; give the data"
-        )
+    elif is_plugin_secret(spec):
+        check_plugin_secret(spec)
+        check_storable(spec)
+        return
     _check_size("secret", spec.Data, SECRET_LIMIT_BYTES)
     check_storable(spec)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import InvalidSpec, Unimplemented
+from api.cluster_errors import InvalidSpec
 from api.errors import SkepError
 from api.types.configs import ConfigSpec
 from api.types.objects import Driver
@@ -69,10 +69,20 @@ def _check(spec: SecretSpec | ConfigSpec) -> None:
         check_config_spec(spec)
 
 
-def test_secret_with_a_driver_is_rejected() -> None:
-    """Secret drivers are not supported, so tasks would find an empty file."""
-    with pytest.raises(Unimplemented, match="secret driver vault"):
-        check_secret_spec(SecretSpec(Name="db", Driver=Driver(Name="vault")))
+@pytest.mark.parametrize(
+    ("name", "data", "reason"),
+    [
+        ("", b"", "must have a name"),
+        ("../keeper", b"", "name of a plugin's socket"),
+        ("acme/keeper:latest", b"", "`docker plugin install` are not supported"),
+        ("keeper", b"x", "takes no data"),
+    ],
+)
+def test_secret_of_a_plugin_needs_a_plain_name_and_no_data(
+    name: str, data: bytes, reason: str
+) -> None:
+    with pytest.raises(InvalidSpec, match=reason):
+        check_secret_spec(SecretSpec(Name="db", Data=data, Driver=Driver(Name=name)))
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,176 @@
+"""Call a plugin: each call is a POST with JSON, and the first follows a handshake."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import ssl
+from collections.abc import Callable
+from dataclasses import dataclass
+from http import HTTPStatus
+from typing import Final, TypeVar
+
+import aiohttp
+import msgspec
+from msgspec import Struct, field
+
+from api.errors import InvalidArgument
+from api.http.bodies import build_json_decoder
+from api.plugins.discovery import PluginDirectories, PluginError, PluginTLSConfig, find_plugin
+from api.trust import allow_partial_chain
+
+T = TypeVar("T")
+
+_MEDIA_TYPE: Final = "application/vnd.docker.plugins.v1.2+json"
+_TIMEOUT_S: Final = 30.0
+_MAX_CONCURRENT_CALLS: Final = 16
+_MAX_RESPONSE_BYTES: Final = 1 << 20
+_MAX_REASON_LENGTH: Final = 500
+
+
+class _Manifest(Struct, frozen=True):
+    """The response to the handshake."""
+
+    Implements: list[str] = field(default_factory=list)
+
+
+class _Outcome(Struct, frozen=True):
+    """The field that every response may have."""
+
+    Err: str = ""
+
+
+_decode_manifest = build_json_decoder(_Manifest)
+_decode_outcome = build_json_decoder(_Outcome)
+
+
+@dataclass(frozen=True, slots=True)
+class _Endpoint:
+    url: str
+    socket_path: str = ""
+    ssl_context: ssl.SSLContext | None = None
+
+
+class PluginClient:
+    """The client of one plugin, which must have `capability`.
+
+    After a failure the plugin is found and activated again: it may have restarted or moved.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        capability: str,
+        directories: PluginDirectories,
+        timeout_s: float = _TIMEOUT_S,
+    ) -> None:
+        self._name = name
+        self._capability = capability
+        self._directories = directories
+        self._timeout_s = timeout_s
+        self._endpoint: _Endpoint | None = None
+        self._activation_lock = asyncio.Lock()
+        self._call_slots = asyncio.Semaphore(_MAX_CONCURRENT_CALLS)
+
+    async def call(self, method: str, request: Struct, decode: Callable[[bytes], T]) -> T:
+        """Call a method, such as `SecretProvider.GetSecret`, and decode its response.
+
+        Errors:  PluginError. It quotes the response's `Err` only: the rest may be a secret.
+        """
+        try:
+            async with asyncio.timeout(self._timeout_s), self._call_slots:
+                body = await _post(await self._activate(), method, msgspec.json.encode(request))
+            return _decode(method, body, decode)
+        except PluginError:
+            self._endpoint = None
+            raise
+        except (aiohttp.ClientError, OSError, ValueError) as error:
+            self._endpoint = None
+            raise PluginError(f"cannot reach the plugin: {self._describe(error)}") from None
+
+    async def _activate(self) -> _Endpoint:
+        async with self._activation_lock:
+            if self._endpoint is None:
+                endpoint = await asyncio.to_thread(self._find_endpoint)
+                body = await _post(endpoint, "Plugin.Activate", b"")
+                manifest = _decode("Plugin.Activate", body, _decode_manifest)
+                if self._capability not in manifest.Implements:
+                    raise PluginError(f"the plugin does not implement {self._capability}")
+                self._endpoint = endpoint
+            return self._endpoint
+
+    def _find_endpoint(self) -> _Endpoint:
+        spec = find_plugin(self._name, self._directories)
+        scheme, _, address = spec.Addr.partition("://")
+        if scheme == "unix":
+            return _Endpoint("http://plugin", socket_path=address)
+        if scheme != "https":
+            return _Endpoint(f"http://{address.rstrip('/')}")
+        context = _create_ssl_context(spec.TLSConfig or PluginTLSConfig())
+        return _Endpoint(spec.Addr.rstrip("/"), ssl_context=context)
+
+    def _describe(self, error: Exception) -> str:
+        """Describe an error without its own text, which may quote the address or the response."""
+        if isinstance(error, TimeoutError):
+            return f"no response within {self._timeout_s:g} s"
+        if isinstance(error, ssl.SSLError | aiohttp.ClientSSLError):
+            return "the TLS handshake failed"
+        if isinstance(error, aiohttp.ServerDisconnectedError):
+            return "it closed the connection"
+        if isinstance(error, OSError) and error.errno and error.errno > 0:
+            return os.strerror(error.errno).lower()
+        return f"invalid address or response ({type(error).__name__})"
+
+
+def _create_ssl_context(config: PluginTLSConfig) -> ssl.SSLContext:
+    try:
+        context = ssl.create_default_context(cafile=config.CAFile or None)
+        if config.CertFile:
+            # Without a password, OpenSSL would ask on the terminal for that of an encrypted key.
+            context.load_cert_chain(config.CertFile, config.KeyFile or None, password=b"")
+    except OSError as error:
+        raise PluginError(f"cannot load the files of TLSConfig: {error.strerror}") from error
+    allow_partial_chain(context)
+    if config.InsecureSkipVerify:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
+async def _post(endpoint: _Endpoint, method: str, request: bytes) -> bytes:
+    """Send a request on a new connection, and return the body of a successful response."""
+    connector = (
+        aiohttp.UnixConnector(endpoint.socket_path)
+        if endpoint.socket_path
+        else aiohttp.TCPConnector(ssl=endpoint.ssl_context or True)
+    )
+    headers = {"Accept": _MEDIA_TYPE, "Content-Type": _MEDIA_TYPE}
+    body = bytearray()
+    async with (
+        aiohttp.ClientSession(connector=connector, headers=headers) as session,
+        session.post(f"{endpoint.url}/{method}", data=request, allow_redirects=False) as response,
+    ):
+        async for chunk in response.content.iter_any():
+            body += chunk
+            if len(body) > _MAX_RESPONSE_BYTES:
+                raise PluginError(f"the response is larger than {_MAX_RESPONSE_BYTES} bytes")
+    if reason := _read_error(bytes(body)):
+        raise PluginError(reason)
+    if response.status != HTTPStatus.OK:
+        raise PluginError(f"the plugin answered {method} with status {response.status}")
+    return bytes(body)
+
+
+def _read_error(body: bytes) -> str:
+    """Return a response's `Err` as one printable line; "" if it has none."""
+    try:
+        text: str = _decode_outcome(body).Err
+    except InvalidArgument:
+        return ""
+    return "".join(char if char.isprintable() else " " for char in text[:_MAX_REASON_LENGTH])
+
+
+def _decode(method: str, body: bytes, decode: Callable[[bytes], T]) -> T:
+    try:
+        return decode(body)
+    except InvalidArgument:
+        raise PluginError(f"the response to {method} is not the protocol's JSON") from None

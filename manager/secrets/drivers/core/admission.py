@@ -1,0 +1,36 @@
+"""Recognize and validate the secrets that a plugin supplies."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from api.cluster_errors import InvalidSpec
+from api.types.secrets import SecretSpec
+
+_BUILT_IN_DRIVERS: Final = ("generate", "vault")
+# The name becomes part of a path.
+_PLUGIN_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+
+
+def is_plugin_secret(spec: SecretSpec) -> bool:
+    """Return whether a secret's driver is a plugin."""
+    return spec.Driver is not None and spec.Driver.Name not in _BUILT_IN_DRIVERS
+
+
+def check_plugin_secret(spec: SecretSpec) -> None:
+    """Reject an invalid name of a plugin, and data beside it. Errors: InvalidSpec.
+
+    The plugin need not run yet: it is looked up when a task needs the secret.
+    """
+    if spec.Driver is None or not spec.Driver.Name:
+        raise InvalidSpec("secret driver must have a name")
+    name = spec.Driver.Name
+    if not _PLUGIN_NAME.fullmatch(name):
+        raise InvalidSpec(
+            f"secret driver {name[:100]!r}: write {', '.join(_BUILT_IN_DRIVERS)}, or the name of a "
+            "plugin's socket or spec file, in up to 64 letters, digits and _ . -; plugins of "
+            "`docker plugin install` are not supported"
+        )
+    if spec.Data:
+        raise InvalidSpec(f"a secret of the driver {name} takes no data: the plugin supplies it")

@@ -1,0 +1,100 @@
+"""The messages of Docker's protocol for secret drivers.
+
+Source: the field names and numbers of SwarmKit's manager/drivers.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct, field
+
+from api.types.cluster_networks import EndpointSpec
+from api.types.container_spec import ContainerSpec
+from manager.core.objects.secret import Secret
+from manager.core.objects.task import Task
+from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
+
+CAPABILITY: Final = "secretprovider"
+GET_SECRET: Final = "SecretProvider.GetSecret"  # noqa: S105 - the name of a method
+
+# The protocol has numbers where the API has names. The defaults (vip, tcp, ingress) are 0.
+_NUMBERS: Final = {"dnsrr": 1, "udp": 1, "sctp": 2, "host": 1}
+
+
+class DriverPort(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A published port of the service."""
+
+    Name: str = ""
+    Protocol: int = 0
+    TargetPort: int = 0
+    PublishedPort: int = 0
+    PublishMode: int = 0
+
+
+class DriverEndpointSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The endpoint of the service."""
+
+    Mode: int = 0
+    Ports: list[DriverPort] = field(default_factory=list)
+
+
+class DriverRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The request for the value of a secret for one task."""
+
+    SecretName: str
+    SecretLabels: dict[str, str] = field(default_factory=dict)
+    ServiceID: str
+    ServiceName: str
+    ServiceHostname: str = ""
+    ServiceLabels: dict[str, str] = field(default_factory=dict)
+    ServiceEndpointSpec: DriverEndpointSpec
+    TaskID: str
+    TaskName: str
+    TaskImage: str
+    NodeID: str
+
+
+class DriverResponse(Struct, frozen=True, kw_only=True):
+    """A value. With DoNotReuse, it is for the task of the request only."""
+
+    Value: bytes = b""
+    DoNotReuse: bool = False
+
+    def __repr__(self) -> str:
+        return f"DriverResponse(DoNotReuse={self.DoNotReuse})"
+
+
+def build_request(secret: Secret, task: Task) -> DriverRequest:
+    """Return the request for a task. The protocol has no driver options: they become labels."""
+    options = {} if secret.spec.Driver is None else secret.spec.Driver.Options
+    labels = {**options, **secret.spec.Labels}
+    labels.pop(VERSION_OF_LABEL, None)
+    container = task.spec.ContainerSpec or ContainerSpec()
+    return DriverRequest(
+        SecretName=get_original_name(secret),
+        SecretLabels=labels,
+        ServiceID=task.service_id,
+        ServiceName=task.service_name,
+        ServiceHostname=container.Hostname,
+        ServiceLabels=task.service_labels,
+        ServiceEndpointSpec=_convert_endpoint(task.endpoint.Spec),
+        TaskID=task.id,
+        TaskName=task.name,
+        TaskImage=container.Image,
+        NodeID=task.node_id,
+    )
+
+
+def _convert_endpoint(spec: EndpointSpec) -> DriverEndpointSpec:
+    ports = [
+        DriverPort(
+            Name=port.Name,
+            Protocol=_NUMBERS.get(port.Protocol, 0),
+            TargetPort=port.TargetPort,
+            PublishedPort=port.PublishedPort,
+            PublishMode=_NUMBERS.get(port.PublishMode, 0),
+        )
+        for port in spec.Ports
+    ]
+    return DriverEndpointSpec(Mode=_NUMBERS.get(spec.Mode, 0), Ports=ports)

@@ -1,0 +1,167 @@
+"""The values that secret drivers have returned, and the tasks that still wait for one.
+
+A node gets each value under an id of its own, `<secret id>.<task id>`, to which the task's spec is
+changed on its way. To the node it is a plain secret, so nodes of all releases can use it.
+
+    task is assigned ──► waiting ──(a response, or a reusable value)──► has its value ──► ends
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from api.change_mode import is_reloadable
+from api.types.assignments import AssignedSecret
+from api.types.tasks import TaskState
+from manager.core.objects.secret import Secret
+from manager.core.objects.task import Task
+from manager.core.store.query import View
+from manager.secrets.core.names import get_original_name
+from manager.secrets.core.references import with_versions
+from manager.secrets.drivers.core.admission import is_plugin_secret
+
+
+class ReuseScope(NamedTuple):
+    """The tasks that share a reusable value: those of one service on one node."""
+
+    secret_id: str
+    service_id: str
+    node_id: str
+
+
+@dataclass(slots=True)
+class _ScopeState:
+    secret: Secret
+    task_ids: set[str] = field(default_factory=set)
+    waiting: dict[str, None] = field(default_factory=dict)
+    reusable: bytes = field(default=b"", repr=False)
+
+
+class DriverValues:
+    """The values of one leader's term. A value is dropped with the last task that uses it."""
+
+    def __init__(self) -> None:
+        self._values: dict[str, AssignedSecret] = {}
+        self._states: dict[ReuseScope, _ScopeState] = {}
+        self._scopes_by_task: dict[str, list[ReuseScope]] = {}
+
+    @property
+    def task_ids(self) -> Collection[str]:
+        """The ids of the tasks that have or await a value."""
+        return self._scopes_by_task.keys()
+
+    @property
+    def scopes(self) -> Collection[ReuseScope]:
+        """The scopes of these tasks."""
+        return self._states.keys()
+
+    def get(self, assigned_id: str) -> AssignedSecret | None:
+        """Return a value by the id under which its node gets it."""
+        return self._values.get(assigned_id)
+
+    def resolve(self, task: Task, view: View) -> tuple[Task, Sequence[str]]:
+        """Return a task as its node gets it, and the ids of the values that are still missing."""
+        ids = {s.id: _format_id(s.id, task.id) for s in _list_plugin_secrets(task, view)}
+        if not ids:
+            return task, ()
+        missing_ids = [id_ for id_ in ids.values() if id_ not in self._values]
+        return replace(task, spec=with_versions(task.spec, ids)), missing_ids
+
+    def track(self, task_id: str, view: View) -> Collection[ReuseScope]:
+        """Take over a task's present state; return the scopes that it has joined or left."""
+        task = view.tasks.get(task_id)
+        scopes = {} if task is None else _find_scopes(task, view)
+        old_scopes = self._scopes_by_task.pop(task_id, [])
+        for scope in old_scopes:
+            if scope not in scopes:
+                self._leave(scope, task_id)
+        if task is not None and scopes:
+            self._scopes_by_task[task_id] = [*scopes]
+            for scope, secret in scopes.items():
+                self._join(scope, secret, task)
+        return scopes.keys() ^ old_scopes
+
+    def list_waiting(self, scope: ReuseScope) -> list[str]:
+        """Return the ids of the tasks that wait for a value, in the order of their turns."""
+        return [*self._states[scope].waiting] if scope in self._states else []
+
+    def postpone(self, scope: ReuseScope, task_id: str) -> None:
+        """Move a task to the end of the queue, so that its refusal does not block other tasks."""
+        if task_id in self.list_waiting(scope):
+            waiting = self._states[scope].waiting
+            waiting[task_id] = waiting.pop(task_id)
+
+    def put(self, scope: ReuseScope, task_id: str, data: bytes, *, is_reusable: bool) -> list[str]:
+        """Store the value that was fetched for a task; return the tasks that now have it."""
+        waiting_ids = self.list_waiting(scope)
+        served_ids = [id_ for id_ in waiting_ids if is_reusable or id_ == task_id]
+        for served_id in served_ids:
+            self._serve(self._states[scope], served_id, data)
+        if served_ids and is_reusable:
+            self._states[scope].reusable = data
+        return served_ids
+
+    def _join(self, scope: ReuseScope, secret: Secret, task: Task) -> None:
+        state = self._states.setdefault(scope, _ScopeState(secret))
+        state.task_ids.add(task.id)
+        if _format_id(secret.id, task.id) in self._values:
+            return
+        if not _needs_values(task):
+            state.waiting.pop(task.id, None)
+        elif state.reusable:
+            self._serve(state, task.id, state.reusable)
+        else:
+            state.waiting[task.id] = None
+
+    def _leave(self, scope: ReuseScope, task_id: str) -> None:
+        state = self._states[scope]
+        state.task_ids.remove(task_id)
+        state.waiting.pop(task_id, None)
+        self._values.pop(_format_id(scope.secret_id, task_id), None)
+        if not state.task_ids:
+            del self._states[scope]
+
+    def _serve(self, state: _ScopeState, task_id: str, data: bytes) -> None:
+        secret, assigned_id = state.secret, _format_id(state.secret.id, task_id)
+        state.waiting.pop(task_id, None)
+        self._values[assigned_id] = AssignedSecret(
+            ID=assigned_id,
+            Name=get_original_name(secret),
+            Data=data,
+            Templating=secret.spec.Templating,
+        )
+
+
+def _format_id(secret_id: str, task_id: str) -> str:
+    return f"{secret_id}.{task_id}"
+
+
+def _list_plugin_secrets(task: Task, view: View) -> list[Secret]:
+    container = task.spec.ContainerSpec
+    if container is None or not container.Secrets:
+        return []
+    secrets = (view.secrets.get(reference.SecretID) for reference in container.Secrets)
+    return [secret for secret in secrets if secret is not None and is_plugin_secret(secret.spec)]
+
+
+def _find_scopes(task: Task, view: View) -> dict[ReuseScope, Secret]:
+    if not TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING:
+        return {}
+    return {
+        ReuseScope(secret.id, task.service_id, task.node_id): secret
+        for secret in _list_plugin_secrets(task, view)
+    }
+
+
+def _needs_values(task: Task) -> bool:
+    """Return whether a task's node may still build its files.
+
+    A new leader does not ask again for other tasks, since each call may create credentials.
+    """
+    return task.desired_state <= TaskState.COMPLETE and (
+        task.status.State < TaskState.RUNNING or is_reloadable(task.service_labels)
+    )

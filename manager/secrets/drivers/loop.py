@@ -1,0 +1,174 @@
+"""Fetch the values that assigned tasks need from secret drivers. Runs only on the leader."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+import structlog
+
+from api.errors import SkepError
+from api.http.bodies import build_json_decoder
+from api.plugins.client import PluginClient
+from api.plugins.discovery import PluginDirectories, PluginError
+from manager.core.objects.secret import Secret
+from manager.core.objects.task import Task
+from manager.core.store.apply import StoreEvent
+from manager.core.store.query import View
+from manager.core.store.tables import TASKS
+from manager.core.store.transaction import Transaction
+from manager.core.store.watch import WatchFilter
+from manager.core.validate.secrets import SECRET_LIMIT_BYTES
+from manager.loops.controller import NEVER, run_controller
+from manager.loops.dispatch import DispatchLoop
+from manager.secrets.drivers.core.problems import is_same_error, with_driver_error
+from manager.secrets.drivers.core.protocol import (
+    CAPABILITY,
+    GET_SECRET,
+    DriverResponse,
+    build_request,
+)
+from manager.secrets.drivers.core.values import ReuseScope
+from manager.store.replicated_store import ReplicatedStore
+from process.backoff import Backoff
+from process.clock import Clock
+from process.tasks import wait_first
+
+log = structlog.get_logger(__name__)
+
+_BACKOFF: Final = Backoff(initial_s=1.0, max_s=30.0)
+_decode_response: Callable[[bytes], DriverResponse] = build_json_decoder(DriverResponse)
+
+
+class DriverLoop:
+    """Runs one worker for each reuse scope that has waiting tasks.
+
+    A worker asks for one task at a time, because only the response says whether other tasks may
+    reuse the value.
+    """
+
+    def __init__(
+        self,
+        store: ReplicatedStore,
+        clock: Clock,
+        dispatch: DispatchLoop,
+        directories: PluginDirectories | None = None,
+    ) -> None:
+        self._store = store
+        self._clock = clock
+        self._dispatch = dispatch
+        self._values = dispatch.driver_values
+        self._directories = directories or PluginDirectories()
+        self._clients: dict[str, PluginClient] = {}
+        # For each worker, the event that ends its back-off because its tasks have changed.
+        self._workers: dict[ReuseScope, asyncio.Event] = {}
+        self._group: asyncio.TaskGroup | None = None
+
+    async def run(self) -> None:
+        """Fetch values until cancelled."""
+        async with asyncio.TaskGroup() as self._group:
+            await run_controller(self, self._store, self._clock, WatchFilter(TASKS))
+
+    def resync(self, view: View) -> None:
+        """Track all tasks, and forget those that are gone."""
+        for task_id in {*self._values.task_ids, *(task.id for task in view.tasks.scan())}:
+            self._track(task_id, view)
+        for scope in self._values.scopes:  # the values outlive a failure of this loop
+            self._wake_worker(scope)
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Track a changed task."""
+        self._track(event.object.id, self._store.view())
+
+    async def reconcile(self) -> float:
+        """Do nothing: the workers run beside the controller."""
+        return NEVER
+
+    def _track(self, task_id: str, view: View) -> None:
+        for scope in self._values.track(task_id, view):
+            self._dispatch.resend(scope.node_id, task_id)  # it may have got a reusable value
+            self._wake_worker(scope)
+
+    def _wake_worker(self, scope: ReuseScope) -> None:
+        assert self._group is not None
+        if scope in self._workers:
+            self._workers[scope].set()
+        elif self._values.list_waiting(scope):
+            self._workers[scope] = asyncio.Event()
+            self._group.create_task(self._serve(scope), name=f"driver:{scope.secret_id}")
+
+    async def _serve(self, scope: ReuseScope) -> None:
+        """Ask the driver until no task of a scope waits."""
+        changed, failures, last_reason = self._workers[scope], 0, ""
+        try:
+            while waiting_ids := self._values.list_waiting(scope):
+                changed.clear()
+                reason = await self._serve_task(scope, waiting_ids[0])
+                if reason and not is_same_error(reason, last_reason):
+                    log.warning("secret.driver_failed", **scope._asdict(), reason=reason)
+                failures, last_reason = failures + 1 if reason else 0, reason
+                if reason:
+                    self._values.postpone(scope, waiting_ids[0])
+                    delay_s = _BACKOFF.delay_s(failures, random.random())  # noqa: S311 - jitter
+                    await wait_first(self._clock.sleep(delay_s), _wait(changed))
+        finally:
+            del self._workers[scope]
+
+    async def _serve_task(self, scope: ReuseScope, task_id: str) -> str:
+        """Fetch and deliver a task's value. Returns the reason of a failure, or ""."""
+        view = self._store.view()
+        secret, task = view.secrets.get(scope.secret_id), view.tasks.get(task_id)
+        if secret is None or task is None:
+            self._track(task_id, view)
+            return ""
+        try:
+            response = await self._fetch(secret, task)
+        except PluginError as error:
+            await self._report(scope, secret, error.message)
+            return error.message
+        # Clear the error first: a node takes over the status that it gets with a task.
+        await self._report(scope, secret, "")
+        is_reusable = not response.DoNotReuse
+        for served_id in self._values.put(scope, task_id, response.Value, is_reusable=is_reusable):
+            self._dispatch.resend(scope.node_id, served_id)
+        return ""
+
+    async def _fetch(self, secret: Secret, task: Task) -> DriverResponse:
+        assert secret.spec.Driver is not None
+        name = secret.spec.Driver.Name
+        if name not in self._clients:
+            self._clients[name] = PluginClient(name, CAPABILITY, self._directories)
+        request = build_request(secret, task)
+        response = await self._clients[name].call(GET_SECRET, request, _decode_response)
+        if not 0 < len(response.Value) < SECRET_LIMIT_BYTES:
+            raise PluginError(
+                f"the value must be larger than 0 and less than {SECRET_LIMIT_BYTES} bytes"
+            )
+        return response
+
+    async def _report(self, scope: ReuseScope, secret: Secret, reason: str) -> None:
+        """Show an error in the status of a scope's waiting tasks, or clear it."""
+        tasks = map(self._store.view().tasks.get, self._values.list_waiting(scope))
+        changes = [
+            partial(_store_error, task.id, secret, reason)
+            for task in tasks
+            if task is not None and with_driver_error(task, secret, reason) is not task
+        ]
+        try:
+            if changes:
+                await self._store.batch(changes)
+        except SkepError as error:
+            log.warning("secret.driver_error_not_stored", secret_id=secret.id, reason=error.message)
+
+
+def _store_error(task_id: str, secret: Secret, reason: str, tx: Transaction) -> None:
+    task = tx.tasks.get(task_id)
+    if task is not None and (updated := with_driver_error(task, secret, reason)) is not task:
+        tx.tasks.update(updated)
+
+
+async def _wait(event: asyncio.Event) -> None:
+    await event.wait()

@@ -1,0 +1,196 @@
+"""Secret variables and secret drivers, on two managers and a worker of release 0.2.0.
+
+The hosts' exec roots are on a disk. The last test changes the leader.
+"""
+
+from __future__ import annotations
+
+import secrets
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from api.plugins.discovery import PluginDirectories
+from tests.formats.second_release import SECOND_RELEASE
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
+from tests.integration.cluster.releases import UpgradableHost, unpack_release
+from tests.integration.cluster.services import (
+    create_service,
+    load_busybox,
+    remove_services,
+    tasks,
+    wait_for_tasks,
+)
+from tests.integration.cluster.swarm import change_role, create_swarm, wait_for_managers
+from tests.integration.node.node import wait_until
+from tests.manual import shell
+from tests.manual.pages import example
+from tests.secret_plugin import VALUE_PREFIX, SecretPlugin, run_plugin
+
+ENV = "--label=skep.secrets.env."
+SLEEP = ("busybox", "sleep", "1000")
+# The hosts share the machine's directory of plugins.
+DRIVER = f"skep-test-{secrets.token_hex(4)}"
+
+
+@pytest.fixture(scope="module")
+def swarm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with hosts_on_a_lan(3, UpgradableHost) as hosts:
+        hosts[2].program = unpack_release(
+            SECOND_RELEASE, "0.2.0", tmp_path_factory.mktemp("release")
+        )
+        create_swarm(hosts, 2, heartbeat="5s")
+        load_busybox(hosts)
+        yield hosts
+
+
+@pytest.fixture
+def plugin(tmp_path: Path) -> Iterator[SecretPlugin]:
+    with run_plugin(PluginDirectories().sockets / f"{DRIVER}.sock", tmp_path / "journal") as plugin:
+        yield plugin
+
+
+def on(host: Host) -> str:
+    return f"--constraint=node.hostname=={host.hostname}"
+
+
+def find_container(swarm: Cluster, service: str, via: int = 0) -> str:
+    (task,) = wait_for_tasks(swarm[via], service, 1)
+    return str(task["Status"]["ContainerStatus"]["ContainerID"])
+
+
+def run_in_task(manager: Host, service: str, *command: str) -> str:
+    """Run a command in a service's only task, on whichever node; "" if that fails."""
+    return manager.docker("exec", f"{service}.1", *command, check=False).stdout
+
+
+def wait_for_error(manager: Host, service: str, text: str) -> None:
+    command = ("service", "ps", "--no-trunc", "--format={{.Error}}", service)
+    wait_until(lambda: text in manager.docker(*command).stdout, f"the error {text!r}", 40)
+
+
+def search_disks(swarm: Cluster, value: str) -> list[str]:
+    """Return the files with a value, on the file system of the hosts' directories."""
+    command = ["find", *(str(host.root) for host in swarm), "-xdev", "-type", "f"]
+    command += ["-exec", "grep", "-lF", value, "{}", "+"]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
+
+
+def test_variable_of_the_manual_reaches_a_service_and_a_stack(swarm: Cluster) -> None:
+    manager = swarm[0]
+    (shell.home(manager) / "db-password.txt").write_text("from a file\n")
+    (shell.home(manager) / "shop.yaml").write_text(example("secrets.md", "variable-stack"))
+
+    shell.run(manager, "docker stack deploy --detach -c shop.yaml shop")
+    shell.run(manager, example("secrets.md", "variable").replace("--quiet", "--detach"))
+
+    for service, expected in (("app", "s3cret."), ("shop_app", "from a file.")):
+        wait_for_tasks(manager, service, 1)
+        assert run_in_task(manager, service, "sh", "-c", 'printf %s. "$DB_PASSWORD"') == expected
+
+
+def test_value_reaches_processes_only_and_survives_a_daemon_crash(swarm: Cluster) -> None:
+    manager, host, value = swarm[0], swarm[1], f"planted-{secrets.token_hex(8)}"
+    manager.docker("secret", "create", "token", "-", stdin=value.encode())
+    check = ("--health-cmd", 'echo "is $TOKEN"; [ "$TOKEN" ]', "--health-interval=300ms")
+    create_service(manager, "web", on(host), "--secret=token", f"{ENV}TOKEN=token", *check, *SLEEP)
+    container = find_container(swarm, "web")
+
+    host.crash()
+    host.start()
+
+    assert f"TOKEN={value}\0" in host.docker("exec", container, "cat", "/proc/1/environ").stdout
+    assert host.docker("exec", container, "sh", "-c", "echo $TOKEN").stdout == f"{value}\n"
+    health = (
+        "inspect",
+        "--format={{range .State.Health.Log}}{{.Start}} {{.Output}}{{end}}",
+        container,
+    )
+    before = host.docker(*health).stdout
+    wait_until(lambda: host.docker(*health).stdout != before, "a new health check")
+    assert host.docker(*health).stdout.strip().endswith("is [secret]")
+    assert "secret variable TOKEN" in host.docker("top", container, "axe", check=False).stderr
+    wait_for_managers(manager, 2)
+    host.docker("exec", "-d", container, "sleep", "1000")
+    exec_ids = host.get(f"/containers/{container}/json")["ExecIDs"]
+    host.docker("commit", container, "copy")
+    host.docker("export", "-o", str(host.root / "export.tar"), container)
+    host.docker("save", "-o", str(host.root / "save.tar"), "copy")
+    answers = [
+        host.docker("inspect", container, "copy").stdout,
+        host.docker("top", container).stdout,
+        host.docker("events", "--since=0", "--until=0s").stdout,
+        manager.docker("service", "inspect", "web").stdout,
+        str([tasks(manager, "web"), *(host.get(f"/exec/{id_}/json") for id_ in exec_ids)]),
+        subprocess.run(
+            ["ps", "-eww", "-o", "args"], capture_output=True, text=True, check=True
+        ).stdout,
+    ]
+    assert [answer for answer in answers if value in answer] == []
+    assert search_disks(swarm, value) == []
+    assert search_disks(swarm, container) != []
+
+
+def test_new_value_replaces_a_task_that_otherwise_reloads(swarm: Cluster) -> None:
+    manager, name = swarm[0], "K" * 20
+    longest = b"x" * ((128 << 10) - len(name) - 2)
+    manager.docker("config", "create", "key", "-", stdin=b"old")
+    flags = ("--config=key", f"{ENV}{name}=key", "--label=skep.secrets.change-mode=none")
+    create_service(manager, "db", *flags, *SLEEP)
+    container = find_container(swarm, "db")
+    (shell.home(manager) / "key").write_bytes(longest)
+    (shell.home(manager) / "longer").write_bytes(longest + b"x")
+
+    assert "the kernel's limit" in shell.run(manager, "skep config rotate key longer", exit_code=1)
+    shell.run(manager, "skep config rotate key key")
+
+    wait_until(lambda: find_container(swarm, "db") != container, "a new task", 40)
+    assert run_in_task(manager, "db", "sh", "-c", f"echo ${{#{name}}}") == f"{len(longest)}\n"
+
+
+def test_older_node_gets_no_task_with_a_variable(swarm: Cluster) -> None:
+    swarm[0].docker("secret", "create", "pin", "-", stdin=b"1234")
+
+    create_service(swarm[0], "old", on(swarm[2]), "--secret=pin", f"{ENV}PIN=pin", *SLEEP)
+
+    wait_for_error(swarm[0], "old", "this task is too new for the Skep version of 1 node")
+
+
+def test_removed_tasks_leave_no_mounts(swarm: Cluster) -> None:
+    for host in swarm:  # `sleep` ignores SIGTERM, and the manual's services have a grace period
+        if ids := host.docker("ps", "-q").stdout.split():
+            host.docker("kill", *ids, check=False)
+
+    remove_services(swarm)
+
+    for host in swarm:
+        wait_until(lambda host=host: not host.leftovers()["bundles"], "the bundles to go")
+        assert [mount for mount in host.mounts() if "/containers/" in mount] == []
+
+
+def test_driver_supplies_old_and_new_nodes_and_outlasts_a_leader(
+    swarm: Cluster, plugin: SecretPlugin
+) -> None:
+    first, second, old = swarm
+    commands = example("secrets.md", "driver").replace("keeper", DRIVER)
+    shell.run(first, commands.replace("--quiet", f"--detach --stop-grace-period=0s {on(old)}"))
+    container = find_container(swarm, "api")
+    assert (
+        old.docker("exec", container, "cat", "/run/secrets/api-key").stdout == f"{VALUE_PREFIX}-1"
+    )
+    assert plugin.requests[0]["SecretLabels"] == {"path": "shop/api"}
+
+    plugin.kill()
+    create_service(first, "job", on(second), "--secret=api-key", f"{ENV}KEY=api-key", *SLEEP)
+    wait_for_error(first, "job", f"driver {DRIVER}: cannot reach the plugin: connection refused")
+    change_role(first, "demote", first.hostname)
+    wait_for_managers(second, 1)
+    plugin.start()
+
+    job = find_container(swarm, "job", via=1)
+    assert second.docker("exec", job, "sh", "-c", "echo $KEY").stdout == f"{VALUE_PREFIX}-2\n"
+    assert find_container(swarm, "api", via=1) == container
+    assert search_disks(swarm, VALUE_PREFIX) == []
