@@ -58,3 +58,20 @@ def test_autoscaled_count_outlasts_a_deploy_a_leader_change_and_an_abort() -> No
         assert state.pick(0).spec.Mode.Replicated.Replicas == 4
     finally:
         state.teardown()
+
+
+def test_reloads_keep_their_tasks_through_two_rotations_and_a_leader_change() -> None:
+    state = ClusterMachine()
+    try:
+        state.create_missing_references()
+        state.create("reload-auto-rollback", pause_s=2)
+        state.create("reload-global-canary", pause_s=2)
+        task_ids = {task.id for task in state.cluster.view.tasks}
+        state.rotate("password", pause_s=0.3)
+        state.replace_leader(is_restart=True, pause_s=0)
+        state.rotate("settings", pause_s=0.3)
+        state.converge(finishes_rollouts=False)
+
+        assert {task.id for task in state.cluster.view.tasks if task.reload} == task_ids
+    finally:
+        state.teardown()
