@@ -43,7 +43,7 @@ class Service:
         create_service(
             self._manager, mode, f"--replicas={_TASKS}", f"--secret=source={mode},target=key",
             f"--label=skep.secrets.change-mode={mode}", "--update-parallelism=0",
-            "--update-monitor=1ms", f"--mount=type=bind,src={out},dst=/out",
+            "--update-monitor=1ms", "--no-resolve-image", f"--mount=type=bind,src={out},dst=/out",
             "busybox", "sh", "-c", _SCRIPT,
         )  # fmt: skip
         self._wait_for_value(value)

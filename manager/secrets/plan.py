@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from api.change_mode import get_change_signal
 from api.types.contents import PlannedUpdate, RotationPlan, UpdateAction
 from manager.cluster.env import ClusterEnv
 from manager.cluster.secrets_and_configs import SecretOrConfigKind
@@ -9,7 +10,9 @@ from manager.core.objects.service import Service
 from manager.core.store.tables import ROLLOUTS, SERVICES
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import T, list_older_versions
-from manager.secrets.core.usage import is_active, list_task_versions
+from manager.secrets.core.usage import is_active
+from manager.secrets.reload.core.eligibility import is_reload
+from manager.secrets.reload.core.progress import list_notified_ids
 from manager.secrets.rotate import choose_value, resolve_newest, store_version
 
 
@@ -31,10 +34,12 @@ async def plan_rotation(
         rollout_ids = {new.id for table, _, new in tx.changes() if table is ROLLOUTS and new}
         for table, before, after in tx.changes():
             if table is SERVICES and isinstance(before, Service) and isinstance(after, Service):
+                action = _choose_action(before, after)
+                is_later = action is UpdateAction.NEXT_RUN
                 updates[after.spec.Name] = PlannedUpdate(
                     Service=after.spec.Name,
-                    Action=_choose_action(before, after),
-                    Tasks=_count_tasks(tx, after, older_ids),
+                    Action=action,
+                    Tasks=0 if is_later else _count_tasks(tx, after, older_ids),
                     Strategy=_get_strategy(tx, after) if after.id in rollout_ids else "",
                 )
         return RotationPlan(
@@ -47,14 +52,16 @@ async def plan_rotation(
     return await env.store.dry_run(change)
 
 
-def _choose_action(_before: Service, after: Service) -> UpdateAction:
+def _choose_action(before: Service, after: Service) -> UpdateAction:
+    if is_reload(before.spec, after.spec):
+        return UpdateAction.SIGNAL if get_change_signal(after.spec.Labels) else UpdateAction.SWITCH
     return UpdateAction.RESTART if after.job is None else UpdateAction.NEXT_RUN
 
 
 def _count_tasks(tx: Transaction, service: Service, older_ids: set[str]) -> int:
     """Return the number of tasks that would be replaced or notified."""
-    tasks = tx.tasks.by(service=service.id) if service.job is None else []
-    return sum(is_active(t) and not older_ids.isdisjoint(list_task_versions(t)) for t in tasks)
+    tasks = tx.tasks.by(service=service.id)
+    return sum(is_active(t) and not older_ids.isdisjoint(list_notified_ids(t)) for t in tasks)
 
 
 def _get_strategy(tx: Transaction, service: Service) -> str:

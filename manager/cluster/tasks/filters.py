@@ -18,7 +18,6 @@ from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout
 from manager.core.store.query import View
 from manager.core.store.tables import NODES
-from manager.secrets.reload.core.progress import is_reloading
 
 _SUPPORTED_FILTERS = frozenset(
     {"id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date"}
@@ -110,9 +109,7 @@ class TaskFilters:
         node = self._view.nodes.get(task.node_id)
         # The Docker CLI would otherwise wait for tasks on nodes that are down.
         is_reachable = not task.node_id or is_up(node)
-        if service is None or not is_reachable:
-            return False
-        return not is_stale(service, task, node) and not is_reloading(task)
+        return service is not None and is_reachable and not is_stale(service, task, node)
 
 
 def _is_running(task: Task) -> bool:

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from api.filters import Filters
-from api.types.tasks import Task
+from api.types.tasks import Task, TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.tasks.filters import TaskFilters
 from manager.cluster.tasks.refs import resolve_task
 from manager.cluster.tasks.render import to_api
+from manager.core.objects.task import Task as StoredTask
 from manager.gateway.core.serving import list_serving_tasks
+from manager.secrets.reload.core.progress import is_reloading
 
 
 async def list_tasks(
@@ -26,7 +30,14 @@ async def list_tasks(
             task.id for service in services for task in list_serving_tasks(view, service)
         }
         tasks = [task for task in tasks if task.id in serving_ids]
+    if filters.get("_up-to-date"):
+        # The Docker CLI follows an update by this filter, and must wait for the reloads too.
+        tasks = [_as_starting(task) if is_reloading(task) else task for task in tasks]
     return [to_api(task, view) for task in tasks]
+
+
+def _as_starting(task: StoredTask) -> StoredTask:
+    return replace(task, status=replace(task.status, State=TaskState.STARTING))
 
 
 async def inspect_task(env: ClusterEnv, ref: str) -> Task:

@@ -217,7 +217,8 @@ def _contents_of_service(service: Service) -> list[str]:
 
 
 def _contents_of_task(task: Task) -> list[str]:
-    return [*set(secret_and_config_ids(task.spec))]
+    notified_ids = () if task.reload is None else task.reload.notified_ids
+    return [*{*secret_and_config_ids(task.spec), *notified_ids}]
 
 
 def _contents_of_revision(revision: Revision) -> list[str]:
@@ -276,7 +277,7 @@ TASKS: Table[Task] = Table(
         "node": _attribute_index("node_id"),
         "slot": TableIndex(_slot, ("service_id", "slot")),
         "network": TableIndex(_networks_of_task, ("networks",)),
-        "content": TableIndex(_contents_of_task, ("spec",)),
+        "content": TableIndex(_contents_of_task, ("spec", "reload")),
     },
     shared=frozenset({"spec", "service_labels", "endpoint", "log_driver"}),
     repeated=frozenset({"networks", "generic_resources", "volumes"}),

@@ -24,7 +24,8 @@ from manager.core.rollout.reasons import is_halted, sanitize_line
 from manager.core.store.query import View
 from manager.drain.core.lifecycle import is_healthy
 from manager.secrets.core.references import secret_and_config_ids
-from manager.secrets.core.usage import is_active, list_services_using, list_task_versions
+from manager.secrets.core.usage import is_active, list_services_using
+from manager.secrets.reload.core.progress import get_reload_error, is_reloading, list_notified_ids
 from manager.stacks.core.slots import count_wanted_tasks
 
 OBSTACLE_TIMEOUT_NS: Final = 30 * SECOND_NS
@@ -52,7 +53,7 @@ def _assess_service(
     tasks = [task for task in view.tasks.by(service=service.id) if _is_relevant(view, task)]
     state, message = _judge(view, service, tasks, other_ids, now_ns)
     previous = service.previous_spec if is_updating(service) else None
-    has_outdated_tasks = any(not other_ids.isdisjoint(list_task_versions(task)) for task in tasks)
+    has_outdated_tasks = any(not other_ids.isdisjoint(list_notified_ids(task)) for task in tasks)
     return ServiceRotation(
         Service=service.spec.Name,
         State=state,
@@ -109,7 +110,8 @@ def _is_ready(service: Service, task: Task, other_ids: set[str], now_ns: int) ->
     """Return whether a task is healthy with the version. One in a crash loop must first last."""
     monitor_ns = update_policy(service.spec, is_rollback=False).monitor_ns
     has_lasted = not task.consecutive_early_exits or now_ns >= task.running_ns + monitor_ns
-    return is_healthy(task) and has_lasted and other_ids.isdisjoint(list_task_versions(task))
+    is_settled = has_lasted and not is_reloading(task)
+    return is_healthy(task) and is_settled and other_ids.isdisjoint(list_notified_ids(task))
 
 
 def _get_last_progress_ns(service: Service, tasks: list[Task]) -> int:
@@ -121,8 +123,8 @@ def _get_last_progress_ns(service: Service, tasks: list[Task]) -> int:
 
 def _find_obstacle(view: View, service: Service, tasks: list[Task]) -> str:
     for task in tasks:
-        if task.status.Err:
-            return task.status.Err
+        if error := task.status.Err or get_reload_error(task):
+            return error
     if any(
         task.consecutive_early_exits and task.status.State < TaskState.RUNNING for task in tasks
     ):

@@ -25,14 +25,10 @@ from manager.gateway.core.certificate_secrets import load_secret_certificate
 from manager.secrets.core.history import T
 from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.reload.core.progress import list_notified_ids
 
 LabelUses: TypeAlias = Mapping[str, Sequence[tuple[str, str]]]
 """For the id of a version, the name of each referrer and the kind of its use."""
-
-
-def list_task_versions(task: Task) -> list[str]:
-    """Return the ids of the secrets and configs that a task runs with."""
-    return secret_and_config_ids(task.spec)
 
 
 def is_active(task: Task) -> bool:
@@ -100,7 +96,7 @@ def _iter_task_uses(view: View, blanks: Mapping[str, VersionUse]) -> Iterator[Ve
             if stable := sides[service.id].get("stable"):
                 side = "canary" if is_canary_task(service, stable, task, node) else "stable"
         is_stopping = task.desired_state > TaskState.COMPLETE
-        for id_ in blanks.keys() & list_task_versions(task):
+        for id_ in blanks.keys() & list_notified_ids(task):
             yield replace(
                 blanks[id_],
                 Service=task.service_name,

@@ -28,7 +28,7 @@ from tests.manual.pages import example
 HEARTBEAT = "30s"
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 SIGNAL = "--label=skep.secrets.change-mode=signal"
-QUICK = ("--update-monitor=1s", "--rollback-monitor=1s")
+QUICK = ("--update-monitor=1s", "--rollback-monitor=1s", "--no-resolve-image")
 _TIMEOUT_S = 90
 
 # Prints the secret `key` at the start and after each signal.

@@ -9,15 +9,21 @@ import pytest
 from msgspec.structs import replace
 
 from api.change_mode import MODE_LABEL
+from api.filters import Filters
 from api.types.assignments import AssignedSecret
+from api.types.contents import PlannedUpdate, UpdateAction
 from api.types.nodes import NodeState
 from api.types.secrets import FileTarget, SecretReference, SecretSpec
 from api.types.services import ServiceMode, UpdateConfig, UpdateState
 from api.types.tasks import UNHEALTHY, ReloadStatus, TaskState, TaskStatus
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
+from manager.cluster.tasks.list import list_tasks
 from manager.cluster.tasks.render import to_api
 from manager.core.objects.task import Task
+from manager.secrets.core.history import list_versions
+from manager.secrets.core.usage import list_uses
+from manager.secrets.plan import plan_rotation
 from manager.secrets.reload.core.progress import get_reload_number, is_reloading, list_notified_ids
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas
@@ -161,6 +167,41 @@ async def test_next_batch_waits_for_health_and_delay(web: Harness) -> None:
     await web.cluster.settle(lambda: web.numbers == [1, 1, 0])
     first, second, _ = web.tasks
     assert second.reload.requested_ns >= first.reload.healthy_ns + 3 * SECOND_NS
+
+
+async def test_clients_see_a_reload_that_has_no_result_yet(web: Harness) -> None:
+    await web.start()
+    await web.rotate_until(b"two", [1, 0, 0])
+
+    def list_used_versions() -> list[int]:
+        view = web.cluster.store.view()
+        versions = list_versions(view.secrets, "key")
+        return [use.Version for use in list_uses(view, versions, {}) if use.Task]
+
+    assert list_used_versions() == [1, 1, 1]
+    await web.report(web.tasks[0])
+    assert list_used_versions() == [2, 1, 1]
+    filters = Filters({"service": ("web",), "_up-to-date": ("true",)})
+    (task,) = await list_tasks(web.cluster.cluster.env, filters)
+    assert (task.ID, task.Status.State) == (web.first_ids[0], TaskState.STARTING)
+
+
+@pytest.mark.parametrize(
+    ("labels", "action"),
+    [
+        (CANARY, UpdateAction.SIGNAL),
+        ({MODE_LABEL: "none"}, UpdateAction.SWITCH),
+        ({"skep.secrets.env.KEY": "key"}, UpdateAction.RESTART),
+    ],
+)
+async def test_dry_run_tells_whether_tasks_stay(
+    web: Harness, labels: dict[str, str], action: UpdateAction
+) -> None:
+    await web.start(labels=labels)
+
+    plan = await plan_rotation(web.cluster.cluster.env, SECRET, "key", b"two")
+
+    assert plan.Updates == [PlannedUpdate(Service="web", Action=action, Tasks=3)]
 
 
 async def test_node_has_only_the_versions_of_its_tasks(web: Harness) -> None:
