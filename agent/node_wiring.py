@@ -16,6 +16,7 @@ from starlette.types import ASGIApp
 
 from agent.adapters.ca_client import GrpcCaClient
 from agent.adapters.certificate_files import DiskCertificates
+from agent.adapters.credential_tmpfs import TmpfsCredentialFiles
 from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.adapters.engine_attachments import ManagerAttachments
 from agent.adapters.engine_executor import EngineExecutor
@@ -29,6 +30,7 @@ from agent.overlay.sync import OverlaySync
 from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerLauncher
 from agent.ports.node_file import NodeFile
+from agent.secrets.credentials import remove_credentials
 from agent.stats.kernel_counters import KernelCounters, list_task_processes
 from agent.stats.sampler import UsageSampler
 from agent.swarm.certificates import NodeCertificates
@@ -84,6 +86,7 @@ def new_node(
         WorkerEnv(
             executor=EngineExecutor(engine.containers, engine.overlay.state),
             files=create_task_files(engine.containers),
+            credential_files=_create_credential_files(engine.containers),
             records=TaskDatabase(file.directory / "tasks.db"),
             logs=EngineLogs(engine.containers),
             clock=clock,
@@ -142,6 +145,7 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
     files = create_task_files(engine.containers)
     for task_id in await files.list_task_ids():
         await _log_failure(files.remove(task_id), task=task_id)
+    await _log_failure(remove_credentials(_create_credential_files(engine.containers)))
 
 
 async def _log_failure(operation: Awaitable[object], **fields: str) -> None:
@@ -157,6 +161,10 @@ def create_task_files(containers: ContainersEnv) -> TmpfsTaskFiles:
     """Return the store of the tasks' secrets and configs."""
     settings = containers.settings.current
     return TmpfsTaskFiles(settings.exec_root / "tasks", settings.id_maps)
+
+
+def _create_credential_files(containers: ContainersEnv) -> TmpfsCredentialFiles:
+    return TmpfsCredentialFiles(containers.settings.current.exec_root / "credentials")
 
 
 def _get_node_info(node_id: str) -> TemplateNodeInfo:

@@ -64,13 +64,8 @@ class TemplateContext(Struct, frozen=True, kw_only=True):
         return Record("*template.Context", parts)
 
 
-def expand_container(
-    spec: ContainerSpec, context: TemplateContext, budget: Budget
-) -> ContainerSpec:
-    """Return a spec with the placeholders of its hostname, environment and mounts expanded.
-
-    Errors:  TemplateError.
-    """
+def build_expander(context: TemplateContext, budget: Budget) -> Expand:
+    """Return a function that expands the placeholders of a text, or raises TemplateError."""
     get_data = cache(context.to_record)
 
     def expand(text: str) -> str:
@@ -79,6 +74,17 @@ def expand_container(
         output = render(TEMPLATE_NAME, text.encode(), get_data(), PLACEHOLDER_FUNCTIONS, budget)
         return output.decode(errors="replace")
 
+    return expand
+
+
+def expand_container(
+    spec: ContainerSpec, context: TemplateContext, budget: Budget
+) -> ContainerSpec:
+    """Return a spec with the placeholders of its hostname, environment and mounts expanded.
+
+    Errors:  TemplateError.
+    """
+    expand = build_expander(context, budget)
     return replace(
         spec,
         Hostname=expand(spec.Hostname),

@@ -14,13 +14,14 @@ from typing import Any, Final
 from msgspec import Struct
 
 from api.additions import compute_min_version
-from api.types.assignments import AssignedTask
+from api.types.assignments import AssignedSecret, AssignedTask
 from api.types.nodes import NodeDescription, PluginDescription
 from api.types.tasks import TaskStatus
 
 VERSION: Final = 2
 
 ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
+    AssignedSecret: {"LeaseLabels": 2},
     AssignedTask: {"ReloadNumber": 2},
     TaskStatus: {"Reload": 2},
 }

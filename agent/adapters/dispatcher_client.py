@@ -26,6 +26,7 @@ from agent.ports.dispatcher import (
     DialOrder,
     DispatcherClient,
     HeartbeatReply,
+    IdentityToken,
     LeaderRedirect,
     LogSubscriptionMessage,
     PublishLogsMessage,
@@ -49,6 +50,8 @@ from protos.overlay import from_wire as update_from_wire
 from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1 import overlay_pb2 as overlay_wire
 from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
+from protos.skep.v1.identity_pb2 import IssueTokenRequest
+from protos.skep.v1.identity_pb2_grpc import IdentityStub
 from protos.skep.v1.logs_pb2 import LogsListenRequest, LogsOrder, LogsPosition, LogsPublishRequest
 from protos.skep.v1.logs_pb2_grpc import LogsStub
 from protos.skep.v1.overlay_pb2_grpc import OverlayStub
@@ -235,6 +238,13 @@ class _GrpcDispatcher:
         )
         with _translate_unary_errors():
             await self._stub.UpdateTaskStatus(request, timeout=_UPDATE_TIMEOUT_S)
+
+    async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
+        """Request a JWT for a task."""
+        request = IssueTokenRequest(task_id=task_id, audience=audience, lifetime_s=lifetime_s)
+        with translate_rpc_errors():
+            reply = await IdentityStub(self._channel).IssueToken(request, timeout=_UPDATE_TIMEOUT_S)
+        return IdentityToken(reply.token, reply.lifetime_s, reply.vault_settings)
 
     async def listen_orders(
         self, session_id: str

@@ -37,7 +37,7 @@ class TmpfsTaskFiles:
         """Write a task's files."""
         if not files:
             return []
-        return await _run_in_thread(lambda: self._write_files(task_id, files, is_switchable))
+        return await run_in_thread(lambda: self._write_files(task_id, files, is_switchable))
 
     def locate(
         self, task_id: str, files: Sequence[TaskFile], *, is_switchable: bool = False
@@ -49,23 +49,23 @@ class TmpfsTaskFiles:
 
     async def switch(self, task_id: str, files: Sequence[TaskFile]) -> None:
         """Switch a task's files to new content."""
-        await _run_in_thread(lambda: self._open_directory(task_id).switch(files))
+        await run_in_thread(lambda: self._open_directory(task_id).switch(files))
 
     async def find_unnotified(self, task_id: str) -> int | None:
         """Return the current generation if the task has not been told of it."""
-        return await _run_in_thread(self._open_directory(task_id).find_unnotified)
+        return await run_in_thread(self._open_directory(task_id).find_unnotified)
 
     async def mark_notified(self, task_id: str, generation: int) -> None:
         """Record that a task was told of a generation."""
-        await _run_in_thread(lambda: self._open_directory(task_id).mark_notified(generation))
+        await run_in_thread(lambda: self._open_directory(task_id).mark_notified(generation))
 
     async def remove(self, task_id: str) -> None:
         """Remove a task's files."""
-        await _run_in_thread(lambda: self._remove(task_id))
+        await run_in_thread(lambda: self._remove(task_id))
 
     async def list_task_ids(self) -> set[str]:
         """Return the ids of the tasks that have a tmpfs."""
-        return await _run_in_thread(self._list_task_ids)
+        return await run_in_thread(self._list_task_ids)
 
     def _open_directory(self, task_id: str) -> SwitchedDirectory:
         return SwitchedDirectory(self._root / task_id, self._id_maps)
@@ -103,7 +103,8 @@ class TmpfsTaskFiles:
         return {path.name for path in self._root.iterdir() if is_mounted(path)}
 
 
-async def _run_in_thread(work: Callable[[], T]) -> T:
+async def run_in_thread(work: Callable[[], T]) -> T:
+    """Do work on a tmpfs in a thread. Errors: Internal."""
     try:
         return await finish_in_thread(work)
     except OSError as error:

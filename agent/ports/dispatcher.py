@@ -97,6 +97,15 @@ class HeartbeatReply:
     counted_services: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class IdentityToken:
+    """A task's JWT. For a login, `vault_settings` has `VaultSettings` in MessagePack."""
+
+    value: str = field(repr=False)
+    lifetime_s: int
+    vault_settings: bytes = b""
+
+
 class SessionClosed(Unavailable):
     """The manager accepted the session but sent nothing, or closed a stream without an error."""
 
@@ -189,6 +198,10 @@ class DispatcherClient(Protocol):
 
     async def update_task_status(self, session_id: str, updates: Mapping[str, TaskStatus]) -> None:
         """Report the status of tasks, by task id."""
+        ...
+
+    async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
+        """Request a JWT for one of this node's tasks."""
         ...
 
     def listen_orders(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage | DialOrder]:

@@ -16,6 +16,7 @@ from agent.core.task_files import TaskFile, TaskFileMount
 from agent.core.task_to_container import TaskContainer, get_http_port, task_name
 from agent.ports.executor import Executor, ExitStatus, RunningContainer
 from agent.ports.task_files import TaskFiles
+from agent.secrets.credentials import TaskCredentials
 from agent.tasks.claimed_volumes import check_claimed_volumes, label_claimed_volumes
 from api.change_mode import is_reloadable
 from api.errors import NotFound, SkepError
@@ -63,6 +64,7 @@ class ControllerEnv:
 
     executor: Executor
     files: TaskFiles
+    credentials: TaskCredentials
     build_container: Callable[[AssignedTask], TaskContainer]
     build_files: Callable[[AssignedTask], Awaitable[Sequence[TaskFile]]]
     wait_for_drain: Callable[[AssignedTask], Awaitable[None]]
@@ -95,10 +97,12 @@ class TaskController:
         await label_claimed_volumes(self._env.executor, self._task, container)
 
     async def _create(self, container: TaskContainer) -> None:
-        files = await self._env.build_files(self._task)
         await self._env.executor.ensure_image(container.request.Image, self._task.RegistryAuth)
         check_claimed_volumes(self._env.executor, self._task, container)
-        mounts = await self._write_files(files)
+        # After the pull, so that credentials do not age during it.
+        token_mounts = await self._env.credentials.prepare_token(self._task)
+        files = await self._env.build_files(self._task)
+        mounts = [*await self._write_files(files), *token_mounts]
         async with self._env.pin_networks(self._task):
             await self._env.executor.create(container, mounts, self._locate_variables(files))
 
@@ -109,7 +113,10 @@ class TaskController:
         Errors:  SkepError; NonZeroExit if the container failed, or was stopped as unhealthy.
         """
         container_id = self._require_container()
-        await self._restore_files()
+        if self._task.ID not in await self._env.files.list_task_ids():  # cleared by a reboot
+            await self._rewrite_files()
+        if not self._env.executor.inspect(container_id).pid:
+            await self._env.credentials.prepare_start(self._task, self._rewrite_files)
         try:
             async with self._env.pin_networks(self._task):
                 await self._env.executor.start(container_id)
@@ -226,10 +233,8 @@ class TaskController:
             raise TaskContainerRemoved
         return container_id
 
-    async def _restore_files(self) -> None:
-        """Rewrite the task's secret and config files if a reboot has cleared their tmpfs."""
-        if self._task.ID not in await self._env.files.list_task_ids():
-            await self._write_files(await self._env.build_files(self._task))
+    async def _rewrite_files(self) -> None:
+        await self._write_files(await self._env.build_files(self._task))
 
     async def _write_files(self, files: Sequence[TaskFile]) -> list[TaskFileMount]:
         is_switchable = is_reloadable(self._task.ServiceLabels)

@@ -25,12 +25,14 @@ from agent.core.task_to_container import (
     get_http_port,
 )
 from agent.overlay.sync import OverlaySync
+from agent.ports.credential_files import CredentialFiles
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.executor import Executor
 from agent.ports.random_source import RandomSource
 from agent.ports.task_files import TaskFiles
 from agent.ports.task_logs import TaskLogReader
 from agent.ports.task_records import TaskRecord, TaskRecordStore
+from agent.secrets.credentials import TaskCredentials
 from agent.secrets.reloader import Reloader, ReloaderEnv
 from agent.tasks.controller import ControllerEnv, TaskController
 from agent.tasks.disk_watch import DiskMonitor
@@ -69,6 +71,7 @@ class WorkerEnv:
 
     executor: Executor
     files: TaskFiles
+    credential_files: CredentialFiles
     records: TaskRecordStore
     logs: TaskLogReader
     clock: Clock
@@ -95,15 +98,19 @@ class TaskWorker:
         # Received but not stored yet, because the session broke or the disk failed.
         self._unsaved_task_ids: set[str] = set()
         self._unsaved_network_ids: set[str] = set()
+        self._credentials = TaskCredentials(
+            env.credential_files, env.clock, env.random, self._on_notice
+        )
         self._controller_env = ControllerEnv(
             executor=env.executor,
             files=env.files,
+            credentials=self._credentials,
             build_container=self._build_container,
             build_files=self._build_files,
             wait_for_drain=self._wait_for_drain,
             pin_networks=self._pin_networks,
         )
-        self._reloader_env = ReloaderEnv(env.executor, env.files, env.clock, self._rebuild_files)
+        self._reloader_env = ReloaderEnv(env.executor, env.files, env.clock, self._build_files)
 
     @property
     def error_message(self) -> str:
@@ -121,6 +128,7 @@ class TaskWorker:
                 await asyncio.get_running_loop().create_future()
         finally:
             await self._env.records.close()
+            await self._credentials.close()
 
     def session_loops(
         self, dispatcher: DispatcherClient, session_id: str
@@ -134,6 +142,7 @@ class TaskWorker:
         return [
             self._receive_assignments(dispatcher, session_id, assignments_received),
             self._report(dispatcher, session_id, assignments_received),
+            self._credentials.issuer.use_session(dispatcher),
             self._disk.pause_until_recovered(dispatcher, session_id),
         ]
 
@@ -161,15 +170,6 @@ class TaskWorker:
         # Includes tasks from before the restart that are no longer assigned.
         for task_id in [id_ for id_ in self._runners if id_ not in current.tasks]:
             self._start_removal(task_id)
-
-    async def refresh_files(self, task_id: str) -> None:
-        """Build a task's files again, switch to them, and signal it, if its service reloads.
-
-        Errors:  SkepError.
-        """
-        runner = self._runners.get(task_id)
-        if runner is not None and runner.reloader is not None:
-            await runner.reloader.refresh()
 
     async def _store_unsaved(self) -> None:
         task_ids = [task_id for task_id in self._unsaved_task_ids if task_id in self._runners]
@@ -239,8 +239,10 @@ class TaskWorker:
         }
         for task_id in await self._env.files.list_task_ids() - active_task_ids:
             await self._env.files.remove(task_id)
+        assert self._group is not None
+        await self._credentials.restore(self._group, active_task_ids)
         for task_id, task in tasks.items():
-            self._add(task, stored.tasks[task_id].status)
+            self._follow_credentials(self._add(task, stored.tasks[task_id].status))
             self._start_runner(task_id)
 
     async def _report(
@@ -277,8 +279,9 @@ class TaskWorker:
             runner = self._add(task, replace(task.Status, State=state))
         else:
             runner.update(task)
-        if runner.status.State > task.Status.State or runner.status.Reload != task.Status.Reload:
-            self._reporter.report(task.ID, runner.status)
+        status = self._credentials.annotate(task.ID, runner.status)
+        if _must_report(status, task.Status):
+            self._reporter.report(task.ID, status)
 
     def _add(self, task: AssignedTask, status: TaskStatus) -> TaskRunner:
         runner = TaskRunner(
@@ -317,6 +320,7 @@ class TaskWorker:
         while True:
             try:
                 await runner.remove()
+                self._credentials.release(runner.task.ID)
                 await self._env.records.remove([runner.task.ID])
             except SkepError as error:
                 failures += 1
@@ -327,8 +331,10 @@ class TaskWorker:
 
     async def _on_status(self, task: AssignedTask, status: TaskStatus) -> None:
         """Report a task's status, and store it."""
-        self._reporter.report(task.ID, status)
+        self._reporter.report(task.ID, self._credentials.annotate(task.ID, status))
         self._task_changed.notify()
+        if runner := self._runners.get(task.ID):
+            self._follow_credentials(runner)
         if status.State in _FAILURE_STATES:
             self._disk.request_check()
         if status.State in _TRANSIENT_STATES:
@@ -337,6 +343,15 @@ class TaskWorker:
             await self._store([task.ID])
         except SkepError as error:
             log.warning("task.not_kept", task_id=task.ID, error=error.message)
+
+    def _on_notice(self, task_id: str) -> None:
+        runner = self._runners.get(task_id)
+        if runner is not None and not is_terminal(runner.status.State):
+            self._reporter.report(task_id, self._credentials.annotate(task_id, runner.status))
+
+    def _follow_credentials(self, runner: TaskRunner) -> None:
+        switch_files = None if runner.reloader is None else runner.reloader.refresh
+        self._credentials.follow(runner.task, runner.status.State, switch_files)
 
     async def _store(
         self, task_ids: Sequence[str], networks: Sequence[ClusterNetwork] = ()
@@ -357,19 +372,31 @@ class TaskWorker:
         ids = (attachment.NetworkID for attachment in task.Networks)
         return self._env.networks.pin_networks([networks[id_] for id_ in ids if id_ in networks])
 
-    async def _rebuild_files(self, task: AssignedTask) -> Sequence[TaskFile]:
-        await self._has_secrets.wait()
-        return await self._build_files(task)
-
     async def _build_files(self, task: AssignedTask) -> Sequence[TaskFile]:
-        assignments = self._assignments
-        return build_task_files(task, self._env.node(), assignments.secrets, assignments.configs)
+        if _has_files(task):
+            await self._has_secrets.wait()
+        assignments, node = self._assignments, self._env.node()
+        secrets = await self._credentials.resolve(task, node, assignments.secrets)
+        if runner := self._runners.get(task.ID):
+            self._follow_credentials(runner)  # a reload may have brought the task's first lease
+        return build_task_files(task, node, secrets, assignments.configs)
+
+
+def _must_report(status: TaskStatus, known: TaskStatus) -> bool:
+    """Return whether the managers lack a task's state, its reload, or a change of its notices."""
+    if status.State > known.State or status.Reload != known.Reload:
+        return True
+    has_other_notice = (status.Err, status.Message) != (known.Err, known.Message)
+    return status.State is known.State is TaskState.RUNNING and has_other_notice
+
+
+def _has_files(task: AssignedTask) -> bool:
+    spec = task.Spec.ContainerSpec
+    return spec is not None and bool(spec.Secrets or spec.Configs)
 
 
 def _may_reload(task: AssignedTask) -> bool:
-    spec = task.Spec.ContainerSpec
-    has_files = spec is not None and bool(spec.Secrets or spec.Configs)
-    return has_files and is_reloadable(task.ServiceLabels)
+    return _has_files(task) and is_reloadable(task.ServiceLabels)
 
 
 async def _run_supervised(runner: TaskRunner) -> None:

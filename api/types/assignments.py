@@ -55,12 +55,16 @@ class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class AssignedSecret(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A secret with its data. If Templating is set, the data is a template to expand."""
+    """A secret with its data. If Templating is set, the data is a template to expand.
+
+    A leased secret has no data, but its `skep.vault.*` labels, by which the node fetches a value.
+    """
 
     ID: str
     Name: str = ""
     Data: bytes = b""
     Templating: Driver | None = None
+    LeaseLabels: dict[str, str] = field(default_factory=dict)
 
     def __repr__(self) -> str:
         return f"AssignedSecret(ID={self.ID!r}, Name={self.Name!r})"

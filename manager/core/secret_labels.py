@@ -13,7 +13,7 @@ from api.cluster_errors import InvalidSpec
 from api.errors import InvalidArgument
 from api.label_values import unquote
 from manager.core.credentials import NO_CREDENTIALS, HttpCredentials, parse_credentials
-from manager.core.objects.secret import Secret
+from manager.core.objects.secret import NO_DATA_REASON, Secret
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.notifications.core.labels import parse_webhook_secret
@@ -99,6 +99,8 @@ def check_new_version(view: View | Transaction, secret: Secret) -> None:
 
 
 def _validate(label: str, secret: Secret, labels: Labels, owner: str = "") -> None:
+    if not secret.spec.Data:
+        raise InvalidSpec(f"label {label}{owner}: secret {secret.spec.Name} {NO_DATA_REASON}")
     try:
         SECRET_LABELS[label](secret.spec.Data, labels)
     except ValueError as error:

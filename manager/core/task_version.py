@@ -11,8 +11,9 @@ from api.task_labels import WIRE_VERSION_LABEL
 from api.types.secrets import SecretSpec
 from manager.core.objects.task import Task
 from manager.core.store.transaction import Transaction
+from vault.core.sources import is_leased
 
-_SECRET_KINDS: Final[Mapping[Callable[[SecretSpec], bool], int]] = {}
+_SECRET_KINDS: Final[Mapping[Callable[[SecretSpec], bool], int]] = {is_leased: 2}
 """Tests for the kinds of secrets that older nodes cannot use, with the wire version they need."""
 
 

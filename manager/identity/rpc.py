@@ -8,8 +8,8 @@ from typing import Any
 import grpc.aio
 import msgspec
 
+from api.identity_labels import VAULT_AUDIENCE
 from manager.identity.core.audiences import authorize_token, has_leased_secret
-from manager.identity.core.claims import VAULT_AUDIENCE
 from manager.identity.tokens import issue_token
 from manager.rpc.auth import caller
 from manager.secrets.vault.core.settings import load_settings

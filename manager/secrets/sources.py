@@ -15,6 +15,7 @@ from manager.core.objects.secret import Secret
 from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.generate.core import settings as generate_settings
 from manager.secrets.generate.core.values import generate_value
+from vault.core.sources import is_leased
 
 
 def _has_same_driver(stored: SecretSpec, new: SecretSpec) -> bool:
@@ -52,6 +53,12 @@ async def _generate(_env: ClusterEnv, secret: Secret) -> bytes:
 
 SOURCES: Final[tuple[Source, ...]] = (
     # The first match wins.
+    Source(
+        matches=is_leased,
+        fetch=fetch_no_data,
+        cause=Cause.RENEWED,
+        refusal="each task gets its own value from Vault",
+    ),
     Source(
         matches=generate_settings.is_generated,
         fetch=_generate,

@@ -7,6 +7,7 @@ import asyncio
 from agent.core.task_to_container import TemplateNodeInfo
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from process.clock import Clock
+from tests.fakes.credential_files import FakeCredentialFiles
 from tests.fakes.executor import FakeExecutor
 from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.task_files import FakeTaskFiles
@@ -20,6 +21,7 @@ def idle_worker(clock: Clock) -> TaskWorker:
         WorkerEnv(
             executor=FakeExecutor(),
             files=FakeTaskFiles(),
+            credential_files=FakeCredentialFiles(),
             records=FakeTaskRecords(),
             logs=FakeTaskLogs(),
             clock=clock,

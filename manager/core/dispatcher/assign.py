@@ -25,6 +25,7 @@ from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.secrets.drivers.core.values import DriverValues
 from manager.secrets.reload.core.progress import get_reload_number
+from vault.core.sources import collect_labels, is_leased
 
 AssignedObject: TypeAlias = AssignedTask | AssignedSecret | AssignedConfig | ClusterNetwork
 AssignmentKey: TypeAlias = tuple[type[AssignedObject], str]
@@ -254,6 +255,7 @@ def _load_object(kind: type[AssignedObject], object_id: str, view: View) -> Assi
                 Name=secret.spec.Name,
                 Data=secret.spec.Data,
                 Templating=secret.spec.Templating,
+                LeaseLabels=collect_labels(secret.spec) if is_leased(secret.spec) else {},
             )
         )
     config = view.configs.get(object_id)

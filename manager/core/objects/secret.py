@@ -8,6 +8,9 @@ from api.types.secrets import SecretSpec
 from manager.core.objects.meta import StoredObject
 from manager.core.objects.version_record import VersionRecord
 
+NO_DATA_REASON = "has a value for each task, which the managers never store"
+"""Why a label cannot name a leased secret, or the secret of a driver."""
+
 
 class Secret(StoredObject, frozen=True, kw_only=True):
     """A secret.

@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from api.cluster_errors import InvalidSpec
 from api.errors import InvalidArgument
 from api.label_values import label_error, unquote
+from manager.core.objects.secret import NO_DATA_REASON
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.pem import UnusablePem, read_certificates
@@ -29,6 +30,8 @@ def load_root_cas(state: View | Transaction, label: str, name: str) -> str:
     secret_or_config = state.secrets.find(name=name) or state.configs.find(name=name)
     if secret_or_config is None:
         raise label_error(label, f"there is no secret or config {name}")
+    if not secret_or_config.spec.Data:
+        raise label_error(label, f"{name} {NO_DATA_REASON}")
     try:
         roots = read_certificates(secret_or_config.spec.Data)
     except UnusablePem as error:

@@ -14,7 +14,7 @@ from typing import Final
 from msgspec import Struct
 
 from api.types.services import ServiceSpec
-from manager.core.objects.secret import Secret
+from manager.core.objects.secret import NO_DATA_REASON, Secret
 from manager.core.secret_labels import find_secret
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
@@ -116,6 +116,8 @@ def _read_bundle(
     secrets: Sequence[Secret], hosts: Sequence[str]
 ) -> CertificateBundle | UnusablePem:
     """Parse the secrets and verify that the certificate covers `hosts`. Errors are returned."""
+    if not all(secret.spec.Data for secret in secrets):
+        return UnusablePem(NO_DATA_REASON)
     result = _parse_pem(*(secret.spec.Data for secret in secrets))
     if isinstance(result, CertificateBundle) and (
         missing := [h for h in hosts if not result.covers(h)]

@@ -3,26 +3,18 @@
 from __future__ import annotations
 
 import json
-from typing import Final
+from contextlib import suppress
 
+from api.cluster_errors import InvalidSpec
 from api.errors import Forbidden
-from api.label_values import parse_duration, unquote
+from api.identity_labels import LOGIN_LIFETIME_S, VAULT_AUDIENCE, parse_token_settings
 from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.core.task_state import is_terminal
-from manager.identity.core.claims import (
-    LOGIN_LIFETIME_S,
-    MAX_LIFETIME_S,
-    SYNC_AUDIENCE,
-    VAULT_AUDIENCE,
-    TokenRequest,
-    describe_task,
-)
+from manager.identity.core.claims import TokenRequest, describe_task
 from manager.secrets.core.references import secret_and_config_ids
 from vault.core.sources import is_leased
-
-_DEFAULT_FILE_LIFETIME_S: Final = 3600
 
 
 class TokenRefused(Forbidden):
@@ -40,21 +32,20 @@ def authorize_token(
     if task is None or node is None or task.node_id != node_id or not _is_live(task):
         raise TokenRefused(f"task {json.dumps(task_id[:64])} is not a live task of this node")
     max_lifetime_s = list_audiences(view, task).get(audience)
-    if max_lifetime_s is None or audience == SYNC_AUDIENCE:
+    if max_lifetime_s is None:
         raise TokenRefused(
             f"task {task.id} does not ask for tokens with the audience {json.dumps(audience[:64])}"
         )
-    lifetime_s = min(lifetime_s or max_lifetime_s, max_lifetime_s, MAX_LIFETIME_S)
+    lifetime_s = min(lifetime_s or max_lifetime_s, max_lifetime_s)
     return TokenRequest(describe_task(task, node.description.Hostname), audience, lifetime_s)
 
 
 def list_audiences(view: View, task: Task) -> dict[str, int]:
     """Map each audience that a task asks for to the longest lifetime of its tokens, in seconds."""
-    labels = task.service_labels
-    lifetime_ns = parse_duration(unquote(labels.get("skep.identity.lifetime", "")))
-    lifetime_s = lifetime_ns // 10**9 if lifetime_ns else _DEFAULT_FILE_LIFETIME_S
-    names = map(str.strip, unquote(labels.get("skep.identity.audience", "")).split(","))
-    audiences = dict.fromkeys(filter(None, names), lifetime_s)
+    audiences = {}
+    with suppress(InvalidSpec):  # older releases did not validate the labels
+        if settings := parse_token_settings(task.service_labels):
+            audiences[settings.audience] = settings.lifetime_s
     if has_leased_secret(view, task):
         audiences.setdefault(VAULT_AUDIENCE, LOGIN_LIFETIME_S)
     return audiences

@@ -14,20 +14,15 @@ from typing import Final
 from msgspec import Struct
 
 from api.errors import InvalidArgument
+from api.identity_labels import LOGIN_LIFETIME_S, SYNC_AUDIENCE
 from api.types.stacks import NAMESPACE_LABEL
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.task import Task
 from manager.identity.core.settings import get_issuer
 
-VAULT_AUDIENCE: Final = "vault"
-"""The audience with which nodes log in to Vault for a task."""
-SYNC_AUDIENCE: Final = "skep-sync"
-"""The audience with which the leader logs in to Vault. No task gets it."""
 NO_STACK: Final = "_"
 """The claim `stack` outside a stack. No stack has this name."""
 
-LOGIN_LIFETIME_S: Final = 300
-MAX_LIFETIME_S: Final = 24 * 3600
 CLOCK_SKEW_S: Final = 60
 
 _SAFE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,252}")

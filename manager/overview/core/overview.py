@@ -23,7 +23,7 @@ from manager.overview.core.cluster import (
 )
 from manager.overview.core.deploys import check_stacks, check_update
 from manager.overview.core.finding import FindingSubject
-from manager.overview.core.tasks import check_tasks
+from manager.overview.core.tasks import check_credentials, check_tasks
 from manager.secrets.expiry.core.findings import check_expiries
 from manager.secrets.generate.core.findings import check_renewals
 
@@ -70,6 +70,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     for service in view.services.scan():
         if not service.is_removed:
             yield from check_tasks(view, service, now_ns)
+            yield from check_credentials(view, service)
             yield from check_update(view, service, now_ns)
     yield from check_expiries(view, now_ns)
     yield from check_renewals(view, now_ns)

@@ -22,6 +22,7 @@ from manager.core.orchestrator.slots import group_slot_histories, is_global, lis
 from manager.core.orchestrator.updater import is_updating
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
 from manager.core.store.query import View
+from manager.drain.core.lifecycle import is_healthy
 from manager.overview.core.finding import FindingSubject
 
 SLOW_START_NS: Final = 5 * 60 * 10**9
@@ -74,6 +75,20 @@ def check_tasks(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
     counts = f"{running} of {wanted} tasks run: " if service.job is None else ""
     message = counts + cause.message
     yield FindingSubject("service", name).report(cause.level, cause.reason, message, command)
+
+
+def check_credentials(view: View, service: Service) -> Iterator[Finding]:
+    """Report running tasks whose node cannot renew their leases or identity tokens."""
+    errors = [
+        task.status.Err
+        for task in view.tasks.by(service=service.id)
+        if task.status.Err and is_healthy(task) and task.desired_state <= TaskState.COMPLETE
+    ]
+    if errors:
+        name = service.spec.Name
+        message = f"the credentials of {len(errors)} of its tasks are at risk: {errors[0]}"
+        command = f"docker service ps --no-trunc {name}"
+        yield FindingSubject("service", name).report(Level.WARNING, "credentials", message, command)
 
 
 def _is_fine(view: View, task: Task, now_ns: int) -> bool:

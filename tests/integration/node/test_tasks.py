@@ -34,6 +34,7 @@ from engine.overlay.state import OverlayState
 from engine.settings import LiveSettings, Settings
 from engine.wiring import start
 from process.clock import SystemClock
+from tests.fakes.credential_files import FakeCredentialFiles
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import idle_overlays
 from tests.integration.node.image_store import stream_chunks
@@ -64,6 +65,7 @@ class WorkerHarness:
             WorkerEnv(
                 executor=EngineExecutor(engine, OverlayState()),
                 files=self.files,
+                credential_files=FakeCredentialFiles(),
                 records=TaskDatabase(root / "data" / "tasks.db"),
                 logs=EngineLogs(engine),
                 clock=SystemClock(),

@@ -29,6 +29,7 @@ from api.types.tasks import (
     TaskStatus,
 )
 from tests.fakes.clock import FakeClock
+from tests.fakes.credential_files import FakeCredentialFiles
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.executor import FakeContainer, FakeExecutor
 from tests.fakes.overlay_plane import idle_overlays
@@ -48,6 +49,7 @@ class WorkerHarness:
     def __init__(self, records: FakeTaskRecords | None = None) -> None:
         self.executor = FakeExecutor()
         self.files = FakeTaskFiles()
+        self.credential_files = FakeCredentialFiles()
         self.records = records or FakeTaskRecords()
         self.clock = FakeClock()
         self.logs = FakeTaskLogs()
@@ -57,6 +59,7 @@ class WorkerHarness:
             WorkerEnv(
                 executor=self.executor,
                 files=self.files,
+                credential_files=self.credential_files,
                 records=self.records,
                 logs=self.logs,
                 clock=self.clock,

@@ -1,0 +1,217 @@
+"""The credentials that a node gets for each task alone: leased secrets and the identity token.
+
+The code for Vault is imported with the first lease.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+import structlog
+
+from agent.core.task_files import TaskFileMount
+from agent.core.task_to_container import TemplateNodeInfo, build_template_context
+from agent.ports.credential_files import CredentialFiles
+from agent.ports.random_source import RandomSource
+from agent.secrets.env import IDENTITY_SUFFIX, LEASES_SUFFIX, CredentialsEnv
+from agent.secrets.identity.issuer import TokenIssuer
+from agent.secrets.identity.token_file import TokenFile
+from agent.secrets.notices import TaskNotices
+from api.cluster_errors import InvalidSpec
+from api.errors import Internal, SkepError
+from api.identity_labels import AUDIENCE, parse_token_settings
+from api.types.assignments import AssignedSecret, AssignedTask
+from api.types.tasks import TaskState, TaskStatus
+from process.clock import Clock
+
+if TYPE_CHECKING:
+    from agent.secrets.leases.task_leases import TaskLeases
+    from agent.secrets.leases.vault_pool import VaultPool
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class _Holder:
+    """The credentials of one task, and the loops that keep them current."""
+
+    notices: TaskNotices
+    leases: TaskLeases | None = None
+    token_file: TokenFile | None = None
+    loops: dict[str, asyncio.Task[Any]] = field(default_factory=dict)
+
+
+class TaskCredentials:
+    """Holds the credentials of a node's tasks. A task that uses none costs nothing.
+
+    on_notice:  receives the id of a task whose `annotate` has changed.
+    """
+
+    def __init__(
+        self,
+        files: CredentialFiles,
+        clock: Clock,
+        random: RandomSource,
+        on_notice: Callable[[str], None],
+    ) -> None:
+        self.issuer = TokenIssuer(clock)
+        self._env = CredentialsEnv(files, clock, random, self.issuer.issue, self._spawn)
+        self._on_notice = on_notice
+        self._holders: dict[str, _Holder] = {}
+        self._group: asyncio.TaskGroup | None = None
+        self._pool: VaultPool | None = None
+
+    async def restore(self, group: asyncio.TaskGroup, active_task_ids: set[str]) -> None:
+        """Resume the leases of these tasks, and revoke all others. `group` runs the loops."""
+        self._group = group
+        for entry in await self._env.files.list_entries():
+            task_id = entry.rpartition(".")[0]
+            if entry.endswith(LEASES_SUFFIX):
+                leases = self._open_leases(task_id, await self._env.files.read(entry))
+                if task_id not in active_task_ids:
+                    leases.release()
+                    del self._holders[task_id]
+            elif task_id not in active_task_ids:
+                await self._env.files.remove(entry)
+
+    async def close(self) -> None:
+        """Close the connections to Vault. Leases stay valid for the next daemon."""
+        if self._pool is not None:
+            await self._pool.aclose()
+
+    def annotate(self, task_id: str, status: TaskStatus) -> TaskStatus:
+        """Return a task's status with the problems of its credentials."""
+        holder = self._holders.get(task_id)
+        return status if holder is None else holder.notices.annotate(status)
+
+    async def resolve(
+        self, task: AssignedTask, node: TemplateNodeInfo, assigned: Mapping[str, AssignedSecret]
+    ) -> Mapping[str, AssignedSecret]:
+        """Return a task's secrets by id, with the values of leased ones.
+
+        Waits while Vault or the managers are unavailable. Errors: SkepError if they refuse.
+        """
+        container = task.Spec.ContainerSpec
+        ids = [reference.SecretID for reference in container.Secrets] if container else []
+        secrets = {id_: assigned[id_] for id_ in ids if id_ in assigned}
+        leased = [secret for secret in secrets.values() if secret.LeaseLabels]
+        leases = self._find_leases(task.ID)
+        if len(secrets) < len(set(ids)) or not (leased or leases):
+            return secrets
+        from agent.secrets.leases import delivery  # noqa: PLC0415 - see the module's docstring
+
+        leases = leases or self._open_leases(task.ID, None)
+        return secrets | await delivery.resolve(leases, leased, build_template_context(task, node))
+
+    async def prepare_token(self, task: AssignedTask) -> list[TaskFileMount]:
+        """Write a task's identity token, if it has one; return its mount. Errors: SkepError."""
+        token_file = self._open_token_file(task)
+        return [] if token_file is None else [await token_file.prepare()]
+
+    async def prepare_start(
+        self, task: AssignedTask, write_files: Callable[[], Awaitable[object]]
+    ) -> None:
+        """Replace the credentials that have aged since a task was prepared. Errors: SkepError."""
+        await self.prepare_token(task)
+        if (leases := self._find_leases(task.ID)) is not None:
+            from agent.secrets.leases import delivery  # noqa: PLC0415 - see the module's docstring
+
+            await delivery.replace_before_start(leases, write_files)
+
+    def follow(
+        self,
+        task: AssignedTask,
+        state: TaskState,
+        switch_files: Callable[[], Awaitable[None]] | None,
+    ) -> None:
+        """Start the loops that a task needs in this state, or release a task that has ended."""
+        if state > TaskState.RUNNING:
+            self.release(task.ID)
+            return
+        with suppress(InvalidSpec):  # an older release has started the task with such labels
+            if state >= TaskState.READY and (token_file := self._open_token_file(task)):
+                self._start_loop(task.ID, "token", token_file.run)
+        if state is TaskState.RUNNING and (leases := self._find_leases(task.ID)):
+            from agent.secrets.leases import delivery  # noqa: PLC0415 - see the module's docstring
+
+            self._start_loop(task.ID, "leases", lambda: delivery.follow(leases, task, switch_files))
+
+    def release(self, task_id: str) -> None:
+        """Revoke a task's leases and delete its token, in the background."""
+        holder = self._holders.pop(task_id, None)
+        if holder is None:
+            return
+        for loop in holder.loops.values():
+            loop.cancel()
+        if holder.leases is not None:
+            holder.leases.release()
+        if holder.token_file is not None:
+            self._spawn(self._env.files.remove(task_id + IDENTITY_SUFFIX))
+
+    def _open_holder(self, task_id: str) -> _Holder:
+        if task_id not in self._holders:
+            env = self._env
+            notices = TaskNotices(task_id, env.clock, env.random, lambda: self._on_notice(task_id))
+            self._holders[task_id] = _Holder(notices)
+        return self._holders[task_id]
+
+    def _find_leases(self, task_id: str) -> TaskLeases | None:
+        holder = self._holders.get(task_id)
+        return None if holder is None else holder.leases
+
+    def _open_leases(self, task_id: str, stored: bytes | None) -> TaskLeases:
+        from agent.secrets.leases.task_leases import TaskLeases  # noqa: PLC0415 - as above
+        from agent.secrets.leases.vault_pool import VaultPool  # noqa: PLC0415 - as above
+
+        self._pool = self._pool or VaultPool()
+        holder = self._open_holder(task_id)
+        holder.leases = TaskLeases(self._env, self._pool, task_id, holder.notices, stored)
+        self._spawn(holder.leases.run())
+        return holder.leases
+
+    def _open_token_file(self, task: AssignedTask) -> TokenFile | None:
+        if AUDIENCE not in task.ServiceLabels:
+            return None
+        holder = self._open_holder(task.ID)
+        if holder.token_file is None and (settings := parse_token_settings(task.ServiceLabels)):
+            holder.token_file = TokenFile(self._env, task.ID, settings, holder.notices)
+        return holder.token_file
+
+    def _start_loop(
+        self, task_id: str, name: str, run: Callable[[], Coroutine[Any, Any, None]]
+    ) -> None:
+        loops = self._holders[task_id].loops
+        if name not in loops:
+            loops[name] = self._spawn(run())
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[SkepError | None]:
+        assert self._group is not None
+        task = self._group.create_task(_return_error(work), name="task.credentials")
+        task.add_done_callback(lambda _: work.close())  # it may be cancelled before its start
+        return task
+
+
+async def remove_credentials(files: CredentialFiles) -> None:
+    """Revoke and delete all credentials, for a node that has left its swarm. Errors: Internal."""
+    entries = await files.list_entries()
+    if with_leases := [entry for entry in entries if entry.endswith(LEASES_SUFFIX)]:
+        from agent.secrets.leases.leave import revoke_all  # noqa: PLC0415 - as above
+
+        await revoke_all(files, with_leases)
+    for entry in entries:
+        await files.remove(entry)
+
+
+async def _return_error(work: Awaitable[None]) -> SkepError | None:
+    try:
+        await work
+    except SkepError as error:
+        return error
+    except Exception as error:  # must not cancel the other tasks of the task group
+        log.exception("task.credentials_broke")
+        return Internal(f"internal error: {type(error).__name__}")
+    return None

@@ -1,0 +1,230 @@
+"""The state machine of a lease, with the token that owns it.
+
+    log in ─► PENDING ─read─► ACTIVE ─a successor is built─► REPLACED ─the task is told─► RETIRED
+                 │              │                               │                          ▲   │
+                 └──────────────┴─ the read fails, or the task ends ───────────────────────┘   ▼
+                                                                     the token is revoked; forgotten
+
+Each lease has a token of its own. Vault revokes a token's leases with it, so a stored token is
+enough to clean up after a read whose response was lost. Token and lease are renewed until they are
+revoked. Times are monotonic seconds, which stay valid across a restart of the daemon.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from enum import Enum, StrEnum, auto
+from typing import Final
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from agent.secrets.leases.core.requests import LeaseRequest
+from process.backoff import Backoff
+from vault.core.responses import VaultResponse
+from vault.core.settings import VaultSettings
+from vault.core.values import UnusableValue, read_fields, render_value
+
+BACKOFF: Final = Backoff(initial_s=0.5, max_s=15.0)
+
+# The part of a term after which it is due. The spread keeps replicas from acting together.
+_DUE_MIN: Final = 0.6
+_DUE_SPREAD: Final = 0.1
+# One failure is often just an idle connection that Vault has closed.
+_TOLERATED_FAILURES: Final = 1
+
+
+class Phase(StrEnum):
+    """The states of a lease. The values are stored."""
+
+    PENDING = "pending"
+    ACTIVE = "active"
+    REPLACED = "replaced"
+    RETIRED = "retired"
+
+
+class LeaseAction(Enum):
+    """The next thing to do for a lease."""
+
+    RENEW_TOKEN = auto()
+    RENEW_LEASE = auto()
+    REVOKE = auto()
+    FORGET = auto()
+
+
+class Term(Struct, frozen=True):
+    """The validity of a token or lease. At `due_s` it is renewed, or else replaced.
+
+    ttl_s:  the time that Vault granted first. A shorter renewal means that the maximum age is near.
+    """
+
+    ttl_s: float = math.inf
+    expires_s: float = math.inf
+    due_s: float = math.inf
+    is_renewable: bool = False
+
+
+class Lease(Struct, frozen=True, kw_only=True):
+    """The credentials of one request. A newer daemon reads these records, so only add fields.
+
+    number:    increases with each lease of a task.
+    token:     "" once it is revoked.
+    lease_id:  "" for values without a lease, such as certificates; these need no token either.
+    values:    the secrets' data, by id.
+    """
+
+    number: int
+    request: LeaseRequest
+    vault: VaultSettings
+    token: str
+    token_term: Term
+    phase: Phase = Phase.PENDING
+    lease_id: str = ""
+    term: Term = field(default_factory=Term)
+    values: dict[str, bytes] = field(default_factory=dict)
+    revoke_s: float = math.inf
+    failures: int = 0
+    retry_s: float = 0
+    error: str = ""
+
+    def __repr__(self) -> str:
+        return f"Lease(number={self.number}, phase={self.phase.value})"
+
+    @property
+    def ending_s(self) -> float:
+        """When the task needs a successor; infinite while Vault grants full renewals."""
+        terms = (term for term in self._terms if not term.is_renewable)
+        return min((term.due_s for term in terms), default=math.inf)
+
+    @property
+    def expires_s(self) -> float:
+        """When the credentials stop working, unless they are renewed."""
+        return min(term.expires_s for term in self._terms)
+
+    @property
+    def _terms(self) -> tuple[Term, ...]:
+        return (self.term, self.token_term) if self.lease_id else (self.term,)
+
+
+def start_term(ttl_s: float, now_s: float, random: float, *, is_renewable: bool) -> Term:
+    """Return the term of a new token or lease; a `ttl_s` of 0 never ends."""
+    if not ttl_s:
+        return Term()
+    due_s = now_s + ttl_s * (_DUE_MIN + _DUE_SPREAD * random)
+    return Term(ttl_s, now_s + ttl_s, due_s, is_renewable)
+
+
+def activate(
+    lease: Lease, response: VaultResponse, now_s: float, epoch_s: float, random: float
+) -> Lease:
+    """Return a lease with the response to its read. Errors: UnusableValue.
+
+    now_s, epoch_s:  the time of the request, by the monotonic clock and by the wall clock.
+    """
+    path, fields = lease.request.path, read_fields(response)
+    values = {
+        secret.id: render_value(path, fields, secret.field, secret.template)
+        for secret in lease.request.secrets
+    }
+    ttl_s: float = response.ttl_s if response.lease_id else 0
+    expiration = (response.data or {}).get("expiration")
+    if not response.lease_id and "certificate" in fields and isinstance(expiration, int):
+        ttl_s = expiration - epoch_s
+        if ttl_s <= 0:
+            raise UnusableValue(f"the certificate from {path} has expired by this node's clock")
+    is_renewable = bool(response.lease_id) and response.is_renewable
+    term = start_term(ttl_s, now_s, random, is_renewable=is_renewable)
+    return replace(lease, phase=Phase.ACTIVE, lease_id=response.lease_id, term=term, values=values)
+
+
+def retire(lease: Lease, revoke_s: float) -> Lease:
+    """Return a lease that the task no longer needs, and that is revoked by `revoke_s`."""
+    return replace(lease, phase=Phase.RETIRED, values={}, revoke_s=min(lease.revoke_s, revoke_s))
+
+
+def plan_action(lease: Lease, now_s: float) -> tuple[float, LeaseAction]:
+    """Return a lease's next action and its time, which is infinite if there is nothing to do."""
+    if lease.phase is Phase.PENDING:
+        return math.inf, LeaseAction.REVOKE
+    if not lease.token:
+        return lease.revoke_s, LeaseAction.FORGET
+    options = [(lease.revoke_s if lease.lease_id else now_s, LeaseAction.REVOKE)]
+    if lease.token_term.is_renewable:
+        options.append((lease.token_term.due_s, LeaseAction.RENEW_TOKEN))
+    if lease.term.is_renewable:
+        options.append((lease.term.due_s, LeaseAction.RENEW_LEASE))
+    # Of several overdue actions, the first in the list wins.
+    time_s, action = min(options, key=lambda option: max(option[0], now_s))
+    return max(time_s, lease.retry_s), action
+
+
+def record_renewal(
+    lease: Lease, action: LeaseAction, granted_s: float, now_s: float, random: float
+) -> Lease:
+    """Return a lease after a renewal that was sent at `now_s`."""
+    term = _get_term(lease, action)
+    if granted_s >= term.ttl_s:
+        term = replace(start_term(granted_s, now_s, random, is_renewable=True), ttl_s=term.ttl_s)
+    else:
+        term = Term(term.ttl_s, now_s + granted_s, now_s)
+    return replace(_with_term(lease, action, term), failures=0, retry_s=0, error="")
+
+
+def record_revocation(lease: Lease) -> Lease:
+    """Return a lease whose token is no longer valid."""
+    return replace(lease, token="", failures=0, retry_s=0, error="")
+
+
+def record_refusal(lease: Lease, action: LeaseAction, error: str, now_s: float) -> Lease:
+    """Return a lease after Vault has refused an action, which is not tried again."""
+    if action is LeaseAction.REVOKE:
+        return record_revocation(lease)
+    term = replace(_get_term(lease, action), due_s=now_s, is_renewable=False)
+    return replace(_with_term(lease, action, term), failures=0, retry_s=0, error=error)
+
+
+def record_failure(
+    lease: Lease, action: LeaseAction, error: str, now_s: float, random: float
+) -> Lease:
+    """Return a lease after Vault was unavailable. The action is repeated until the term expires."""
+    remaining_s = _get_term(lease, action).expires_s - now_s
+    if remaining_s <= 0:
+        return record_refusal(lease, action, error, now_s)
+    failures = lease.failures + 1
+    delay_s = min(BACKOFF.delay_s(failures, random), max(remaining_s / 2, BACKOFF.initial_s))
+    is_shown = failures > _TOLERATED_FAILURES and action is not LeaseAction.REVOKE
+    return replace(
+        lease, failures=failures, retry_s=now_s + delay_s, error=error if is_shown else lease.error
+    )
+
+
+def find_newest(leases: Iterable[Lease], request: LeaseRequest) -> Lease | None:
+    """Return the newest active lease of a request."""
+    active = (lease for lease in leases if lease.phase is Phase.ACTIVE and lease.request == request)
+    return max(active, key=lambda lease: lease.number, default=None)
+
+
+def iter_in_use(leases: Iterable[Lease]) -> Iterator[Lease]:
+    """Yield the leases whose values the task may have."""
+    return (lease for lease in leases if lease.phase in (Phase.ACTIVE, Phase.REPLACED))
+
+
+def describe_problem(leases: Iterable[Lease], now_s: float) -> str:
+    """Return why a task's credentials are at risk, or "". Without times, the text is stable."""
+    for lease in sorted(iter_in_use(leases), key=lambda lease: lease.expires_s):
+        if lease.expires_s <= now_s:
+            return f"{lease.request.subject}: the credentials have expired"
+        if lease.error:
+            return f"{lease.request.subject}: cannot renew the lease: {lease.error}"
+    return ""
+
+
+def _get_term(lease: Lease, action: LeaseAction) -> Term:
+    return lease.term if action is LeaseAction.RENEW_LEASE else lease.token_term
+
+
+def _with_term(lease: Lease, action: LeaseAction, term: Term) -> Lease:
+    if action is LeaseAction.RENEW_LEASE:
+        return replace(lease, term=term)
+    return replace(lease, token_term=term)

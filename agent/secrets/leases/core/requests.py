@@ -1,0 +1,64 @@
+"""Group a task's leased secrets into requests to Vault. Each request yields one lease."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from msgspec import Struct
+
+from api.types.assignments import AssignedSecret
+from vault.core.sources import VaultSource, parse_source_labels
+
+
+class LeasedSecret(Struct, frozen=True, order=True):
+    """A version of a secret, and the field or template that selects its value from a response."""
+
+    id: str
+    name: str
+    field: str
+    template: str
+
+
+class LeaseRequest(Struct, frozen=True, kw_only=True):
+    """A request to Vault, and the secrets that share its response.
+
+    A new version of any of these secrets makes a different request, and so takes a new lease.
+    """
+
+    path: str
+    params: tuple[tuple[str, str], ...] = ()
+    role: str = ""
+    grace_s: float = 0
+    secrets: tuple[LeasedSecret, ...] = ()
+
+    @property
+    def subject(self) -> str:
+        """The secrets' names, as the start of a message."""
+        names = sorted({secret.name for secret in self.secrets})
+        return f"secret{'s' * (len(names) > 1)} {', '.join(names)}"
+
+
+def list_requests(
+    secrets: Iterable[AssignedSecret], expand: Callable[[str], str]
+) -> list[LeaseRequest]:
+    """Return a request for each combination of path, parameters and role.
+
+    expand:  fills in the task's placeholders, such as `{{.Service.Name}}`.
+    Errors:  InvalidSpec, TemplateError.
+    """
+    groups: dict[tuple[str, tuple[tuple[str, str], ...], str], dict[LeasedSecret, VaultSource]] = {}
+    for secret in secrets:
+        source = parse_source_labels(secret.LeaseLabels)
+        params = tuple(sorted((name, expand(value)) for name, value in source.params.items()))
+        member = LeasedSecret(secret.ID, secret.Name, source.field, source.template)
+        groups.setdefault((source.path, params, source.role), {})[member] = source
+    return [
+        LeaseRequest(
+            path=path,
+            params=params,
+            role=role,
+            grace_s=max(source.grace_s for source in members.values()),
+            secrets=tuple(sorted(members)),
+        )
+        for (path, params, role), members in groups.items()
+    ]

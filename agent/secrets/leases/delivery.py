@@ -1,0 +1,131 @@
+"""Give the values of leases to their task, and replace them before they expire.
+
+A task that reloads its secrets gets a successor by a switch of its files. For any other task, and
+for environment variables, the node asks the managers to replace the task.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Final, TypeAlias
+
+from msgspec.structs import replace
+
+from agent.secrets.leases.core.lease import Lease, Phase, find_newest
+from agent.secrets.leases.core.requests import LeaseRequest, list_requests
+from agent.secrets.leases.task_leases import TaskLeases
+from agent.secrets.notices import TEMPORARY_ERRORS
+from api.container_templates import TemplateContext, build_expander
+from api.errors import InvalidArgument, SkepError
+from api.secret_variables import list_variable_ids
+from api.templates.limits import Budget
+from api.types.assignments import AssignedSecret, AssignedTask
+
+WriteFiles: TypeAlias = Callable[[], Awaitable[object]]
+"""Builds a task's files, which calls `resolve`, and puts them in place."""
+
+_PROBE_INTERVAL_S: Final = 15.0
+
+
+async def resolve(
+    leases: TaskLeases, secrets: Sequence[AssignedSecret], context: TemplateContext
+) -> dict[str, AssignedSecret]:
+    """Return a task's leased secrets with their values, by id. Take the leases that it lacks.
+
+    Waits while Vault or the managers are unavailable. Errors: SkepError if they refuse.
+    """
+    requests = list_requests(secrets, build_expander(context, Budget(is_stored=True)))
+    for request in requests:
+        while find_newest(leases.in_use, request) is None:
+            await _wait_for_lease(leases, request)
+    newest = [lease for request in requests if (lease := find_newest(leases.in_use, request))]
+    leases.mark_replaced([lease for lease in leases.in_use if lease not in newest])
+    await leases.save()
+    values = {id_: value for lease in newest for id_, value in lease.values.items()}
+    return {secret.ID: replace(secret, Data=values[secret.ID]) for secret in secrets}
+
+
+async def replace_before_start(leases: TaskLeases, write_files: WriteFiles) -> None:
+    """Replace the leases that have aged while a prepared task waited. Errors: as `resolve`."""
+    now_s = leases.env.clock.now_s()
+    if due := [lease for lease in leases.in_use if _get_due_s(lease) <= now_s]:
+        for lease in _list_without_successor(leases, due):
+            await _wait_for_lease(leases, lease.request)
+        await write_files()
+        leases.retire([lease for lease in leases.in_use if lease.phase is Phase.REPLACED])
+        await leases.save()
+
+
+async def follow(leases: TaskLeases, task: AssignedTask, switch_files: WriteFiles | None) -> None:
+    """Keep a running task supplied with valid credentials, until cancelled.
+
+    switch_files:  returns once the task is told; None if the task does not reload its secrets.
+    """
+    variable_ids = list_variable_ids(task.Spec, task.ServiceLabels)
+
+    def may_switch(lease: Lease) -> bool:
+        is_variable = any(secret.id in variable_ids for secret in lease.request.secrets)
+        return switch_files is not None and not is_variable
+
+    async with asyncio.TaskGroup() as group:
+        if switch_files is not None:
+            group.create_task(_switch_when_due(leases, may_switch, switch_files))
+        if task.JobIteration is None:  # replacing a job's task would repeat its work
+            group.create_task(_request_replacement(leases, lambda lease: not may_switch(lease)))
+
+
+async def _wait_for_lease(leases: TaskLeases, request: LeaseRequest) -> None:
+    try:
+        prefix = f"waits for {request.subject}"
+        await leases.notices.retry(prefix, partial(leases.take, request), TEMPORARY_ERRORS)
+    except SkepError as error:
+        raise InvalidArgument(f"{request.subject}: {error.message}") from error
+
+
+async def _switch_when_due(
+    leases: TaskLeases, may_switch: Callable[[Lease], bool], switch_files: WriteFiles
+) -> None:
+    while True:
+        due = await _wait_until_due(leases, may_switch)
+        for lease in _list_without_successor(leases, due):
+            prefix = f"{lease.request.subject}: cannot get new credentials"
+            await leases.notices.retry(prefix, partial(leases.take, lease.request))
+        await leases.notices.retry("cannot switch to new credentials", switch_files)
+        replaced = [lease for lease in leases.in_use if lease.phase is Phase.REPLACED]
+        leases.retire(filter(may_switch, replaced), has_grace=True)
+
+
+async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], bool]) -> None:
+    """Ask for a new task, but only while a login works: the managers may stop this one first."""
+    request = (await _wait_until_due(leases, is_fixed))[0].request
+
+    async def probe() -> None:
+        try:
+            await leases.take(request, should_read=False)
+        except SkepError:
+            leases.notices.set_lease_ending(False)
+            raise
+
+    while True:
+        await leases.notices.retry(f"{request.subject}: cannot get new credentials", probe)
+        leases.notices.set_lease_ending(True)
+        await leases.env.clock.sleep(_PROBE_INTERVAL_S)
+
+
+async def _wait_until_due(leases: TaskLeases, is_selected: Callable[[Lease], bool]) -> list[Lease]:
+    """Wait until some of the selected leases must leave the task; return them."""
+    while True:
+        selected, now_s = list(filter(is_selected, leases.in_use)), leases.env.clock.now_s()
+        if due := [lease for lease in selected if _get_due_s(lease) <= now_s]:
+            return due
+        await leases.wait_for_change(map(_get_due_s, selected))
+
+
+def _get_due_s(lease: Lease) -> float:
+    return 0 if lease.phase is Phase.REPLACED else lease.ending_s
+
+
+def _list_without_successor(leases: TaskLeases, due: list[Lease]) -> list[Lease]:
+    return [lease for lease in due if find_newest(leases.in_use, lease.request) is lease]

@@ -1,0 +1,219 @@
+"""Take, renew and revoke the leases of one task, and keep them across restarts of the daemon."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Iterable
+
+import msgspec
+import structlog
+from msgspec.structs import replace
+
+from agent.secrets.env import LEASES_SUFFIX, CredentialsEnv
+from agent.secrets.leases.core import lease as machine
+from agent.secrets.leases.core.lease import Lease, LeaseAction, Phase
+from agent.secrets.leases.core.requests import LeaseRequest
+from agent.secrets.leases.vault_pool import VaultPool
+from agent.secrets.notices import TaskNotices
+from api.errors import Conflict, SkepError
+from api.identity_labels import LOGIN_LIFETIME_S, VAULT_AUDIENCE
+from process.notifier import Notifier
+from process.tasks import wait_first
+from vault.core.settings import VaultSettings
+from vault.errors import VaultDenied, VaultError, VaultUnavailable
+
+log = structlog.get_logger(__name__)
+
+
+class TaskLeases:
+    """The leases of one task. `run` must be running.
+
+    stored:  the entry that an earlier daemon has left. Its unfinished reads are given up.
+    """
+
+    def __init__(
+        self,
+        env: CredentialsEnv,
+        pool: VaultPool,
+        task_id: str,
+        notices: TaskNotices,
+        stored: bytes | None,
+    ) -> None:
+        self.env = env
+        self.notices = notices
+        self._pool = pool
+        self._task_id = task_id
+        self._saved = decode_leases(stored)
+        self._leases = {lease.number: lease for lease in self._saved}
+        self._save_lock = asyncio.Lock()
+        self._last_number = max(self._leases, default=0)
+        self._requests: set[asyncio.Task[SkepError | None]] = set()
+        self._changed = Notifier()
+        self._is_released = False
+        self.retire(lease for lease in self._saved if lease.phase is Phase.PENDING)
+
+    @property
+    def in_use(self) -> list[Lease]:
+        """The leases whose values the task may have."""
+        return list(machine.iter_in_use(self._leases.values()))
+
+    async def run(self) -> None:
+        """Renew and revoke leases, until the task has ended and has none left."""
+        while True:
+            await self.save()
+            if self._is_released and not self._leases and not self._requests:
+                return
+            now_s = self.env.clock.now_s()
+            self.notices.set_problem(self, machine.describe_problem(self.in_use, now_s))
+            plans = [(*machine.plan_action(lease, now_s), lease) for lease in self._leases.values()]
+            if due := [plan for plan in plans if plan[0] <= now_s]:
+                _, action, lease = min(due, key=lambda plan: plan[0])
+                await self._perform(action, lease)
+            else:
+                expiries = [lease.expires_s for lease in self.in_use if lease.expires_s > now_s]
+                await self.wait_for_change([*(plan[0] for plan in plans), *expiries])
+
+    async def wait_for_change(self, times_s: Iterable[float]) -> None:
+        """Wait until a lease changes, or until the earliest of these times."""
+        delay_s = min(times_s, default=math.inf) - self.env.clock.now_s()
+        changed = self._changed.subscribe()
+        await (
+            changed if delay_s == math.inf else wait_first(changed, self.env.clock.sleep(delay_s))
+        )
+
+    async def take(self, request: LeaseRequest, *, should_read: bool = True) -> None:
+        """Log in and get a new lease; without `should_read`, only try the login. Errors: SkepError.
+
+        The request goes on if the caller is cancelled: Vault could miss a lease that it creates
+        while the token is being revoked.
+        """
+        if self._is_released:
+            raise Conflict("the task has ended")
+        task = self.env.spawn(self._take(request, should_read))
+        self._requests.add(task)
+        task.add_done_callback(self._on_request_done)
+        if (error := await asyncio.shield(task)) is not None:
+            raise error
+
+    def mark_replaced(self, leases: Iterable[Lease]) -> None:
+        """Record that the task's files were built without these leases."""
+        for lease in leases:
+            self._update(lease, lambda current: replace(current, phase=Phase.REPLACED))
+
+    def retire(self, leases: Iterable[Lease], *, has_grace: bool = False) -> None:
+        """Have these leases revoked, now or after their grace periods."""
+        now_s = self.env.clock.now_s()
+        for lease in leases:
+            revoke_s = now_s + (lease.request.grace_s if has_grace else 0)
+            self._leases[lease.number] = machine.retire(self._leases[lease.number], revoke_s)
+        self._changed.notify()
+
+    def release(self) -> None:
+        """Have all leases revoked, because the task has ended."""
+        self._is_released = True
+        self.retire([lease for lease in self._leases.values() if lease.phase is not Phase.PENDING])
+
+    async def save(self) -> None:
+        """Store the leases if they have changed. A failure is logged; renewals go on."""
+        try:
+            await self._save()
+        except SkepError as error:
+            log.warning("lease.not_stored", task_id=self._task_id, error=error.message)
+
+    async def _save(self) -> None:
+        entry = self._task_id + LEASES_SUFFIX
+        async with self._save_lock:
+            while (leases := list(self._leases.values())) != self._saved:
+                if leases:
+                    await self.env.files.write(entry, msgspec.msgpack.encode(leases))
+                else:
+                    await self.env.files.remove(entry)
+                self._saved = leases
+
+    def _on_request_done(self, task: asyncio.Task[SkepError | None]) -> None:
+        self._requests.remove(task)
+        self._changed.notify()
+
+    async def _take(self, request: LeaseRequest, should_read: bool) -> None:
+        lease = await self._log_in(request)
+        try:
+            await self._save()
+            if should_read and not self._is_released:
+                lease = self._leases[lease.number] = await self._read(lease)
+                log.info("lease.taken", task_id=self._task_id, path=request.path)
+        finally:
+            if lease.phase is Phase.PENDING or self._is_released:
+                self.retire([lease])
+
+    async def _log_in(self, request: LeaseRequest) -> Lease:
+        jwt = await self.env.issue_token(self._task_id, VAULT_AUDIENCE, LOGIN_LIFETIME_S)
+        settings = msgspec.msgpack.decode(jwt.vault_settings, type=VaultSettings)
+        now_s, role = self.env.clock.now_s(), request.role or settings.role
+        token = await self._pool.connect(settings).login_jwt(settings.auth_path, role, jwt.value)
+        self._last_number += 1
+        lease = self._leases[self._last_number] = Lease(
+            number=self._last_number,
+            request=request,
+            vault=settings,
+            token=token.value,
+            token_term=machine.start_term(
+                token.ttl_s, now_s, self.env.random(), is_renewable=token.is_renewable
+            ),
+        )
+        return lease
+
+    async def _read(self, lease: Lease) -> Lease:
+        client, request = self._pool.connect(lease.vault), lease.request
+        now_s, epoch_s = self.env.clock.now_s(), self.env.clock.now_ns() / 1e9
+        if request.params:
+            response = await client.write(lease.token, request.path, dict(request.params))
+        else:
+            response = await client.read(lease.token, request.path)
+        return machine.activate(lease, response, now_s, epoch_s, self.env.random())
+
+    async def _perform(self, action: LeaseAction, lease: Lease) -> None:
+        if action is LeaseAction.FORGET:
+            del self._leases[lease.number]
+            return
+        clock, random, sent_s = self.env.clock, self.env.random(), self.env.clock.now_s()
+        try:
+            granted_s = await self._call(action, lease)
+        except VaultUnavailable as error:
+            self._update(
+                lease, machine.record_failure, action, error.message, clock.now_s(), random
+            )
+        except VaultError as error:
+            if not (action is LeaseAction.REVOKE and isinstance(error, VaultDenied)):
+                fields = {"task_id": self._task_id, "action": action.name, "error": error.message}
+                log.warning("lease.refused", **fields)
+            self._update(lease, machine.record_refusal, action, error.message, clock.now_s())
+        else:
+            if action is LeaseAction.REVOKE:
+                self._update(lease, machine.record_revocation)
+            else:
+                self._update(lease, machine.record_renewal, action, granted_s, sent_s, random)
+
+    async def _call(self, action: LeaseAction, lease: Lease) -> int:
+        """Send an action to Vault; return the seconds that a renewal has granted."""
+        client = self._pool.connect(lease.vault)
+        if action is LeaseAction.RENEW_TOKEN:
+            return (await client.renew_self(lease.token)).ttl_s
+        if action is LeaseAction.RENEW_LEASE:
+            return (await client.renew_lease(lease.token, lease.lease_id)).ttl_s
+        await client.revoke_self(lease.token)
+        return 0
+
+    def _update(self, lease: Lease, change: Callable[..., Lease], *arguments: object) -> None:
+        """Apply a change to a lease's current state, which may be newer than `lease`."""
+        self._leases[lease.number] = change(self._leases[lease.number], *arguments)
+        self._changed.notify()
+
+
+def decode_leases(data: bytes | None) -> list[Lease]:
+    """Return the leases in a task's entry. Unreadable ones are left to expire."""
+    try:
+        return [] if data is None else msgspec.msgpack.decode(data, type=list[Lease])
+    except msgspec.MsgspecError as error:
+        log.warning("lease.unreadable", error=type(error).__name__)
+        return []

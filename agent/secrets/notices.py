@@ -1,0 +1,84 @@
+"""Add the problems of a task's leases and identity token to the status that its node reports."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from itertools import count
+from typing import Final, TypeVar
+
+import structlog
+from msgspec.structs import replace
+
+from agent.ports.random_source import RandomSource
+from api.errors import Expired, SkepError, Unavailable
+from api.types.tasks import LEASE_ENDING, TaskState, TaskStatus
+from process.backoff import Backoff
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+T = TypeVar("T")
+
+TEMPORARY_ERRORS: Final = (Unavailable, Expired)
+"""The errors that a new task waits out. Any other error rejects it."""
+
+_BACKOFF: Final = Backoff(initial_s=0.5, max_s=15.0)
+_MAX_ERROR_LENGTH: Final = 1000
+
+
+class TaskNotices:
+    """The current problems of one task. They are not stored: a new daemon finds them again."""
+
+    def __init__(
+        self, task_id: str, clock: Clock, random: RandomSource, on_change: Callable[[], None]
+    ) -> None:
+        self._task_id = task_id
+        self._clock = clock
+        self._random = random
+        self._on_change = on_change
+        self._problems: dict[object, str] = {}
+        self._is_lease_ending = False
+
+    def annotate(self, status: TaskStatus) -> TaskStatus:
+        """Return a status with the notices, unless the task has ended or has an error itself."""
+        if status.State > TaskState.RUNNING or status.Err:
+            return status
+        error = "; ".join(sorted(set(self._problems.values())))[:_MAX_ERROR_LENGTH]
+        message = LEASE_ENDING if self._is_lease_ending else status.Message
+        return replace(status, Message=message, Err=error)
+
+    def set_problem(self, source: object, text: str) -> None:
+        """Replace the problem of one source; "" clears it."""
+        if text == self._problems.get(source, ""):
+            return
+        if text:
+            log.warning("task.credentials_failed", task_id=self._task_id, error=text)
+            self._problems[source] = text
+        else:
+            del self._problems[source]
+        self._on_change()
+
+    def set_lease_ending(self, is_ending: bool) -> None:
+        """Ask the managers to replace the task, or withdraw the request."""
+        if is_ending != self._is_lease_ending:
+            self._is_lease_ending = is_ending
+            self._on_change()
+
+    async def retry(
+        self,
+        prefix: str,
+        attempt: Callable[[], Awaitable[T]],
+        errors: tuple[type[SkepError], ...] = (SkepError,),
+    ) -> T:
+        """Repeat an attempt with back-off while it raises one of `errors`, and show the error."""
+        source = object()
+        failures = count(1)
+        try:
+            while True:
+                try:
+                    return await attempt()
+                except errors as error:
+                    self.set_problem(source, f"{prefix}: {error.message}")
+                await self._clock.sleep(_BACKOFF.delay_s(next(failures), self._random()))
+        finally:
+            self.set_problem(source, "")

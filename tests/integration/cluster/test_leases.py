@@ -1,0 +1,241 @@
+"""Leased secrets and identity tokens on three nodes, with the real Vault and PostgreSQL.
+
+Renewals, and the faults that need a controlled clock, are in tests/contract/test_leases.py.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+from joserfc import jwt
+from joserfc.jwk import KeySet
+
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.leftovers import find_swarm_leftovers
+from tests.integration.cluster.services import (
+    create_service,
+    remove_services,
+    running_tasks,
+    tasks,
+    wait_for_tasks,
+)
+from tests.integration.node.node import wait_until
+from tests.postgres_server import PostgresServer, run_postgres
+from tests.vault_server import VaultServer, run_vault
+from tests.vault_setup import trust_cluster
+
+HEARTBEAT = "20s"
+POLICY = """
+path "database/creds/shop" { capabilities = ["read"] }
+path "pki/issue/shop" { capabilities = ["update"] }
+"""
+SIGNAL = "--label=skep.secrets.change-mode=signal"
+SWITCH = "--label=skep.secrets.change-mode=none"
+IDLE = ("busybox", "sleep", "1000")
+
+
+@pytest.fixture(scope="module")
+def vault(swarm: Cluster) -> Iterator[VaultServer]:
+    with run_vault(swarm[0].network) as vault:
+        swarm[0].skep("cluster", "label", f"skep.vault.address={vault.address}")
+        keys = swarm[0].skep("identity", "keys", "--format", "pem")
+        trust_cluster(vault, keys, task_policy=POLICY)
+        vault.mount("pki")
+        vault.write("pki/root/generate/internal", common_name="Shop", key_type="ec")
+        vault.write("pki/roles/shop", allow_any_name=True, key_type="ec")
+        yield vault
+
+
+@pytest.fixture(scope="module")
+def postgres(swarm: Cluster, vault: VaultServer) -> Iterator[PostgresServer]:
+    with run_postgres(swarm[0].network) as postgres:
+        postgres.add_to_vault(vault, "shop", default_ttl="1h")
+        yield postgres
+
+
+@pytest.fixture
+def manager(swarm: Cluster, vault: VaultServer, postgres: PostgresServer) -> Iterator[Host]:
+    """Yield the manager; afterwards remove everything, and check that no lease or token is left."""
+    yield swarm[0]
+    remove_services(swarm)
+    if ids := swarm[0].docker("secret", "ls", "-q").stdout.split():
+        swarm[0].docker("secret", "rm", *ids, check=False)  # the leader may remove older versions
+    wait_until(lambda: not postgres.list_vault_users(), "the users to be dropped", 60)
+    wait_until(lambda: not vault.list_leases("auth/jwt/login"), "the tokens to be revoked", 60)
+
+
+def create_leased(manager: Host, name: str, path: str, field: str, *labels: str) -> None:
+    labels = ("mode=leased", f"path={path}", f"field={field}", *labels)
+    flags = (f"--label=skep.vault.{label}" for label in labels)
+    manager.docker("secret", "create", "--driver=vault", *flags, name)
+
+
+def create_certificate(manager: Host, *labels: str) -> tuple[str, ...]:
+    """Create two secrets for a certificate and its key; return the flags that use them."""
+    for name, field in (("crt", "certificate"), ("key", "private_key")):
+        common_name = "param.common_name={{.Service.Name}}.internal"
+        create_leased(manager, name, "pki/issue/shop", field, common_name, *labels)
+    return "--secret=crt", "--secret=key"
+
+
+def run_in(manager: Host, task: dict, script: str) -> str:
+    container_id = task["Status"]["ContainerStatus"]["ContainerID"]
+    return manager.docker("exec", container_id, "sh", "-c", script).stdout.strip()
+
+
+def list_errors(manager: Host, service: str) -> str:
+    return manager.docker("service", "ps", "--no-trunc", "--format={{.Error}}", service).stdout
+
+
+def test_each_task_has_one_lease_until_it_ends_even_if_its_daemon_is_killed(
+    swarm: Cluster, manager: Host, postgres: PostgresServer
+) -> None:
+    create_leased(manager, "user", "database/creds/shop", "username")
+    create_leased(manager, "password", "database/creds/shop", "password")
+    template = b'{{secret "user"}}:{{secret "password"}}'
+    manager.docker("secret", "create", "--template-driver=golang", "login", "-", stdin=template)
+    flags = ("--secret=user", "--secret=password", "--secret=login", "--mode=global")
+    create_service(manager, "web", *flags, "--label=skep.secrets.env.PGUSER=user", *IDLE)
+    started = wait_for_tasks(manager, "web", 3)
+    script = "cd /run/secrets; echo $PGUSER $(cat login) $(cat user):$(cat password)"
+    rows = [run_in(manager, task, script).split() for task in started]
+    users = sorted(user for user, _, _ in rows)
+    assert sorted(postgres.list_vault_users()) == users
+    assert all(login == files and login.startswith(f"{user}:") for user, login, files in rows)
+
+    swarm[1].crash()
+    swarm[1].start()
+    assert [run_in_when_back(manager, task, script).split() for task in started] == rows
+    assert sorted(postgres.list_vault_users()) == users
+
+    swarm[1].crash()
+    manager.docker("service", "rm", "web")
+    wait_until(lambda: len(postgres.list_vault_users()) == 1, "the other nodes to revoke", 60)
+    swarm[1].start()
+
+
+def run_in_when_back(manager: Host, task: dict, script: str) -> str:
+    container_id = task["Status"]["ContainerStatus"]["ContainerID"]
+    wait_until(
+        lambda: manager.docker("exec", container_id, "true", check=False).returncode == 0,
+        "the task's node",
+        60,
+    )
+    return run_in(manager, task, script)
+
+
+def test_rotation_gives_each_task_a_new_lease_and_then_revokes_the_old_one(
+    manager: Host, postgres: PostgresServer
+) -> None:
+    create_leased(manager, "user", "database/creds/shop", "username", "grace=1s")
+    flags = ("--secret=user", SIGNAL, "--replicas=2", "--update-monitor=1ms")
+    script = "trap 'cat /run/secrets/user > /told' HUP; while :; do sleep 1000 & wait; done"
+    create_service(manager, "web", *flags, "busybox", "sh", "-c", script)
+    started = wait_for_tasks(manager, "web", 2)
+    old_users = set(postgres.list_vault_users())
+
+    manager.skep("secret", "rotate", "user")
+
+    wait_until(lambda: not old_users & set(postgres.list_vault_users()), "the revocation", 60)
+    read = "until [ -s /told ]; do sleep 0.1; done; cat /told"
+    new_users = {run_in(manager, task, read) for task in started}
+    assert set(postgres.list_vault_users()) == new_users
+    assert len(new_users) == len(tasks(manager, "web")) == 2
+
+
+def test_certificate_and_key_are_renewed_by_a_switch_or_by_a_new_task(manager: Host) -> None:
+    flags = create_certificate(manager, "param.ttl=5s")
+    create_service(manager, "switched", *flags, SWITCH, *IDLE)
+    create_service(manager, "restarted", *flags, "--update-order=start-first", *IDLE)
+    (task,) = wait_for_tasks(manager, "switched", 1)
+    serial_numbers = set()
+
+    def has_seen_two_certificates() -> bool:
+        pem = run_in(manager, task, "cd -P /run/secrets/..data; cat crt; echo; cat key").encode()
+        certificate = x509.load_pem_x509_certificate(pem)
+        assert certificate.subject.rfc4514_string() == "CN=switched.internal"
+        assert certificate.public_key() == load_pem_private_key(pem, None).public_key()
+        serial_numbers.add(certificate.serial_number)
+        return len(serial_numbers) > 1
+
+    wait_until(has_seen_two_certificates, "a second certificate", 60)
+    wait_until(
+        lambda: any(t["Status"]["State"] == "shutdown" for t in tasks(manager, "restarted")),
+        "a replacement",
+        60,
+    )
+    assert len(tasks(manager, "switched")) == 1
+
+
+def test_sealed_vault_delays_new_tasks_and_leaves_running_ones_alone(
+    manager: Host, vault: VaultServer
+) -> None:
+    flags = create_certificate(manager, "param.ttl=3s")
+    create_service(manager, "running", *flags, SWITCH, *IDLE)
+    (task,) = wait_for_tasks(manager, "running", 1)
+    vault.seal()
+    try:
+        create_service(manager, "waiting", *flags, SWITCH, *IDLE)
+        wait_until(lambda: "Vault is sealed" in list_errors(manager, "running"), "the reason", 60)
+        reason = "waits for secrets crt, key: Vault is sealed"
+        wait_until(lambda: reason in list_errors(manager, "waiting"), "the reason", 60)
+        assert "Vault is sealed" in manager.skep("status", check=False)
+        assert "BEGIN CERTIFICATE" in run_in(manager, task, "cat /run/secrets/crt")
+        assert len(tasks(manager, "waiting")) == 1
+    finally:
+        vault.unseal()
+    for service in ("running", "waiting"):
+        wait_until(
+            lambda s=service: any("Err" not in t["Status"] for t in running_tasks(manager, s)),
+            f"{service} to recover",
+            60,
+        )
+
+
+def test_denied_path_rejects_the_task(manager: Host) -> None:
+    create_leased(manager, "user", "database/creds/bank", "username")
+
+    create_service(manager, "web", "--secret=user", "--restart-condition=none", *IDLE)
+
+    reason = "secret user: Vault denied access to database/creds/bank"
+    wait_until(lambda: reason in list_errors(manager, "web"), "the reason", 60)
+    assert [task["Status"]["State"] for task in tasks(manager, "web")] == ["rejected"]
+
+
+def test_token_file_logs_in_to_vault_and_is_refreshed(manager: Host, vault: VaultServer) -> None:
+    labels = ("--label=skep.identity.audience=vault", "--label=skep.identity.lifetime=10s")
+    create_service(manager, "web", *labels, "--user=1000", "--read-only", *IDLE)
+    (task,) = wait_for_tasks(manager, "web", 1)
+    first = run_in(manager, task, "cat /run/identity/token")
+
+    body = r"{\"role\": \"skep-task\", \"jwt\": \"$(cat /run/identity/token)\"}"
+    login = f'wget -qO- --post-data "{body}" {vault.address}/v1/auth/jwt/login'
+    auth = json.loads(run_in(manager, task, login))["auth"]
+    vault.write("auth/token/revoke", token=auth["client_token"])
+
+    assert auth["metadata"]["service"] == "web"
+    keys = KeySet.import_key_set(json.loads(manager.skep("identity", "keys", "--format", "jwks")))
+    claims = jwt.decode(first, keys).claims
+    assert (claims["task_id"], claims["exp"] - claims["iat"]) == (task["ID"], 10)
+    wait_until(lambda: run_in(manager, task, "cat /run/identity/token") != first, "a token", 60)
+    assert len(tasks(manager, "web")) == 1
+
+
+def test_node_that_leaves_revokes_its_leases(
+    swarm: Cluster, manager: Host, postgres: PostgresServer
+) -> None:
+    leaving = swarm.pop()
+    create_leased(manager, "user", "database/creds/shop", "username")
+    flags = (f"--constraint=node.hostname=={leaving.hostname}", "--secret=user")
+    create_service(manager, "web", *flags, "--label=skep.identity.audience=cloud", *IDLE)
+    wait_for_tasks(manager, "web", 1)
+
+    leaving.docker("swarm", "leave")
+
+    assert find_swarm_leftovers(leaving) == []
+    wait_until(lambda: not postgres.list_vault_users(), "the user to be dropped", 60)
