@@ -26,6 +26,7 @@ from manager.events.core.filters import EventFilter
 from manager.events.core.updates import Update, get_node_name
 from manager.identity.core.status import to_key_event
 from manager.secrets.core.events import to_version_event
+from manager.secrets.reload.core.events import to_reload_event
 from manager.stacks.core.events import to_stack_event
 
 FindObject = Callable[[str, str], Any]
@@ -57,8 +58,8 @@ def convert_entry(
 
 def _to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent | None]:
     match change.object:
-        case Task():
-            return [_to_task_event(change.object, change.old)]
+        case Task() as task:
+            return [_to_task_event(task, change.old), to_reload_event(task, change.old)]
         case Rollout():
             return [to_rollout_event(subject, change)] if isinstance(subject, Service) else []
         case SigningKey():

@@ -154,6 +154,7 @@ def test_bad_secret_stops_after_the_first_batch_and_the_rollback_gets_the_old_va
     message = wait_for_update(manager, "web", "rollback_completed")
     assert f"{second['ID']}: " in message
     assert "unhealthy container" in message
+    wait_until(lambda: len(read_log(swarm, first)) >= 3, "the second signal", _TIMEOUT_S)
     assert (read_log(swarm, first), read_log(swarm, third)) == (["good", "bad", "good"], ["good"])
     assert list_task_ids(manager, "web")[::2] == [first["ID"], third["ID"]]
 

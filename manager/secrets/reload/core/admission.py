@@ -65,6 +65,16 @@ def check_reloadable(spec: ServiceSpec) -> list[str]:
                 f"the mount at {_quote(mount.Target)} conflicts with {MODE_LABEL}, which makes "
                 f"{directory} a read-only mount of its own: choose another target"
             )
+    _check_targets(targets)
+    return [
+        f"a new version of {source.kind} {source.name} replaces the tasks despite {MODE_LABEL}, "
+        "because it is an environment variable"
+        for source in _list_variable_sources(spec)
+    ]
+
+
+def _check_targets(targets: list[str]) -> None:
+    targets_by_name: dict[str, str] = {}
     for target in targets:
         directory, name = split_target(target)
         if directory and (not name or name.startswith(RESERVED_PREFIX)):
@@ -72,11 +82,11 @@ def check_reloadable(spec: ServiceSpec) -> list[str]:
                 f"the target {_quote(target)} conflicts with {MODE_LABEL}, which reserves "
                 f'{directory} and its names that begin with "{RESERVED_PREFIX}": choose another'
             )
-    return [
-        f"a new version of {source.kind} {source.name} replaces the tasks despite {MODE_LABEL}, "
-        "because it is an environment variable"
-        for source in _list_variable_sources(spec)
-    ]
+        if (other := targets_by_name.setdefault(name, target)) != target:
+            raise InvalidSpec(
+                f"the targets {_quote(other)} and {_quote(target)} are one file with {MODE_LABEL}: "
+                "rename one"
+            )
 
 
 def check_variable_templates(tx: Transaction, spec: ServiceSpec) -> None:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import UNHEALTHY, TaskSpec, TaskState
+from api.types.tasks import NODE_RESTARTED, UNHEALTHY, TaskSpec, TaskState
 from manager.core.objects.task import Task, TaskReload
 from manager.secrets.core.references import secret_and_config_ids
 
@@ -77,8 +77,11 @@ def get_ready_ns(task: Task) -> int:
 
 
 def has_reload_failed(task: Task, monitor_ns: int) -> bool:
-    """Return whether a task failed during its last reload, or within `monitor_ns` after it."""
-    if task.reload is None:
+    """Return whether a task failed during its last reload, or within `monitor_ns` after it.
+
+    A task that died with its node says nothing about the new version.
+    """
+    if task.reload is None or task.status.Err.endswith(NODE_RESTARTED):
         return False
     failed_ns = task.reload.failed_ns or task.ended_ns
     return bool(failed_ns) and failed_ns - get_ready_ns(task) <= monitor_ns

@@ -48,6 +48,13 @@ def test_reserved_targets_are_rejected(target: str) -> None:
         check_service_labels(service(reference("k", target), labels=SIGNAL), [])
 
 
+def test_same_name_in_both_mounts_of_the_directory_is_rejected() -> None:
+    spec = service(KEY, reference("other", "/var/run/secrets/key"), labels=SIGNAL)
+
+    with pytest.raises(InvalidSpec, match="are one file"):
+        check_service_labels(spec, [])
+
+
 @pytest.mark.parametrize("target", ["/run/secrets/", "/run/secrets/a", "/var/run/secrets"])
 def test_mount_in_the_directory_of_secrets_is_rejected(target: str) -> None:
     mounts = [Mount(Type="tmpfs", Target=target)]

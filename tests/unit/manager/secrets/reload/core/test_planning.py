@@ -15,7 +15,7 @@ from api.types.contents import PlannedUpdate, UpdateAction
 from api.types.nodes import NodeState
 from api.types.secrets import FileTarget, SecretReference, SecretSpec
 from api.types.services import ServiceMode, UpdateConfig, UpdateState
-from api.types.tasks import UNHEALTHY, ReloadStatus, TaskState, TaskStatus
+from api.types.tasks import NODE_RESTARTED, UNHEALTHY, ReloadStatus, TaskState, TaskStatus
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.tasks.list import list_tasks
@@ -269,6 +269,18 @@ async def test_task_that_cannot_switch_is_replaced_if_the_update_continues(web: 
 
     await web.wait_for(UpdateState.COMPLETED)
     assert (web.ids[1:], web.values) == (web.first_ids[1:], [b"two"] * 3)
+
+
+async def test_task_that_died_in_a_reboot_is_no_failure(web: Harness) -> None:
+    await web.start()
+    await web.rotate_until(b"two", [1, 0, 0])
+
+    await web.report(web.tasks[0], TaskState.FAILED, NODE_RESTARTED)
+    await web.release_reloads()
+
+    await web.wait_for(UpdateState.COMPLETED)
+    await web.cluster.settle(lambda: web.values == [b"two"] * 3)
+    assert web.ids[1:] == web.first_ids[1:]
 
 
 async def test_second_rotation_and_new_leader_take_over(web: Harness) -> None:
