@@ -23,10 +23,11 @@ class Cause(StrEnum):
 class ContentVersion(Struct, frozen=True, kw_only=True):
     """The body of a rotate request: the new version's data, base64-encoded in JSON.
 
-    Without Data, the secret's source supplies the value.
+    Without Data, the secret's source supplies the value. Expires sets the label `skep.expires`.
     """
 
     Data: bytes | None = None
+    Expires: str = ""
 
 
 class RotateResponse(Struct, frozen=True, kw_only=True):
@@ -126,6 +127,7 @@ class HistoryEntry(Struct, frozen=True, kw_only=True):
     Version: int
     ID: str
     CreatedAt: str
+    ExpiresAt: str = ""
     Author: str
     Cause: Cause
     RestoredVersion: int = 0

@@ -50,17 +50,26 @@ def _add_rotate_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--dry-run", action="store_true", help="validate, and show the effects; change nothing"
     )
+    parser.add_argument(
+        "--expires",
+        default="",
+        metavar="WHEN",
+        help="set the label skep.expires: a date (2030-01-31), a duration (90d) or never",
+    )
 
 
 def _rotate(kind: str, args: argparse.Namespace) -> int:
     api = connect(args)
-    body = ContentVersion(Data=None if args.file is None else _read_data(args.file))
+    data = None if args.file is None else _read_data(args.file)
+    body = ContentVersion(Data=data, Expires=args.expires)
     if args.dry_run:
         _print_plan(
             args, api.post(api_path(f"{kind}s", args.name, "plan"), RotationPlan, body=body)
         )
         return ExitCode.OK
     result = api.post(api_path(f"{kind}s", args.name, "rotate"), RotateResponse, body=body)
+    if args.expires and not result.Version:
+        print_warning("--expires was ignored, because the leader runs a release before 0.3.0")
     outcome = "already has this content" if result.Unchanged else "has a new version"
     return _finish(api, args, kind, result, outcome)
 

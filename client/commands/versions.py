@@ -13,7 +13,7 @@ from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_listing
 from client.times import format_time
 
-_HISTORY_HEADINGS = ("VERSION", "ID", "CREATED", "BY", "CAUSE", "USED BY")
+_HISTORY_HEADINGS = ("VERSION", "ID", "CREATED", "EXPIRES", "BY", "CAUSE", "USED BY")
 _USAGE_HEADINGS = ("NAME", "VERSION", "SERVICE", "USE", "TASK", "NODE", "STATE")
 _SHORT_ID_LENGTH = 12
 
@@ -35,6 +35,7 @@ def _format_entry(entry: HistoryEntry) -> Sequence[str]:
         _format_number(entry),
         entry.ID[:_SHORT_ID_LENGTH],
         format_time(entry.CreatedAt),
+        format_time(entry.ExpiresAt) if entry.ExpiresAt else "-",
         entry.Author or "-",
         _format_cause(entry),
         ", ".join(users) or "-",

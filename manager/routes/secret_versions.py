@@ -59,7 +59,7 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
     @router.post(f"{prefix}/{{ref}}/plan", openapi_extra=describe(RotationPlan))
     async def post_plan(ref: str, env: Cluster, version: _PlanBody) -> JsonResponse:
         """Validate a rotation and show its effects, without changing anything."""
-        return JsonResponse(await plan_rotation(env, kind, ref, version.Data))
+        return JsonResponse(await plan_rotation(env, kind, ref, version.Data, version.Expires))
 
     @router.post(f"{prefix}/{{ref}}/rollback", openapi_extra=describe(RotateResponse))
     async def post_rollback(

@@ -87,7 +87,7 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
     ) -> JsonResponse:
         """Create a new version under the same name."""
         rotation = await rotate_secret_or_config(
-            env, kind, ref, version.Data, get_principal(request.scope)
+            env, kind, ref, version.Data, get_principal(request.scope), expires=version.Expires
         )
         return JsonResponse(rotation)
 

@@ -17,14 +17,14 @@ from manager.secrets.rotate import choose_value, resolve_newest, store_version
 
 
 async def plan_rotation(
-    env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str, data: bytes | None
+    env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str, data: bytes | None, expires: str = ""
 ) -> RotationPlan:
     """Return the effects of a rotation, and change nothing. Errors: those of the rotation."""
     newest = resolve_newest(kind, env.store.view().rows(kind.table), ref)
     value, cause = await choose_value(env, kind, newest, data)
 
     def change(tx: Transaction) -> RotationPlan:
-        response = store_version(tx, kind, ref, value, author="", cause=cause)
+        response = store_version(tx, kind, ref, value, author="", cause=cause, expires=expires)
         rows = tx.rows(kind.table)
         older_ids = {v.id for v in list_older_versions(rows, rows.require(response.ID).spec.Name)}
         updates = {

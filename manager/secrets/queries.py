@@ -17,6 +17,7 @@ from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.progress import assess_rotation
 from manager.secrets.core.retention import list_keepers
 from manager.secrets.core.usage import collect_label_uses, list_uses
+from manager.secrets.expiry.core.expiry import get_expiry
 from process.times import to_api_time
 
 _NAMES_PER_YIELD: Final = 50
@@ -31,11 +32,13 @@ def list_history(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list
         users[use.ID].add(use.Service)
     entries = []
     for version in versions:
+        expiry = get_expiry(version)
         entries += [
             HistoryEntry(
                 Version=record.number,
                 ID=version.id,
                 CreatedAt=to_api_time(record.created_ns),
+                ExpiresAt="" if expiry is None else to_api_time(expiry.end_ns),
                 Author=record.author,
                 Cause=record.cause,
                 RestoredVersion=record.restored_number,

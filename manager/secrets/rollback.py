@@ -20,6 +20,7 @@ from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import T, list_versions
 from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name, is_older_version
 from manager.secrets.core.versions import make_current
+from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.rotate import distribute_version, resolve_newest
 
 _MAX_LISTED_NUMBERS: Final = 20
@@ -30,7 +31,7 @@ async def roll_back_secret_or_config(
 ) -> RotateResponse:
     """Return to the content of a version, by default (0) the one before the current version.
 
-    The labels and the driver stay as they are now.
+    The labels and the driver stay as they are now, except for a date of expiry.
     Errors:  a NotFound subclass, AmbiguousRef, Conflict, and the errors of a service update.
     """
 
@@ -49,7 +50,8 @@ async def roll_back_secret_or_config(
             return distribute_version(tx, kind, target, author, is_new=False)
         if isinstance(target, Secret) and isinstance(newest, Secret):
             rows.update(replace(target, spec=replace(target.spec, Driver=newest.spec.Driver)))
-        labels = {key: text for key, text in newest.spec.Labels.items() if key != VERSION_OF_LABEL}
+        labels = inherit_labels(newest.spec.Labels, target.spec.Labels)
+        labels.pop(VERSION_OF_LABEL, None)
         current = make_current(tx, kind.table, target, labels, author=author, cause=Cause.ROLLBACK)
         response = distribute_version(tx, kind, current, author, is_new=True)
         return replace(response, RestoredVersion=current.records[-1].restored_number)

@@ -21,6 +21,8 @@ from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import T, find_rolled_back, get_number, list_older_versions
 from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
 from manager.secrets.core.versions import make_current
+from manager.secrets.expiry.core.expiry import describe_expired
+from manager.secrets.expiry.core.label import EXPIRES, check_expires, has_date, inherit_labels
 from manager.secrets.sources import find_source
 from manager.secrets.update_services import update_services
 
@@ -32,6 +34,8 @@ async def rotate_secret_or_config(
     data: bytes | None,
     principal: Principal,
     labels: Mapping[str, str] | None = None,
+    *,
+    expires: str = "",
 ) -> RotateResponse:
     """Store a user's data as a new version; without data, ask the secret's source for it.
 
@@ -44,7 +48,14 @@ async def rotate_secret_or_config(
         if data is None and resolve_newest(kind, tx.rows(kind.table), ref).id != newest.id:
             raise Conflict(f"{kind.table.kind} {ref} got another version meanwhile: try again")
         return store_version(
-            tx, kind, ref, value, author=principal.author, cause=cause, labels=labels
+            tx,
+            kind,
+            ref,
+            value,
+            author=principal.author,
+            cause=cause,
+            labels=labels,
+            expires=expires,
         )
 
     return await env.store.update(change)
@@ -59,6 +70,7 @@ def store_version(
     author: str,
     cause: Cause,
     labels: Mapping[str, str] | None = None,
+    expires: str = "",
     is_automatic: bool = False,
 ) -> RotateResponse:
     """Store a new version, and update the services that use an older one. `ref` is any version.
@@ -66,7 +78,9 @@ def store_version(
     Unchanged data creates no version, but services that went back to an older version are still
     updated. Empty data always creates a version: each task then fetches its value again.
 
-    labels:        the labels of the new version; None keeps the current labels.
+    labels:        the labels of the new version; None keeps the current labels, except a date
+                   of expiry.
+    expires:       a new value for the label `skep.expires`.
     is_automatic:  no user asked. Nothing is then written for unchanged data, or for the data that
                    a rollback has left, so that no rollback is undone.
     Errors:        a NotFound subclass, AmbiguousRef, InvalidSpec, and those of a service update.
@@ -74,11 +88,14 @@ def store_version(
     rows = tx.rows(kind.table)
     newest = resolve_newest(kind, rows, ref)
     name = get_original_name(newest)
-    new_labels = dict(newest.spec.Labels if labels is None else labels)
+    is_same = newest.spec.Name == name and _has_data(newest, data)
+    if labels is None:
+        labels = newest.spec.Labels if is_same else inherit_labels(newest.spec.Labels, {})
+    new_labels = {**labels, EXPIRES: expires} if expires else dict(labels)
+    check_expires(new_labels, newest.spec.Labels)
     new_labels.pop(VERSION_OF_LABEL, None)
     spec = replace(newest.spec, Name=name, Data=data, Labels=new_labels)
     kind.check(spec)
-    is_same = newest.spec.Name == name and _has_data(newest, data)
     if is_automatic and (is_same or _has_data(find_rolled_back(rows, newest), data)):
         number = get_number(rows, newest)
         return RotateResponse(ID=newest.id, Version=number, Services=[], Unchanged=True)
@@ -87,7 +104,11 @@ def store_version(
     else:
         new = kind.factory(new_object_id(), spec)
         current = make_current(tx, kind.table, new, new_labels, author=author, cause=cause)
-    return distribute_version(tx, kind, current, author, is_new=not is_same)
+    response = distribute_version(tx, kind, current, author, is_new=not is_same)
+    if has_date(newest.spec.Labels) and EXPIRES not in new_labels:
+        warning = f"the date in {EXPIRES} stays with the old version: --expires sets a new one"
+        return replace(response, Warnings=[*response.Warnings, warning])
+    return response
 
 
 def distribute_version(
@@ -108,7 +129,7 @@ def distribute_version(
         Services=sorted({*names, *tls_services, *(service.spec.Name for service in services)}),
         Jobs=sorted(service.spec.Name for service in services if service.job is not None),
         Unchanged=not is_new,
-        Warnings=warnings,
+        Warnings=warnings or describe_expired(current, tx.now_ns),
     )
 
 

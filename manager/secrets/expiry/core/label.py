@@ -60,6 +60,22 @@ def get_expires(labels: Mapping[str, str]) -> ExpiresLabel | None:
         return None
 
 
+def has_date(labels: Mapping[str, str]) -> bool:
+    """Return whether the label is a date, and therefore describes only one version."""
+    return bool((get_expires(labels) or ExpiresLabel()).date_ns)
+
+
+def inherit_labels(current: Mapping[str, str], own: Mapping[str, str]) -> dict[str, str]:
+    """Return the current version's labels for its successor, whose labels so far are `own`.
+
+    A duration applies to every version, but a date stays with the version that it was given for.
+    """
+    labels = dict(current)
+    if has_date(current):
+        del labels[EXPIRES]
+    return {**labels, EXPIRES: own[EXPIRES]} if has_date(own) else labels
+
+
 def _parse_date(text: str) -> int:
     """Return an ISO 8601 time in nanoseconds, or 0. It is in UTC unless it has an offset."""
     try:

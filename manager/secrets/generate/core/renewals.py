@@ -16,6 +16,7 @@ from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import get_current_since_ns, list_older_versions
 from manager.secrets.core.names import is_older_version
 from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.core.usage import list_services_using
 from manager.secrets.generate.core.settings import is_generated, parse_settings
 
 _UNFINISHED_STATES = (UpdateState.UPDATING, UpdateState.PAUSED)
@@ -39,13 +40,12 @@ def describe_obstacle(view: View | Transaction, secret: Secret) -> str:
     never delay it: their tasks finish with the version that they have.
     """
     older_ids = {older.id for older in list_older_versions(view.secrets, secret.spec.Name)}
-    for service in view.services if older_ids else ():
-        if service.is_removed or service.job is not None:
+    for service in list_services_using(view, {secret.id, *older_ids}):
+        if service.job is not None:
             continue
         if _uses_any([service.spec.TaskTemplate], older_ids):
             return f"service {service.spec.Name} uses an older version"
-        is_user = _uses_any([service.spec.TaskTemplate], {secret.id})
-        if is_user and _is_rotating(view, service, older_ids):
+        if _is_rotating(view, service, older_ids):
             return f"service {service.spec.Name} has not completed the last rotation"
     return ""
 
