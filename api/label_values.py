@@ -17,7 +17,11 @@ _UNITS: Final = {
     **dict.fromkeys(("min", "mins", "minute", "minutes"), "m"),
     **dict.fromkeys(("hr", "hrs", "hour", "hours"), "h"),
 }
-_DAYS: Final = ("d", "day", "days")
+_DAYS: Final = {
+    **dict.fromkeys(("d", "day", "days"), 1),
+    **dict.fromkeys(("w", "week", "weeks"), 7),
+    **dict.fromkeys(("y", "year", "years"), 365),
+}
 _BOOLEANS: Final = {
     **dict.fromkeys(("true", "yes", "on", "1"), True),
     **dict.fromkeys(("false", "no", "off", "0"), False),
@@ -67,7 +71,7 @@ def parse_boolean(text: str) -> bool | None:
 def parse_duration(text: str) -> int | None:
     """Return a duration in nanoseconds, or None if the text is invalid.
 
-    Accepts Go's syntax, and also whitespace, long unit names, and days.
+    Accepts Go's syntax, and also whitespace, long unit names, days, weeks and years (365 days).
     """
     lowered, position, total_ns = text.lower(), 0, 0
     if lowered == "0":
@@ -87,5 +91,7 @@ def _convert_to_ns(number: str, unit: str) -> int | None:
 
     Only the unit is passed to `parse_duration_ns`, which would reject a value that overflows.
     """
-    unit_ns = parse_duration_ns("24h" if unit in _DAYS else f"1{_UNITS.get(unit, unit)}")
+    unit_ns = parse_duration_ns(
+        f"{24 * _DAYS[unit]}h" if unit in _DAYS else f"1{_UNITS.get(unit, unit)}"
+    )
     return None if unit_ns is None else int(Fraction(number) * unit_ns)

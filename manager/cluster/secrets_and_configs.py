@@ -29,6 +29,7 @@ from manager.core.secret_labels import find_label_referrers
 from manager.core.specs_in_use import task_specs_in_use
 from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
+from manager.core.validate.secrets import check_changed_labels
 from manager.gateway.core.ca_labels import check_ca_labels
 from manager.gateway.core.certificate_admission import (
     check_certificate_secret,
@@ -38,7 +39,6 @@ from manager.secrets.core.history import T, list_older_versions
 from manager.secrets.core.names import VERSION_OF_LABEL
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.core.versions import create_first_version, remove_version
-from manager.secrets.expiry.core.label import check_expires
 from manager.secrets.source_specs import complete_spec
 from manager.stacks.core.history import list_referring_revisions
 
@@ -67,7 +67,7 @@ async def create_object(
     env: ClusterEnv, kind: SecretOrConfigKind[T], spec: Spec, author: str = ""
 ) -> IDResponse:
     """Create a secret or config. Errors: InvalidSpec, a NameConflict subclass, a source's."""
-    check_expires(spec.Labels, {})
+    check_changed_labels(spec, {})
     if isinstance(spec, SecretSpec):
         spec = await complete_spec(env, spec, None)
     kind.check(spec)

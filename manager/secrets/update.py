@@ -17,9 +17,9 @@ from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import SecretOrConfigKind, Spec, update_object
 from manager.core.objects.secret import Secret
 from manager.core.store.transaction import Transaction
+from manager.core.validate.secrets import check_changed_labels
 from manager.secrets.core.names import ROTATE_LABEL, VERSION_OF_LABEL, is_older_version
 from manager.secrets.core.versions import make_current
-from manager.secrets.expiry.core.label import check_expires
 from manager.secrets.rotate import distribute_version, rotate_secret_or_config
 from manager.secrets.source_specs import complete_spec, keeps_value
 
@@ -37,7 +37,10 @@ async def update_secret_or_config(
     Errors:  those of `update_object`, of a rotation, and of the secret's source.
     """
     stored = resolve(kind.table, env.store.view().rows(kind.table), ref)
-    check_expires(spec.Labels, stored.spec.Labels)
+    if isinstance(spec, SecretSpec) and spec.Driver is None and not spec.Data:
+        # The client sends only the name and the labels.
+        spec = replace(spec, Driver=stored.spec.Driver, Templating=stored.spec.Templating)
+    check_changed_labels(spec, stored.spec.Labels)
     if isinstance(spec, SecretSpec) and (spec.Driver or stored.spec.Driver):
         await _update_with_driver(env, stored, version, spec, principal.author)
     elif spec.Data and spec.Labels.get(ROTATE_LABEL) == "auto":
@@ -51,8 +54,6 @@ async def _update_with_driver(
 ) -> None:
     if spec.Name != stored.spec.Name:
         raise OnlyLabelsChange
-    if spec.Driver is None and not spec.Data:  # the client sends only the name and the labels
-        spec = replace(spec, Driver=stored.spec.Driver, Templating=stored.spec.Templating)
     spec = await complete_spec(env, spec, stored)
     if keeps_value(stored, spec):
         await update_object(env, SECRET, stored.id, version, spec)

@@ -25,11 +25,11 @@ from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.stack import SavedContent
 from manager.core.secret_labels import check_new_version
+from manager.core.validate.secrets import check_changed_labels
 from manager.secrets.core.history import get_current_since_ns, list_older_versions
 from manager.secrets.core.names import ROTATE_LABEL, get_original_name
 from manager.secrets.core.references import find_newest_versions
 from manager.secrets.core.versions import make_current
-from manager.secrets.expiry.core.label import check_expires
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import keeps_value
 from manager.stacks.changeset import Changeset
@@ -51,7 +51,7 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
     if isinstance(current, Secret) and isinstance(spec, SecretSpec) and keeps_value(current, spec):
         spec = replace(spec, Data=current.spec.Data)
     _check_spec(kind, spec)
-    check_expires(spec.Labels, {} if current is None else current.spec.Labels)
+    check_changed_labels(spec, {} if current is None else current.spec.Labels)
     stored_labels = [] if current is None else [current.spec.Labels]
     warnings = check_labels(spec.Labels, LabelScope.SECRET, stored_labels)
     changeset.warn(kind.table.kind, spec.Name, warnings)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import suppress
 
 from api.cluster_errors import InvalidSpec
@@ -18,7 +19,12 @@ from manager.core.validate.names import check_file_name
 from manager.core.validate.storable import check_storable
 from manager.secrets.core.keep_label import parse_keep_count
 from manager.secrets.drivers.core.admission import check_plugin_secret, is_plugin_secret
-from manager.secrets.generate.core.settings import check_generate_labels
+from manager.secrets.expiry.core.label import check_expires
+from manager.secrets.generate.core.settings import (
+    check_generated_secret,
+    check_has_driver,
+    is_generated,
+)
 from vault.core.sources import Mode, parse_source
 
 SECRET_LIMIT_BYTES = 500 * 1024
@@ -30,7 +36,8 @@ def check_secret_spec(spec: SecretSpec) -> None:
     check_file_name(spec.Name)
     parse_keep_count(spec.Labels)
     _check_templating(spec.Templating, spec.Data)
-    check_generate_labels(spec)
+    if is_generated(spec):
+        check_generated_secret(spec)
     if (source := parse_source(spec)) is not None:
         if source.mode is Mode.LEASED:
             if spec.Data:
@@ -52,9 +59,14 @@ def check_config_spec(spec: ConfigSpec) -> None:
     check_file_name(spec.Name)
     parse_keep_count(spec.Labels)
     _check_templating(spec.Templating, spec.Data)
-    check_generate_labels(spec)
     _check_size("config", spec.Data, CONFIG_LIMIT_BYTES)
     check_storable(spec)
+
+
+def check_changed_labels(spec: SecretSpec | ConfigSpec, stored: Mapping[str, str]) -> None:
+    """Reject invalid labels, except those that an older release has stored. Errors: InvalidSpec."""
+    check_expires(spec.Labels, stored)
+    check_has_driver(spec, stored)
 
 
 def _check_size(noun: str, data: bytes, limit_bytes: int) -> None:

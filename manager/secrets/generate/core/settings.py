@@ -53,17 +53,21 @@ def is_generated(spec: SecretSpec) -> bool:
     return spec.Driver is not None and spec.Driver.Name == DRIVER
 
 
-def check_generate_labels(spec: SecretSpec | ConfigSpec) -> None:
-    """Reject invalid settings, and settings without the driver. Errors: InvalidSpec."""
+def check_generated_secret(spec: SecretSpec) -> None:
+    """Reject a generated secret with invalid settings. Errors: InvalidSpec."""
+    parse_settings(spec)
+    if spec.Templating is not None and spec.Templating.Name:
+        raise InvalidSpec("a generated secret is no template: remove the template driver")
+
+
+def check_has_driver(spec: SecretSpec | ConfigSpec, stored: Mapping[str, str]) -> None:
+    """Reject settings without the driver, unless they are stored already. Errors: InvalidSpec."""
     if isinstance(spec, SecretSpec) and is_generated(spec):
-        parse_settings(spec)
-        if spec.Templating is not None and spec.Templating.Name:
-            raise InvalidSpec("a generated secret is no template: remove the template driver")
-    elif label := next((key for key in _LABELS_BY_OPTION.values() if key in spec.Labels), None):
-        raise label_error(
-            label,
-            f"it needs a secret without data: use --driver {DRIVER}, or `driver` in a stack file",
-        )
+        return
+    for label in _LABELS_BY_OPTION.values():
+        if label in spec.Labels and spec.Labels[label] != stored.get(label):
+            hint = f"use --driver {DRIVER}, or `driver` in a stack file"
+            raise label_error(label, f"it needs a secret without data: {hint}")
 
 
 def parse_settings(spec: SecretSpec) -> GenerateSettings:

@@ -12,6 +12,7 @@ from process.times import ZERO_TIME, from_api_time, to_api_time
 @pytest.mark.parametrize(
     ("text", "end"),
     [
+        ("1 year", "2031-01-01T00:00:00Z"),
         ("90d", "2030-04-01T00:00:00Z"),
         ("'1h 30m'", "2030-01-01T01:30:00Z"),
         ("2031-01-31", "2031-01-31T00:00:00Z"),

@@ -14,7 +14,11 @@ from api.types.configs import ConfigSpec
 from api.types.objects import Driver
 from api.types.secrets import SecretSpec
 from manager.core.features import WriteRequest, find_missing_feature
-from manager.secrets.generate.core.settings import check_generate_labels, parse_settings
+from manager.secrets.generate.core.settings import (
+    check_generated_secret,
+    check_has_driver,
+    parse_settings,
+)
 from manager.secrets.generate.core.values import ValueFormat, ValueSpec
 from process.times import from_api_time, to_api_time
 
@@ -41,6 +45,7 @@ def test_labels_and_options_choose_the_value(spec: SecretSpec, expected: ValueSp
     [
         ({}, "0001-01-01T00:00:00Z"),
         ({"renew": "never"}, "0001-01-01T00:00:00Z"),
+        ({"renew": "2w"}, "2030-01-15T03:00:00Z"),
         ({"renew": "30d"}, "2030-01-31T03:00:00Z"),
         ({"renew": "1 day 2 hours 3 min"}, "2030-01-02T05:03:00Z"),
         ({"renew": "0 3 * * *"}, "2030-01-02T03:00:00Z"),
@@ -69,14 +74,21 @@ def test_renewal_is_due_after_the_interval_or_at_the_next_cron_time(options, due
         (_spec(renew="@daily", timezone="Mars"), "no time zone 'Mars'"),
         (_spec(size="32"), "no option 'size': its options are format, length, renew, timezone"),
         (_spec({"skep.generate": "hex"}, format="uuid"), "another value"),
-        (SecretSpec(Labels={"skep.generate": "hex"}, Data=b"x"), "use --driver generate"),
-        (ConfigSpec(Labels={"skep.generate.renew": "1d"}), "it needs a secret"),
         (SecretSpec(Driver=Driver("generate"), Templating=Driver("golang")), "no template"),
     ],
 )
 def test_invalid_settings_are_refused(spec: SecretSpec, message: str) -> None:
     with pytest.raises(InvalidSpec, match=re.escape(message)):
-        check_generate_labels(spec)
+        check_generated_secret(spec)
+
+
+@pytest.mark.parametrize("spec_type", [SecretSpec, ConfigSpec])
+def test_label_without_the_driver_is_refused_unless_it_is_stored_already(spec_type) -> None:
+    spec = spec_type(Labels={"skep.generate": "hex"}, Data=b"x")
+
+    with pytest.raises(InvalidSpec, match="use --driver generate"):
+        check_has_driver(spec, {})
+    check_has_driver(spec, spec.Labels)
 
 
 @given(
