@@ -67,6 +67,8 @@ def _rotate(kind: str, args: argparse.Namespace) -> int:
             args, api.post(api_path(f"{kind}s", args.name, "plan"), RotationPlan, body=body)
         )
         return ExitCode.OK
+    if args.file is None:  # fails clearly on release 0.2, which would complain of empty content
+        api.call("GET", api_path(f"{kind}s", args.name, "versions"))
     result = api.post(api_path(f"{kind}s", args.name, "rotate"), RotateResponse, body=body)
     if args.expires and not result.Version:
         print_warning("--expires was ignored, because the leader runs a release before 0.3.0")

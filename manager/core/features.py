@@ -27,11 +27,15 @@ Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec | SwarmSpec
 
 
 class WriteRequest(Struct, frozen=True):
-    """A write request: its path, the spec that it sends, and the stored spec that it replaces."""
+    """A write request: its path, the spec that it sends, and the stored spec that it replaces.
+
+    lacks_data: it is a rotation that leaves the value to the secret's source.
+    """
 
     path: str
     spec: Spec | None = None
     stored: Spec | None = None
+    lacks_data: bool = False
 
 
 class Feature(Struct, frozen=True, kw_only=True):
@@ -68,6 +72,7 @@ IDENTITY: Final = Feature(
     spec_types=(ServiceSpec, SwarmSpec),
     routes=("/cluster/identity/*",),
 )
+_ROTATION_BY_SOURCE: Final = Feature(name="rotations without a file", schema=3)
 
 FEATURES: Final = (
     Feature(name="rollouts", schema=2, label="skep.rollout", routes=("/services/*/rollout/*",)),
@@ -104,6 +109,7 @@ FEATURES: Final = (
         schema=3,
         routes=("/secrets/*/rollback", "/configs/*/rollback", "/secrets/*/plan", "/configs/*/plan"),
     ),
+    _ROTATION_BY_SOURCE,
     Feature(
         name="limits on kept versions",
         schema=3,
@@ -192,7 +198,7 @@ def find_missing_feature(
 
 
 def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
-    if feature.has_route(request.path):
+    if feature.has_route(request.path) or (feature is _ROTATION_BY_SOURCE and request.lacks_data):
         return True
     spec, stored = request.spec, request.stored
     if spec is None or not _is_in_spec(feature, spec):

@@ -11,6 +11,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from api.http.bodies import build_json_decoder, read_body
 from api.types.configs import ConfigSpec
+from api.types.contents import ContentVersion
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
 from api.types.swarm import SwarmSpec
@@ -26,6 +27,8 @@ _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
     "configs": build_json_decoder(ConfigSpec),
 }
 _SWARM_DECODER: Final = build_json_decoder(SwarmSpec)
+_VERSION_DECODER: Final = build_json_decoder(ContentVersion)
+_ROTATE_PATH: Final = re.compile(r"/secrets/.+/rotate")
 _PATH_WITH_SPEC: Final = re.compile(rf"/({'|'.join(_DECODERS)})/(?:create|(.+)/update)")
 
 
@@ -70,6 +73,8 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
         return WriteRequest(
             path, _SWARM_DECODER(body), next((cluster.spec for cluster in view.clusters), None)
         )
+    if _ROTATE_PATH.fullmatch(path) and body:
+        return WriteRequest(path, lacks_data=_VERSION_DECODER(body).Data is None)
     match = _PATH_WITH_SPEC.fullmatch(path)
     # The spec in a rollback request is ignored.
     is_rollback = request.query_params.getlist("rollback") == ["previous"]

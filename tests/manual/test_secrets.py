@@ -13,7 +13,12 @@ import pytest
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.services import create_service, remove_services
+from tests.integration.cluster.services import (
+    create_service,
+    remove_services,
+    running_tasks,
+    wait_for_tasks,
+)
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
@@ -35,26 +40,69 @@ def manager(swarm: Cluster) -> Iterator[Host]:
 # Versions
 
 
-def test_rotated_secret_and_config_reach_the_task(manager: Host) -> None:
+def create_web(manager: Host) -> None:
+    """Run three tasks with the secret `password` and the config `settings`; `bad` crashes them."""
     manager.docker("secret", "create", "password", "-", stdin=b"old")
     manager.docker("config", "create", "settings", "-", stdin=b"old")
-    script = "echo $(cat /run/secrets/password /settings); sleep 1000"
-    create_service(
-        manager, "web", "--secret=password", "--config=settings", "busybox", "sh", "-c", script
-    )
-    (shell.home(manager) / "new-password.txt").write_text("new password\n")
-    (shell.home(manager) / "settings.conf").write_text("new settings\n")
+    flags = ("--replicas=3", "--secret=password", "--config=settings", "--update-monitor=2s")
+    script = "! grep -q bad /run/secrets/password && exec sleep 1000"
+    create_service(manager, "web", *flags, "busybox", "sh", "-c", script)
+    wait_for_tasks(manager, "web", 3)
 
-    shell.run(manager, example("secrets.md", "rotate"))
 
-    wait_until(
-        lambda: (
-            "new password new settings"
-            in manager.docker("service", "logs", "web", check=False).stdout
-        ),
-        "both new versions",
-        60,
-    )
+def read_in_tasks(swarm: Cluster, *paths: str) -> list[str]:
+    """Return the content of files in each container."""
+    containers = [(host, id_) for host in swarm for id_ in host.docker("ps", "-q").stdout.split()]
+    return [host.docker("exec", id_, "cat", *paths).stdout for host, id_ in containers]
+
+
+def test_rotation_and_rollback_return_once_all_tasks_have_the_version(
+    swarm: Cluster, manager: Host
+) -> None:
+    create_web(manager)
+    (shell.home(manager) / "new-password.txt").write_text("new,")
+    (shell.home(manager) / "settings.conf").write_text("new")
+
+    output = shell.run(manager, example("secrets.md", "rotate"))
+
+    assert "password would get version 2.\nweb: 3 tasks would be restarted\n" in output
+    assert read_in_tasks(swarm, "/run/secrets/password", "/settings") == ["new,new"] * 3
+
+    output = shell.run(manager, example("secrets.md", "rollback"))
+
+    assert read_in_tasks(swarm, "/run/secrets/password") == ["old"] * 3
+    assert re.search(r"^3 \(current\) .* root@host0 +rollback to 1 +web$", output, re.MULTILINE)
+    assert len(re.findall(r"password +3 \(current\) +web +service .* running", output)) == 3
+    filters = ("--filter=type=secret", "--filter=action=rotate", "--filter=action=rollback")
+    events = manager.skep("events", "--since=5m", "--no-follow", *filters, "--format={{.Action}}")
+    assert events.split()[-2:] == ["rotate", "rollback"]
+
+
+def test_bad_value_stops_after_one_task_and_the_rollback_restores_it(
+    swarm: Cluster, manager: Host
+) -> None:
+    create_web(manager)
+    manager.docker("service", "update", "-d", "--update-monitor=5s", "--update-delay=5s", "web")
+    before = {task["ID"] for task in running_tasks(manager, "web")}
+
+    output = shell.run(manager, "echo bad | skep secret rotate password -", exit_code=3)
+
+    assert "web has not taken the version: update paused" in output
+    shell.run(manager, "skep secret rollback password")
+    assert read_in_tasks(swarm, "/run/secrets/password") == ["old"] * 3
+    assert len(before & {task["ID"] for task in running_tasks(manager, "web")}) == 2
+
+
+def test_older_versions_are_removed_by_the_label_or_by_the_user(manager: Host) -> None:
+    shell.run(manager, example("secrets.md", "keep-versions"))
+
+    shell.run(manager, "for n in 2 3 4; do echo $n | skep secret rotate api-key -; done")
+
+    history = ("secret", "history", "-q", "api-key")
+    wait_until(lambda: manager.skep(*history).split() == ["4", "3"], "the removal", 30)
+    shell.run(manager, example("secrets.md", "remove-versions"))
+    assert manager.docker("secret", "ls", "-q").stdout == ""
+    manager.skep("cluster", "label", "skep.keep-versions=10")
 
 
 # Change without a restart

@@ -48,9 +48,10 @@ from manager.core.revisions import revisions_of
 from manager.core.rollout.machine import RolloutCommand
 from manager.drain.operations import drain_node
 from manager.gateway.core.admission import HostTaken
+from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import DeployInProgress, StackRefused
-from tests.stateful import autoscale, claims, gateway, generated, invariants, stacks
+from tests.stateful import autoscale, claims, gateway, generated, invariants, stacks, versions
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.specs import (
     CONTENTS,
@@ -96,6 +97,7 @@ class ClusterMachine(RuleBasedStateMachine):
         self.data_nodes: dict[str, str] = {}
         self.autoscaled: dict[str, Service] = {}
         self.stack = stacks.StackModel(self.cluster)
+        self.versions = versions.VersionModel(self.cluster)
         self.numbers = count(1)
         self.requests: Counter[tuple] = Counter()
 
@@ -370,14 +372,30 @@ class ClusterMachine(RuleBasedStateMachine):
         self.update(service, generated.with_secret(service.spec, secret))
         self.cluster.wait(pause_s)
 
+    @rule(name=st.sampled_from([*CONTENTS]), number=st.integers(0, 3), pause_s=pauses)
+    def roll_back_version(self, name: str, number: int, pause_s: float) -> None:
+        """Roll a secret or config back; every user must get the restored value."""
+        cluster, kind = self.cluster, CONTENTS[name]
+        operation = roll_back_secret_or_config(cluster.env, kind, name, number, SYSTEM)
+        if self.attempt(operation, Conflict, NotFound):
+            value = int(cluster.view.rows(kind.table).find(name=name).spec.Data)
+            for service in cluster.services:
+                values = content_values(cluster.view, service.spec.TaskTemplate)
+                assert values.get(name, value) == value, f"the rollback missed {service.spec.Name}"
+                self.min_values.get(service.id, {}).pop(name, None)
+        cluster.wait(pause_s)
+
     @rule()
     def prune(self) -> None:
         """Remove every secret, config and network that the manager does not protect."""
         cluster = self.cluster
         for name, kind in CONTENTS.items():
             for version in cluster.view.rows(kind.table):
-                if version.spec.Name.startswith(name):
-                    self.attempt(remove_object(cluster.env, kind, version.id), UsedByServices)
+                # The policy may remove a version first.
+                if version.spec.Name.startswith(name) and self.attempt(
+                    remove_object(cluster.env, kind, version.id), UsedByServices, NotFound
+                ):
+                    self.versions.note_removal(name, version.id)
         for name in NETWORKS:
             self.attempt(remove_network(cluster.env, name), NetworkUsed, NotFound)
 
@@ -386,7 +404,8 @@ class ClusterMachine(RuleBasedStateMachine):
         cluster = self.cluster
         for name, kind in CONTENTS.items():
             if cluster.view.rows(kind.table).find(name=name) is None:
-                spec = kind.spec(Name=name, Data=b"%d" % next(self.numbers))
+                labels = {"skep.keep-versions": str(versions.KEEP_COUNTS[name])}
+                spec = kind.spec(Name=name, Labels=labels, Data=b"%d" % next(self.numbers))
                 cluster.call(create_object(cluster.env, kind, spec))
         for name in NETWORKS:
             if cluster.view.networks.find(name=name) is None:
@@ -453,6 +472,7 @@ class ClusterMachine(RuleBasedStateMachine):
         gateway.check_hosts_served(cluster)
         autoscale.check_load_is_met(cluster)
         self.stack.check_at_rest()
+        self.versions.check_at_rest()
         for service in cluster.services:
             invariants.check_converged(cluster, service)
             if service.job is None and invariants.rollout_of(cluster.view, service) is None:
@@ -489,6 +509,7 @@ class ClusterMachine(RuleBasedStateMachine):
         autoscale.check_counts(self.cluster, self.autoscaled)
         generated.check_no_early_renewal(self.cluster)
         self.stack.check_ends_whole()
+        self.versions.check()
         self._check_rotations_last()
         self._check_jobs_stay_completed()
 

@@ -77,7 +77,7 @@ def test_old_worker_balances_by_connection_until_it_is_upgraded(tmp_path):
         with steady_requests(Connection(netns, new.address, 80), headers=SHOP) as tally:
             deploy(manager, "2")
             wait_until(lambda: rollout_state(manager) == "paused", "the gate", 60)
-            shell.run(manager, "echo second | skep secret rotate token -")
+            shell.run(manager, "echo second | skep secret rotate --detach token -")
             old.change_release(None)
             wait_for_node_state(manager, old, "Ready")
             wait_until_routed(netns, old.address, 80, "2", SHOP)

@@ -189,6 +189,7 @@ def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release
         first.skep("rollout", "promote", "web")
         (first.root / "token").write_text("second")
         first.skep("secret", "rotate", "token", str(first.root / "token"))
+        assert first.skep("secret", "history", "-q", "token").split() == ["2", "1"]
         wait_until(lambda: _rollout(first)[0] == "completed", "the rollout's end", 60)
 
         def has_new_secret() -> bool:

@@ -64,6 +64,9 @@ def test_dry_run_prints_the_effects(capsys: pytest.CaptureFixture[str]) -> None:
     ]
 
 
-def test_older_manager_is_named_as_the_reason(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run_scripted([(404, {"message": "page not found"})], "secret", "rollback", "key") == 1
+@pytest.mark.parametrize("command", ["rollback", "history", "usage", "rotate"])
+def test_older_manager_is_named_as_the_reason(
+    command: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run_scripted([(404, {"message": "page not found"})], "secret", command, "key") == 1
     assert "too old for this command" in capsys.readouterr().err
