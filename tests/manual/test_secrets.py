@@ -82,7 +82,7 @@ def test_bad_value_stops_after_one_task_and_the_rollback_restores_it(
     swarm: Cluster, manager: Host
 ) -> None:
     create_web(manager)
-    manager.docker("service", "update", "-d", "--update-monitor=5s", "--update-delay=5s", "web")
+    manager.docker("service", "update", "-d", "--update-monitor=5s", "--update-delay=1m", "web")
     before = {task["ID"] for task in running_tasks(manager, "web")}
 
     output = shell.run(manager, "echo bad | skep secret rotate password -", exit_code=3)

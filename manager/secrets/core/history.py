@@ -31,7 +31,7 @@ def list_older_versions(rows: Rows[T], name: str) -> list[T]:
 def list_versions(rows: Rows[T], name: str) -> list[T]:
     """Return all versions of a name, oldest first. Each has at least one record."""
     stored = list_older_versions(rows, name)
-    stored += [current for current in rows.by(name=name) if not is_older_version(current)]
+    stored += [v for v in rows.by(name=name) if v.spec.Name == name and not is_older_version(v)]
     numbered = [version for version in stored if version.records]
     numbered.sort(key=lambda version: version.records[-1].number)
     unnumbered = sorted((version for version in stored if not version.records), key=_creation_order)

@@ -10,6 +10,7 @@ from collections.abc import Collection
 from typing import Final
 
 from api.types.contents import RotationState, ServiceRotation
+from api.types.nodes import NodeAvailability
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
 from manager.core.dependencies import describe_unmet_dependencies
@@ -23,6 +24,7 @@ from manager.core.rollout.changes import active_rollout, describe, stable_servic
 from manager.core.rollout.reasons import is_halted, sanitize_line
 from manager.core.store.query import View
 from manager.drain.core.lifecycle import is_healthy
+from manager.events.core.updates import get_node_name
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.core.usage import is_active, list_services_using
 from manager.secrets.reload.core.progress import get_reload_error, is_reloading, list_notified_ids
@@ -125,6 +127,10 @@ def _find_obstacle(view: View, service: Service, tasks: list[Task]) -> str:
     for task in tasks:
         if error := task.status.Err or get_reload_error(task):
             return error
+    if service.spec.Mode.Global is not None and not is_updating(service):
+        for node in filter(None, (view.nodes.get(task.node_id) for task in tasks)):
+            if node.spec.Availability == NodeAvailability.PAUSE:
+                return f"node {get_node_name(node)} is paused, and keeps its task"
     if any(
         task.consecutive_early_exits and task.status.State < TaskState.RUNNING for task in tasks
     ):

@@ -17,6 +17,7 @@ from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import T, find_rolled_back, list_versions
 from manager.secrets.core.keep_label import KEEP_ALL, parse_keep_count
+from manager.secrets.core.names import is_older_version
 from manager.secrets.core.usage import collect_label_uses, is_active, list_services_using
 
 DEFAULT_KEEP_COUNT: Final = 10
@@ -26,7 +27,7 @@ def split_surplus(view: View | Transaction, table: Table[T], name: str) -> tuple
     """Return a name's surplus versions, oldest first: the removable ones, and the needed ones."""
     rows = view.rows(table)
     versions = list_versions(rows, name)
-    surplus = _list_surplus(view, versions)
+    surplus = [version for version in _list_surplus(view, versions) if is_older_version(version)]
     if not surplus:
         return [], []
     # A gateway serves the previous version of a certificate until its key is rotated too.

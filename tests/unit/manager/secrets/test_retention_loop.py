@@ -112,3 +112,15 @@ async def test_new_leader_finishes_the_removal() -> None:
         cluster.lead()
 
         await cluster.settle(lambda: numbers(cluster) == [3])
+
+
+async def test_copy_of_an_older_version_does_not_displace_the_current_one() -> None:
+    async with service_cluster() as cluster:
+        await label_swarm(cluster, "1")
+        await create(cluster, 1, {})
+
+        copy = SecretSpec(Name="copy", Data=b"0", Labels={"skep.version-of": "key"})
+        await create_object(cluster.cluster.env, SECRET, copy)
+
+        assert list_removable(cluster) == []
+        assert cluster.store.view().secrets.find(name="key") is not None

@@ -15,7 +15,7 @@ from manager.cluster.services.rollout import control_rollout
 from manager.core.rollout.machine import RolloutCommand
 from manager.secrets.queries import inspect_rotation
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.core.orchestrator.world import replicas
+from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas
 from tests.unit.manager.secrets.harness import (
     CANARY,
     change_container,
@@ -109,3 +109,18 @@ async def test_task_without_a_node_halts_the_rotation() -> None:
 
         assert result.State is RotationState.HALTED
         assert "no suitable node" in result.Message
+
+
+async def test_paused_node_halts_the_rotation_of_a_global_service() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster, Mode=GLOBAL)
+        await wait_for_tasks(cluster, service_id, {("a", b"one"): 2})
+        await cluster.cluster.change_node(
+            "w1", lambda node: replace(node, spec=replace(node.spec, Availability="pause"))
+        )
+        await rotate(cluster, b"two")
+
+        result = await wait_for_result(cluster, step_s=0.4)
+
+        assert result.State is RotationState.HALTED
+        assert result.Message.endswith("node host-w1 is paused, and keeps its task")
