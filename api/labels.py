@@ -153,6 +153,7 @@ _RESERVED_PREFIXES: Final = (
     "skep.http.",
     "skep.rollout.",
     "skep.schedule.",
+    "skep.secrets.",
     "skep.vault.",
 )
 _OFF_VALUES: Final = frozenset(

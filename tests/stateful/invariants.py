@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from math import ceil
 
+from api.secret_variables import parse_variables
 from api.types.tasks import TaskSpec, TaskState
 from manager.cluster.secrets import SECRET
 from manager.core.objects.rollout import Rollout, RolloutState
@@ -12,7 +13,7 @@ from manager.core.objects.task import Task
 from manager.core.rollout.reasons import GATE
 from manager.core.store.query import View
 from tests.stateful.cluster import NODES, Cluster
-from tests.stateful.specs import CONTENTS, content_ids, content_versions
+from tests.stateful.specs import CONTENTS, content_ids, content_versions, to_variable_name
 
 S = TaskState
 
@@ -62,6 +63,14 @@ def check_references_exist(cluster: Cluster) -> None:
                 assert attachment.Target in view.networks, f"{service.spec.Name} lost a network"
     for agent in cluster.agents.values():
         assert not agent.errors, agent.errors
+
+
+def check_variables_follow_templates(cluster: Cluster) -> None:
+    """Check that no abort or rollback combines a release's task labels with another's template."""
+    for service in cluster.services:
+        pairs = [(task.spec, task.service_labels) for task in live_tasks(cluster.view, service)]
+        for template, labels in (*pairs, (service.spec.TaskTemplate, service.spec.Labels)):
+            assert parse_variables(labels).keys() <= {to_variable_name(image_of(template))}
 
 
 def check_drains(cluster: Cluster) -> None:

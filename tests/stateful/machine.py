@@ -28,6 +28,7 @@ from api.cluster_errors import (
     UsedByServices,
 )
 from api.errors import Conflict, NotFound, SkepError
+from api.secret_variables import parse_variables
 from api.task_labels import with_task_labels
 from api.types.networks import NetworkCreateRequest
 from api.types.nodes import DrainRequest
@@ -60,7 +61,7 @@ from tests.stateful.specs import (
     REFERENCES,
     content_values,
     toggle_reference,
-    with_container,
+    with_release,
     with_route,
 )
 from tests.unit.manager.core.orchestrator.world import replicas
@@ -176,7 +177,7 @@ class ClusterMachine(RuleBasedStateMachine):
         service, image = self.pick(pick), f"app:{next(self.numbers)}"
         if crashes:
             self.cluster.crashing_images.add(image)
-        self.update(service, with_container(service.spec, Image=image))
+        self.update(service, with_release(service.spec, image))
         self.cluster.wait(pause_s)
 
     @has_services
@@ -184,8 +185,9 @@ class ClusterMachine(RuleBasedStateMachine):
     def add_or_drop_reference(self, pick: int, name: str, pause_s: float) -> None:
         service = self.pick(pick)
         spec = toggle_reference(self.cluster.view, service.spec, name)
-        # A rollout cannot take a network from the old side.
-        self.update(service, spec, *([InvalidSpec] if name in NETWORKS else []))
+        # A rollout cannot take a network from the old side, and a variable keeps its config.
+        may_be_needed = name in NETWORKS or name in parse_variables(spec.Labels).values()
+        self.update(service, spec, *([InvalidSpec] if may_be_needed else []))
         self.cluster.wait(pause_s)
 
     @has_services
@@ -501,6 +503,7 @@ class ClusterMachine(RuleBasedStateMachine):
     @invariant()
     def check_all(self) -> None:
         invariants.check_references_exist(self.cluster)
+        invariants.check_variables_follow_templates(self.cluster)
         invariants.check_traffic(self.cluster)
         gateway.check_routes(self.cluster)
         gateway.check_addresses(self.cluster)

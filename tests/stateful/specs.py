@@ -6,6 +6,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from api.secret_variables import PREFIX
 from api.types.cluster_networks import NetworkAttachmentConfig
 from api.types.configs import ConfigReference
 from api.types.containers import Mount
@@ -67,6 +68,18 @@ KINDS |= {
     f"reload-{kind}": replace(KINDS[kind], Labels={**KINDS[kind].Labels, CHANGE_MODE: "signal"})
     for kind in ("canary", "auto-rollback", "global-canary")
 }
+
+
+def with_release(service: ServiceSpec, image: str) -> ServiceSpec:
+    """Return a spec with an image, and with its settings in a variable named for that image."""
+    labels = {key: text for key, text in service.Labels.items() if not key.startswith(PREFIX)}
+    if "settings" in content_ids(service.TaskTemplate):
+        labels[PREFIX + to_variable_name(image)] = "settings"
+    return with_container(replace(service, Labels=labels), Image=image)
+
+
+def to_variable_name(image: str) -> str:
+    return image.replace(":", "_")
 
 
 def with_route(service: ServiceSpec, host: str | None) -> ServiceSpec:

@@ -101,7 +101,9 @@ class NodeAssignments:
         objects = (
             self._driver_values.get(id_) or _load_object(kind, id_, view) for kind, id_ in added
         )
-        return AssignmentChange([*filter(None, objects), *items], [*removed, *dropped])
+        return AssignmentChange(
+            [*(item for item in objects if item is not None), *items], [*removed, *dropped]
+        )
 
     def _task_if_assignable(self, task: Task | None) -> Task | None:
         """Return the task if it must be sent to the node."""

@@ -32,6 +32,7 @@ from tests.allocations import allocates_at_most
         ("skep.rollout.checks.errors", "x", LabelScope.SERVICE, "write skep.rollout.check.NAME"),
         ("skep.rollout.colour", "x", LabelScope.SERVICE, "skep.rollout.bake, "),
         ("skep.schedule.tz", "UTC", LabelScope.SERVICE, "skep.schedule"),
+        ("skep.secrets.evn.A", "db", LabelScope.SERVICE, "skep.secrets.env.NAME"),
         ("skep.rebalance", "true", LabelScope.SERVICE, "auto or off"),
         ("skep.rebalance", "Auto", LabelScope.SWARM, "auto or off"),
         ("skep.rotate", "yes", LabelScope.SECRET, "auto or off"),
