@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 from msgspec import Struct
 
-from api.types.overview import Overview
+from api.types.overview import FindingLevel, Overview
 from api.types.swarm import LocalNodeState
 
 _MIN_FREE_BYTES = 1 << 29
@@ -88,11 +88,17 @@ def diagnose_managers(cluster: ClusterStatusView) -> list[str]:
 
 def diagnose_secrets(overview: Overview) -> list[str]:
     """Report the problems of secrets and configs, such as a near expiry."""
-    return [
+    problems = [
         f"{problem.Kind} {problem.Name}: {problem.Message}: run `{problem.Command}`"
         for problem in overview.Problems
         if problem.Kind in ("secret", "config")
     ]
+    total = sum(
+        overview.Counts.get(level, 0) for level in (FindingLevel.ERROR, FindingLevel.WARNING)
+    )
+    if total > len(overview.Problems):
+        problems.append(f"cluster: it has {total} problems, too many to list: run `skep status`")
+    return problems
 
 
 def diagnose_certificate(not_before: datetime, not_after: datetime, now: datetime) -> list[str]:

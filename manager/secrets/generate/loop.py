@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 from typing import Final
 
 import structlog
 
 from api.access.principal import SYSTEM
-from api.errors import SkepError, Unavailable
+from api.errors import SkepError
 from api.types.contents import Cause
 from manager.cluster.secrets import SECRET
 from manager.core.store.apply import StoreEvent
@@ -27,6 +28,7 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
+_BATCH_SIZE: Final = 50
 _RETRY_NS: Final = 5 * 10**9
 # Timers use the monotonic clock. Waking regularly notices a step of the wall clock.
 _MAX_SLEEP_S: Final = 60.0
@@ -60,10 +62,9 @@ class RenewalLoop:
     async def reconcile(self) -> float:
         """Renew the secrets that are due; return the seconds until the next one is."""
         now_ns = self._store.now_ns()
-        for secret_id in [id_ for id_, time_ns in self._attempts_ns.items() if time_ns <= now_ns]:
-            self._attempts_ns[secret_id] = now_ns + _RETRY_NS
-            with isolate("secret", secret_id):
-                await self._renew(secret_id)
+        due_ids = [id_ for id_, time_ns in self._attempts_ns.items() if time_ns <= now_ns]
+        # Concurrent changes share a log entry, so a service with several secrets restarts once.
+        await asyncio.gather(*map(self._renew, due_ids[:_BATCH_SIZE]))
         if not self._attempts_ns:
             return NEVER
         return min((min(self._attempts_ns.values()) - self._store.now_ns()) / 1e9, _MAX_SLEEP_S)
@@ -77,12 +78,13 @@ class RenewalLoop:
             self._logged_reasons.pop(secret_id, None)
 
     async def _renew(self, secret_id: str) -> None:
-        try:
-            reason = await self._store.update(partial(self._renew_if_due, secret_id))
-        except Unavailable:
-            raise
-        except SkepError as error:
-            reason = error.message
+        self._attempts_ns[secret_id] = self._store.now_ns() + _RETRY_NS
+        reason = ""
+        with isolate("secret", secret_id):
+            try:
+                reason = await self._store.update(partial(self._renew_if_due, secret_id))
+            except SkepError as error:
+                reason = error.message
         if reason and reason != self._logged_reasons.get(secret_id):
             self._logged_reasons[secret_id] = reason
             log.warning("secret.not_renewed", secret_id=secret_id, reason=reason)

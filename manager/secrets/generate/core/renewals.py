@@ -10,6 +10,8 @@ from api.types.tasks import TaskSpec
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
+from manager.core.orchestrator.updater import PAUSED_STATES
+from manager.core.rollout.changes import active_rollout
 from manager.core.specs_in_use import task_specs_in_use
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
@@ -47,6 +49,8 @@ def describe_obstacle(view: View | Transaction, secret: Secret) -> str:
             return f"service {service.spec.Name} uses an older version"
         if _is_rotating(view, service, older_ids):
             return f"service {service.spec.Name} has not completed the last rotation"
+        if _is_paused(view, service) and _uses_any([service.spec.TaskTemplate], {secret.id}):
+            return f"the update of service {service.spec.Name} is paused"
     return ""
 
 
@@ -56,6 +60,13 @@ def _is_rotating(view: View | Transaction, service: Service, older_ids: Set[str]
     if service.previous_spec is not None and status and status.State in _UNFINISHED_STATES:
         specs.append(service.previous_spec.TaskTemplate)
     return _uses_any(specs, older_ids)
+
+
+def _is_paused(view: View | Transaction, service: Service) -> bool:
+    """Return whether a failure has paused a rolling update, which a rotation would resume."""
+    status = service.update_status
+    is_paused = status is not None and status.State in PAUSED_STATES and not status.CompletedAt
+    return is_paused and active_rollout(view, service.id) is None
 
 
 def _uses_any(specs: Iterable[TaskSpec], ids: Set[str]) -> bool:

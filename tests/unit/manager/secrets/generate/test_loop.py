@@ -18,11 +18,13 @@ from manager.cluster.services.create import create_service
 from manager.core.objects.secret import Secret
 from manager.core.rollout.machine import RolloutCommand
 from manager.secrets.generate.core.findings import check_renewals
+from manager.secrets.generate.core.renewals import compute_renewal_ns
 from manager.secrets.rotate import rotate_secret_or_config
 from tests.stateful.generated import build_spec, deploy, with_secret
 from tests.stateful.invariants import live_tasks
+from tests.stateful.specs import content_values, with_container
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
-from tests.unit.manager.stacks.harness import CANARY, Shop
+from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop
 
 
 def _get_current(shop: Shop) -> Secret:
@@ -135,6 +137,31 @@ def test_renewal_waits_for_the_canary_of_the_last_one(shop: Shop) -> None:
     shop.control("web", RolloutCommand.PROMOTE)
     shop.wait(60)
     assert _get_number(shop) == 3
+
+
+def test_renewal_does_not_resume_a_paused_update_of_the_image(shop: Shop) -> None:
+    _run_user(shop, spec(replicas(3), "v1", update=UpdateConfig(Parallelism=1, Delay=10 * 10**9)))
+    shop.update("web", with_container(shop.get("web").spec, Image=BROKEN))
+
+    shop.wait(200)
+
+    assert shop.images["web"].count("v1") == 2
+    assert _list_findings(shop) == [
+        ("renewal-waits", "waits: the update of service shop_web is paused")
+    ]
+
+
+def test_secrets_that_are_due_together_replace_each_task_once(shop: Shop) -> None:
+    web = replace(spec(replicas(2)), Name="shop_web")
+    for name in ("key", "other"):
+        web = with_secret(web, deploy(shop, build_spec(name, renew="@hourly")))
+    shop.call(create_service(shop.env, web))
+
+    shop.wait((compute_renewal_ns(_get_current(shop)) - shop.clock.now_ns()) / 1e9 + 60)
+
+    tasks = live_tasks(shop.view, shop.get("web"))
+    assert [content_values(shop.view, task.spec) for task in tasks] == [{"key": 2, "other": 2}] * 2
+    assert len(shop.view.tasks) == 4
 
 
 def test_running_job_delays_no_renewal(shop: Shop) -> None:
