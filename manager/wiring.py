@@ -232,6 +232,7 @@ def _wire(
         on_unlock_key_shown=autolock.on_key_shown,
         rollout_monitor=leader.create_getter(lambda term: term.monitor),
         stats=leader.create_getter(lambda term: term.stats),
+        vault=leader.create_getter(lambda term: term.vault),
         scaling_evaluations=leader.create_getter(lambda term: term.autoscaling.evaluations),
     )
     manager_env = ManagerEnv(

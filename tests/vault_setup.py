@@ -23,7 +23,7 @@ def trust_cluster(
     if "jwt/" not in vault.read("sys/auth"):
         vault.write("sys/auth/jwt", type="jwt")
     end = "-----END PUBLIC KEY-----"
-    keys = [key.strip() + f"\n{end}" for key in public_keys.split(end) if key.strip()]
+    keys = [key.strip(",\n") + f"\n{end}" for key in public_keys.split(end) if key.strip()]
     vault.write("auth/jwt/config", jwt_validation_pubkeys=keys)
     accessor = vault.read("sys/auth")["jwt/"]["accessor"]
     stack = f"{{{{identity.entity.aliases.{accessor}.metadata.stack}}}}"

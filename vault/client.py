@@ -16,7 +16,7 @@ import msgspec
 from api.exact_url import exact_url
 from api.trust import add_ca_certificates, allow_partial_chain
 from vault.core.responses import VaultResponse, VaultToken, decode_response
-from vault.errors import VaultRefused, VaultUnavailable
+from vault.errors import VaultRefused, VaultUnreachable
 
 _TIMEOUT_S: Final = 10.0
 _MAX_RESPONSE_BYTES: Final = 2 << 20
@@ -132,7 +132,7 @@ class VaultClient:
         except (aiohttp.ClientError, OSError, ValueError) as error:
             # The error's own text may contain the request's headers.
             host = urlsplit(self._address).netloc.rpartition("@")[2]
-            raise VaultUnavailable(f"cannot reach Vault at {host}: {_describe(error)}") from None
+            raise VaultUnreachable(f"cannot reach Vault at {host}: {_describe(error)}") from None
         return decode_response(path, status, content)
 
     async def _open_session(self) -> aiohttp.ClientSession:

@@ -13,6 +13,10 @@ class VaultUnavailable(VaultError, Unavailable):
     """Vault is unreachable, overloaded or failing. The request may have taken effect."""
 
 
+class VaultUnreachable(VaultUnavailable):
+    """No response came from Vault, whatever the path."""
+
+
 class VaultSealed(VaultUnavailable):
     """Vault is sealed, and did nothing."""
 

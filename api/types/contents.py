@@ -122,6 +122,7 @@ class HistoryEntry(Struct, frozen=True, kw_only=True):
     RestoredVersion: the number that the ID had before.
     UsedBy: the services that have this version now.
     KeptFor: the services and stacks whose rollbacks need it.
+    SyncProblem: why the current version does not follow Vault.
     """
 
     Version: int
@@ -134,6 +135,7 @@ class HistoryEntry(Struct, frozen=True, kw_only=True):
     IsCurrent: bool = False
     UsedBy: list[str] = []
     KeptFor: list[str] = []
+    SyncProblem: str = ""
 
 
 class VersionUse(Struct, frozen=True, kw_only=True):

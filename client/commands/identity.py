@@ -24,7 +24,8 @@ def _add_keys_arguments(parser: argparse.ArgumentParser) -> None:
 def _show_keys(args: argparse.Namespace) -> int:
     keys = connect(args).get("/cluster/identity/keys", list[SigningKeyStatus])
     if args.format == "pem":
-        print_lines(line for key in keys for line in key.PEM.splitlines())
+        # Vault splits its list at commas; other readers of PEM skip text between the blocks.
+        print_lines(",\n".join(key.PEM for key in keys).splitlines())
     elif args.format == "jwks":
         print_lines([json.dumps({"keys": [key.JWK for key in keys]})])
     else:

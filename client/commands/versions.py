@@ -11,6 +11,7 @@ from client.command import Command
 from client.connection.api_client import api_path, connect
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_listing
+from client.output.terminal import print_warning
 from client.times import format_time
 
 _HISTORY_HEADINGS = ("VERSION", "ID", "CREATED", "EXPIRES", "BY", "CAUSE", "USED BY")
@@ -26,6 +27,8 @@ def _add_history_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
 def _show_history(kind: str, args: argparse.Namespace) -> int:
     entries = connect(args).get(api_path(f"{kind}s", args.name, "versions"), list[HistoryEntry])
     print_listing(args, entries, _HISTORY_HEADINGS, _format_entry, key=lambda e: str(e.Version))
+    for problem in filter(None, (entry.SyncProblem for entry in entries)):
+        print_warning(f"{kind} {args.name} is not synced: {problem}")
     return ExitCode.OK
 
 

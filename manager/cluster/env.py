@@ -10,6 +10,7 @@ from manager.gateway.core.monitor import RolloutMonitor
 from manager.ports.issuer import ExternalIssuer, Issuer
 from manager.ports.logs import ClusterLogs
 from manager.ports.members import RaftMembers
+from manager.ports.vault import FieldSource
 from manager.stats.core.store import StatsStore
 from manager.store.replicated_store import ReplicatedStore
 
@@ -19,7 +20,7 @@ class ClusterEnv:
     """The replicated store, Raft members, CAs and logs. `node_id` is this manager's own node.
 
     `on_unlock_key_shown` is called before a client is shown the unlock key.
-    `rollout_monitor`, `stats` and `scaling_evaluations` return None except on the leader.
+    `rollout_monitor`, `stats`, `vault` and `scaling_evaluations` return None except on the leader.
     """
 
     node_id: str
@@ -31,4 +32,5 @@ class ClusterEnv:
     on_unlock_key_shown: Callable[[], None]
     rollout_monitor: Callable[[], RolloutMonitor | None] = lambda: None
     stats: Callable[[], StatsStore | None] = lambda: None
+    vault: Callable[[], FieldSource | None] = lambda: None
     scaling_evaluations: Callable[[], Mapping[str, Evaluation] | None] = lambda: None

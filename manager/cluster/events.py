@@ -25,10 +25,12 @@ from manager.core.store.tables import (
     SERVICES,
     SIGNING_KEYS,
     STACK_REVISIONS,
+    SYNC_PROBLEMS,
 )
 from manager.core.store.watch import WatchFilter
 from manager.identity.core.status import to_key_event
 from manager.secrets.core.events import to_version_event
+from manager.secrets.vault.core.status import to_sync_event
 from manager.stacks.core.events import to_stack_event
 
 EVENT_TABLES = (
@@ -40,6 +42,7 @@ EVENT_TABLES = (
     CONFIGS,
     SIGNING_KEYS,
     STACK_REVISIONS,
+    SYNC_PROBLEMS,
 )
 # Minimum interval between two writes to the client; events within it are batched.
 _BATCH_DELAY_S = 0.02
@@ -86,6 +89,8 @@ def _to_api_events(env: ManagerEnv, event: StoreEvent) -> list[ObjectEvent | Non
         return [] if service is None else [to_rollout_event(service, event)]
     if event.kind == SIGNING_KEYS.kind:
         return [to_key_event(event)]
+    if event.kind == SYNC_PROBLEMS.kind:
+        return [to_sync_event(event)]
     if event.kind == STACK_REVISIONS.kind:
         return [to_stack_event(event)]
     return [to_object_event(event), to_scaling_event(event) or to_version_event(event)]

@@ -16,7 +16,9 @@ from manager.core.store.query import View
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.identity.core.claims import TokenRequest
 from manager.identity.tokens import issue_token
+from manager.secrets.vault.core.hints import UNKNOWN_KEY_HINT, is_unknown_key
 from manager.secrets.vault.core.settings import load_settings
+from manager.secrets.vault.reader import create_client
 from manager.store.replicated_store import ReplicatedStore
 from vault.core.settings import ADDRESS, VaultSettings
 from vault.core.sources import parse_source
@@ -24,12 +26,6 @@ from vault.errors import VaultRefused, VaultUnavailable
 
 _REQUEST: Final = TokenRequest({"sub": "key-check", "kind": "key-check"}, "skep-key-check")
 _MAX_SECRET_ROLES: Final = 3
-UNKNOWN_KEY_HINT: Final = "give Vault the output of `skep identity keys --format pem`"
-
-
-def is_unknown_key(error: VaultRefused) -> bool:
-    """Return whether Vault refused a login because of the token's signature."""
-    return "token signature" in error.message
 
 
 async def check_key(store: ReplicatedStore, key: SigningKey) -> str:
@@ -37,12 +33,10 @@ async def check_key(store: ReplicatedStore, key: SigningKey) -> str:
     view = store.view()
     if not get_swarm_labels(view).get(ADDRESS):
         return ""
-    from vault.client import VaultClient  # noqa: PLC0415 - slow to import
-
     token = await issue_token(store, _REQUEST, key)
     try:
         settings = load_settings(view)
-        async with VaultClient(settings.address, settings.ca_pem, settings.namespace) as client:
+        async with await create_client(settings) as client:
             for role in _list_roles(view, settings):
                 try:
                     await client.login_jwt(settings.auth_path, role, token)

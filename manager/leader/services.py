@@ -34,6 +34,8 @@ from manager.ports.manager_status import StatusSource
 from manager.ports.members import RaftMembers
 from manager.ports.metrics_provider import MetricsProvider
 from manager.secrets.drivers.core.admission import is_plugin_secret
+from manager.secrets.vault.core.groups import is_current_synced
+from manager.secrets.vault.reader import VaultReader
 from manager.stats.core.store import StatsStore
 from manager.stats.loop import StatsLoop
 from manager.store.replicated_store import ReplicatedStore
@@ -76,6 +78,7 @@ class LeaderServices:
     monitor: RolloutMonitor
     autoscaling: AutoscaleLoop
     stats: StatsStore
+    vault: VaultReader
     loops: Mapping[str, Loop]
 
 
@@ -115,6 +118,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     certificates = CertificateLoop(
         store, clock, store.now_ns, env.connect_acme, overlays.wait_confirmed
     )
+    vault = VaultReader(store, clock)
     return LeaderServices(
         sessions=sessions,
         dispatch=dispatch,
@@ -125,6 +129,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         monitor=monitor,
         autoscaling=autoscaling,
         stats=sessions.stats,
+        vault=vault,
         loops={
             "sessions": sessions.run,
             "roles": RoleLoop(env.node_id, store, env.members).run,
@@ -136,6 +141,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "logs": log_broker.run,
             "overlays": overlays.run,
             "network keys": network_keys.run,
+            "synced secrets": partial(_sync_secrets, store, clock, vault),
             "signing keys": SigningKeyLoop(store, clock, partial(check_key, store)).run,
             "autoscale": autoscaling.run,
             "certificates": certificates.run,
@@ -151,3 +157,15 @@ async def _run_secret_drivers(store: ReplicatedStore, clock: Clock, dispatch: Di
         await DriverLoop(store, clock, dispatch).run()
 
     await run_on_demand(store, SECRETS, lambda secret: is_plugin_secret(secret.spec), run)
+
+
+async def _sync_secrets(store: ReplicatedStore, clock: Clock, vault: VaultReader) -> None:
+    async def run() -> None:
+        from manager.secrets.vault.loop import SyncLoop  # noqa: PLC0415 - most clusters never need it
+
+        await SyncLoop(store, clock, vault).run()
+
+    try:
+        await run_on_demand(store, SECRETS, is_current_synced, run)
+    finally:
+        await vault.close()

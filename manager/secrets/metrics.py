@@ -8,6 +8,7 @@ from manager.secrets.core.history import get_current_since_ns
 from manager.secrets.core.names import is_older_version
 from manager.secrets.expiry.core.findings import list_expiring_versions
 from manager.secrets.generate.core.renewals import compute_renewal_ns
+from manager.secrets.vault.core.status import find_problem, list_synced_secrets
 
 _LABELS = ("kind", "name")
 
@@ -27,7 +28,15 @@ def build_secret_gauges(view: View, now_ns: int) -> list[Gauge]:
         labels = (item.subject.kind, item.subject.name)
         ends.setdefault(labels, item.expiry.end_ns / 1e9)
         expiring[labels] = max(expiring.get(labels, 0.0), float(item.needs_attention(now_ns)))
+    problems = (
+        (secret.spec.Name, find_problem(view, secret)) for secret in list_synced_secrets(view)
+    )
+    failing = {
+        ("secret", name): float(problem is not None and not problem.is_rollback)
+        for name, problem in problems
+    }
     gauges = {
+        "sync_failing": ("1 while a synced secret cannot follow Vault.", failing),
         "rotation_timestamp_seconds": ("When the current version became current.", rotations),
         "renewal_timestamp_seconds": ("When a generated secret is due for renewal.", renewals),
         "expiry_timestamp_seconds": ("The first expiry of a current or used version.", ends),

@@ -13,18 +13,17 @@ from manager.secrets.core.history import T, list_older_versions
 from manager.secrets.core.usage import is_active
 from manager.secrets.reload.core.eligibility import is_reload
 from manager.secrets.reload.core.progress import list_notified_ids
-from manager.secrets.rotate import choose_value, resolve_newest, store_version
+from manager.secrets.rotate import prepare_rotation
 
 
 async def plan_rotation(
     env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str, data: bytes | None, expires: str = ""
 ) -> RotationPlan:
     """Return the effects of a rotation, and change nothing. Errors: those of the rotation."""
-    newest = resolve_newest(kind, env.store.view().rows(kind.table), ref)
-    value, cause = await choose_value(env, kind, newest, data)
+    rotate = await prepare_rotation(env, kind, ref, data, "", expires=expires)
 
     def change(tx: Transaction) -> RotationPlan:
-        response = store_version(tx, kind, ref, value, author="", cause=cause, expires=expires)
+        response = rotate(tx)
         rows = tx.rows(kind.table)
         older_ids = {v.id for v in list_older_versions(rows, rows.require(response.ID).spec.Name)}
         updates = {

@@ -18,6 +18,7 @@ from manager.secrets.core.progress import assess_rotation
 from manager.secrets.core.retention import list_keepers
 from manager.secrets.core.usage import collect_label_uses, list_uses
 from manager.secrets.expiry.core.expiry import get_expiry
+from manager.secrets.vault.core.status import describe_current_problem
 from process.times import to_api_time
 
 _NAMES_PER_YIELD: Final = 50
@@ -48,6 +49,7 @@ def list_history(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list
         entries[-1] = replace(
             entries[-1],
             IsCurrent=not is_older_version(version),
+            SyncProblem=describe_current_problem(view, version),
             UsedBy=sorted(users[version.id]),
             KeptFor=[n for n in list_keepers(view, version.id) if n not in users[version.id]],
         )

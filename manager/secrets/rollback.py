@@ -22,6 +22,7 @@ from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name, is_o
 from manager.secrets.core.versions import make_current
 from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.rotate import distribute_version, resolve_newest
+from manager.secrets.vault.core.rollback import list_rollback_siblings
 
 _MAX_LISTED_NUMBERS: Final = 20
 
@@ -48,15 +49,31 @@ async def roll_back_secret_or_config(
             )
         if not is_older_version(target):
             return distribute_version(tx, kind, target, author, is_new=False)
+        siblings = []
         if isinstance(target, Secret) and isinstance(newest, Secret):
-            rows.update(replace(target, spec=replace(target.spec, Driver=newest.spec.Driver)))
-        labels = inherit_labels(newest.spec.Labels, target.spec.Labels)
-        labels.pop(VERSION_OF_LABEL, None)
-        current = make_current(tx, kind.table, target, labels, author=author, cause=Cause.ROLLBACK)
-        response = distribute_version(tx, kind, current, author, is_new=True)
-        return replace(response, RestoredVersion=current.records[-1].restored_number)
+            siblings = [
+                _restore(tx, kind, v, author) for v in list_rollback_siblings(tx, newest, target)
+            ]
+        current = _restore(tx, kind, target, author)
+        response = distribute_version(tx, kind, current, author, is_new=True, siblings=siblings)
+        warnings = list(response.Warnings)
+        for sibling in siblings:
+            distribute_version(tx, kind, sibling, author, is_new=True)
+            warnings.append(f"secret {sibling.spec.Name} reads the same path, and went back too")
+        restored_number = current.records[-1].restored_number
+        return replace(response, RestoredVersion=restored_number, Warnings=warnings)
 
     return await env.store.update(change)
+
+
+def _restore(tx: Transaction, kind: SecretOrConfigKind[T], target: T, author: str) -> T:
+    rows = tx.rows(kind.table)
+    newest = resolve_newest(kind, rows, target.id)
+    if isinstance(target, Secret) and isinstance(newest, Secret):
+        rows.update(replace(target, spec=replace(target.spec, Driver=newest.spec.Driver)))
+    labels = inherit_labels(newest.spec.Labels, target.spec.Labels)
+    labels.pop(VERSION_OF_LABEL, None)
+    return make_current(tx, kind.table, target, labels, author=author, cause=Cause.ROLLBACK)
 
 
 def _find_target(subject: str, versions: Sequence[T], number: int) -> T:

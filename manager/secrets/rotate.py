@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hmac
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -18,12 +18,12 @@ from manager.core.objects.secret import Secret
 from manager.core.secret_labels import check_new_version, find_label_referrers
 from manager.core.store.query import Rows
 from manager.core.store.transaction import Transaction
-from manager.secrets.core.history import T, find_rolled_back, get_number, list_older_versions
+from manager.secrets.core.history import T, get_number, list_older_versions
 from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
 from manager.secrets.core.versions import make_current
 from manager.secrets.expiry.core.expiry import describe_expired
 from manager.secrets.expiry.core.label import EXPIRES, check_expires, has_date, inherit_labels
-from manager.secrets.sources import find_source
+from manager.secrets.sources import Rotation, find_source
 from manager.secrets.update_services import update_services
 
 
@@ -41,24 +41,42 @@ async def rotate_secret_or_config(
 
     Errors:  InvalidArgument, Conflict, those of `store_version`, and those of the source.
     """
+    rotation = await prepare_rotation(
+        env, kind, ref, data, principal.author, labels, expires=expires
+    )
+    return await env.store.update(rotation)
+
+
+async def prepare_rotation(
+    env: ClusterEnv,
+    kind: SecretOrConfigKind[T],
+    ref: str,
+    data: bytes | None,
+    author: str,
+    labels: Mapping[str, str] | None = None,
+    *,
+    expires: str = "",
+) -> Rotation:
+    """Get the value of a rotation, and return the change that stores it."""
     newest = resolve_newest(kind, env.store.view().rows(kind.table), ref)
-    value, cause = await choose_value(env, kind, newest, data)
+    source = find_source(newest)
+    if data is None and source and source.prepare_rotation and isinstance(newest, Secret):
+        if expires:
+            raise InvalidArgument(
+                f"secret {newest.spec.Name} also gets versions without a rotation: instead of "
+                f"--expires, give it the label {EXPIRES} with a duration"
+            )
+        return await source.prepare_rotation(env, newest, author)
+    value, cause = await _choose_value(env, kind, newest, data)
 
     def change(tx: Transaction) -> RotateResponse:
         if data is None and resolve_newest(kind, tx.rows(kind.table), ref).id != newest.id:
             raise Conflict(f"{kind.table.kind} {ref} got another version meanwhile: try again")
         return store_version(
-            tx,
-            kind,
-            ref,
-            value,
-            author=principal.author,
-            cause=cause,
-            labels=labels,
-            expires=expires,
+            tx, kind, ref, value, author=author, cause=cause, labels=labels, expires=expires
         )
 
-    return await env.store.update(change)
+    return change
 
 
 def store_version(
@@ -71,19 +89,15 @@ def store_version(
     cause: Cause,
     labels: Mapping[str, str] | None = None,
     expires: str = "",
-    is_automatic: bool = False,
 ) -> RotateResponse:
     """Store a new version, and update the services that use an older one. `ref` is any version.
 
     Unchanged data creates no version, but services that went back to an older version are still
     updated. Empty data always creates a version: each task then fetches its value again.
 
-    labels:        the labels of the new version; None keeps the current labels, except a date
-                   of expiry.
-    expires:       a new value for the label `skep.expires`.
-    is_automatic:  no user asked. Nothing is then written for unchanged data, or for the data that
-                   a rollback has left, so that no rollback is undone.
-    Errors:        a NotFound subclass, AmbiguousRef, InvalidSpec, and those of a service update.
+    labels:   the labels of the new version; None keeps the current labels, except a date of expiry.
+    expires:  a new value for the label `skep.expires`.
+    Errors:   a NotFound subclass, AmbiguousRef, InvalidSpec, and those of a service update.
     """
     rows = tx.rows(kind.table)
     newest = resolve_newest(kind, rows, ref)
@@ -96,9 +110,6 @@ def store_version(
     new_labels.pop(VERSION_OF_LABEL, None)
     spec = replace(newest.spec, Name=name, Data=data, Labels=new_labels)
     kind.check(spec)
-    if is_automatic and (is_same or _has_data(find_rolled_back(rows, newest), data)):
-        number = get_number(rows, newest)
-        return RotateResponse(ID=newest.id, Version=number, Services=[], Unchanged=True)
     if is_same:
         current = newest if spec == newest.spec else rows.update(replace(newest, spec=spec))
     else:
@@ -112,16 +123,29 @@ def store_version(
 
 
 def distribute_version(
-    tx: Transaction, kind: SecretOrConfigKind[T], current: T, author: str, *, is_new: bool
+    tx: Transaction,
+    kind: SecretOrConfigKind[T],
+    current: T,
+    author: str,
+    *,
+    is_new: bool,
+    siblings: Sequence[T] = (),
 ) -> RotateResponse:
-    """Check the current version against its users, and update the services that lack it."""
+    """Check the current version against its users, and update the services that lack it.
+
+    siblings: current versions of other names, which each service gets in the same update.
+    """
     rows = tx.rows(kind.table)
     names: set[str] = set()
     if is_new and isinstance(current, Secret):
         check_new_version(tx, current)
         names = set(find_label_referrers(tx, current))
     tls_services, warnings = check_gateway_tls_use(tx, current)
-    new_ids = {older.id: current.id for older in list_older_versions(rows, current.spec.Name)}
+    new_ids = {
+        older.id: version.id
+        for version in (current, *siblings)
+        for older in list_older_versions(rows, version.spec.Name)
+    }
     services = update_services(tx, new_ids, author)
     return RotateResponse(
         ID=current.id,
@@ -133,7 +157,7 @@ def distribute_version(
     )
 
 
-async def choose_value(
+async def _choose_value(
     env: ClusterEnv, kind: SecretOrConfigKind[T], newest: T, data: bytes | None
 ) -> tuple[bytes, Cause]:
     """Return the user's data, or else the source's next value. Errors: InvalidArgument."""

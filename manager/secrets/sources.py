@@ -5,17 +5,21 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from secrets import token_bytes
-from typing import Final
+from typing import Final, TypeAlias
 
-from api.types.contents import Cause
+from api.types.contents import Cause, RotateResponse
 from api.types.secrets import SecretSpec
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
+from manager.core.store.transaction import Transaction
 from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.generate.core import settings as generate_settings
 from manager.secrets.generate.core.values import generate_value
-from vault.core.sources import is_leased
+from manager.secrets.vault.core import groups as sync_groups
+from vault.core.sources import is_leased, is_synced, validate_labels
+
+Rotation: TypeAlias = Callable[[Transaction], RotateResponse]
 
 
 def _has_same_driver(stored: SecretSpec, new: SecretSpec) -> bool:
@@ -32,6 +36,7 @@ class Source:
     refusal:  why the secret takes no value from a user; empty if it does.
     has_same_value:  returns whether a new spec asks for the same value as the stored spec.
     collect_labels:  returns a spec's settings as labels, which then replace its driver's options.
+    prepare_rotation:  replaces `fetch` in a rotation: given the author, returns the whole change.
     """
 
     matches: Callable[[SecretSpec], bool]
@@ -40,6 +45,7 @@ class Source:
     refusal: str = ""
     has_same_value: Callable[[SecretSpec, SecretSpec], bool] = _has_same_driver
     collect_labels: Callable[[SecretSpec], Mapping[str, str]] | None = None
+    prepare_rotation: Callable[[ClusterEnv, Secret, str], Awaitable[Rotation]] | None = None
 
 
 async def fetch_no_data(_env: ClusterEnv, _secret: Secret) -> bytes:
@@ -51,6 +57,18 @@ async def _generate(_env: ClusterEnv, secret: Secret) -> bytes:
     return generate_value(generate_settings.parse_settings(secret.spec).value, token_bytes)
 
 
+async def _fetch_synced(env: ClusterEnv, secret: Secret) -> bytes:
+    from manager.secrets.vault.sync import fetch_value  # noqa: PLC0415 - it imports the rotation
+
+    return await fetch_value(env, secret)
+
+
+async def _prepare_sync(env: ClusterEnv, secret: Secret, author: str) -> Rotation:
+    from manager.secrets.vault.sync import prepare_sync  # noqa: PLC0415 - it imports the rotation
+
+    return await prepare_sync(env, secret, author)
+
+
 SOURCES: Final[tuple[Source, ...]] = (
     # The first match wins.
     Source(
@@ -58,6 +76,15 @@ SOURCES: Final[tuple[Source, ...]] = (
         fetch=fetch_no_data,
         cause=Cause.RENEWED,
         refusal="each task gets its own value from Vault",
+    ),
+    Source(
+        matches=is_synced,
+        fetch=_fetch_synced,
+        cause=Cause.SYNCED,
+        refusal="it follows Vault. Change the value there, or omit the file to sync now",
+        has_same_value=sync_groups.has_same_value,
+        collect_labels=validate_labels,
+        prepare_rotation=_prepare_sync,
     ),
     Source(
         matches=generate_settings.is_generated,

@@ -16,10 +16,12 @@ from manager.leader.service_loops import create_service_loops
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
 from manager.loops.overlays import OverlayLoop
+from manager.secrets.vault.loop import SyncLoop
 from manager.store.replicated_store import ReplicatedStore
 from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.proposer import FakeProposer
 from tests.fakes.small_cluster import SmallCluster
+from tests.fakes.vault import FakeVault
 from tests.stateful.virtual_time import VirtualLoop
 
 _COMMIT_S = 0.002
@@ -47,6 +49,7 @@ class Leader(SmallCluster):
         self.log = SlowLog(self.store.apply)
         self.env = replace(self.env, store=self.store)
         self.metrics = FakeMetricsProvider(backlog=20)
+        self.vault = FakeVault()
         self._snapshot: tuple[list[bytes], int] | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._spawn(self.store.run(self.log))
@@ -64,6 +67,8 @@ class Leader(SmallCluster):
         autoscaling = AutoscaleLoop(store, clock, self.sessions.stats, self.reports, self.metrics)
         self.env = replace(self.env, scaling_evaluations=lambda: autoscaling.evaluations)
         self._spawn(autoscaling.run())
+        self.env = replace(self.env, vault=lambda: self.vault)
+        self._spawn(SyncLoop(store, clock, self.vault).run())
         for loop in (self.sessions.run, self.dispatch.run, self.overlays.run, *loops.values()):
             self._spawn(loop())
 
@@ -83,7 +88,7 @@ class Leader(SmallCluster):
     def successor(self) -> Leader:
         """Return a manager that has only the state that this one has replicated."""
         other = Leader(self.clock)
-        other._snapshot, other.metrics = self._snapshot, self.metrics
+        other._snapshot, other.metrics, other.vault = self._snapshot, self.metrics, self.vault
         if self._snapshot is not None:
             chunks, other.log.index = self._snapshot
             other.store.load(chunks)(other.log.index)

@@ -52,7 +52,16 @@ from manager.gateway.core.admission import HostTaken
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import DeployInProgress, StackRefused
-from tests.stateful import autoscale, claims, gateway, generated, invariants, stacks, versions
+from tests.stateful import (
+    autoscale,
+    claims,
+    gateway,
+    generated,
+    invariants,
+    stacks,
+    synced,
+    versions,
+)
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.specs import (
     CONTENTS,
@@ -65,6 +74,7 @@ from tests.stateful.specs import (
     with_route,
 )
 from tests.unit.manager.core.orchestrator.world import replicas
+from vault.errors import VaultSealed
 
 _MAX_SERVICES = 3
 _CONVERGE_S = 400
@@ -111,7 +121,8 @@ class ClusterMachine(RuleBasedStateMachine):
 
     def attempt(self, operation: Coroutine[Any, Any, Any], *refusals: type[SkepError]) -> bool:
         """Run an operation; return False if it was refused with one of these errors."""
-        if generated.is_scheduled(self.cluster):  # a renewal may be committed just before
+        # A renewal or a sync may be committed just before.
+        if generated.is_scheduled(self.cluster) or synced.exists(self.cluster):
             refusals += (StaleVersion,)
         if self.stack.is_deploying:  # its rollback or prune may be committed just before
             refusals += (NoSuchService, StaleVersion)
@@ -387,6 +398,19 @@ class ClusterMachine(RuleBasedStateMachine):
                 self.min_values.get(service.id, {}).pop(name, None)
         cluster.wait(pause_s)
 
+    @has_services
+    @rule(pick=picks, is_sealed=st.booleans(), pause_s=pauses)
+    def change_vault(self, pick: int, is_sealed: bool, pause_s: float) -> None:
+        """Give a service the synced pair; then change the pair in Vault, and perhaps seal Vault."""
+        cluster, vault = self.cluster, self.cluster.leader.vault
+        if not synced.exists(cluster):
+            synced.put_pair(cluster, 0)
+        service = self.pick(pick)
+        self.update(service, synced.with_pair(cluster, service.spec))
+        synced.put_pair(cluster, next(self.numbers))
+        vault.error = VaultSealed("Vault is sealed") if is_sealed else None
+        cluster.wait(pause_s)
+
     @rule()
     def prune(self) -> None:
         """Remove every secret, config and network that the manager does not protect."""
@@ -458,6 +482,7 @@ class ClusterMachine(RuleBasedStateMachine):
         generated.end_schedule(cluster)
         cluster.crashing_images.clear()
         cluster.leader.metrics.is_down = False
+        cluster.leader.vault.error = None
         for node_id in NODES:
             cluster.reconnect(node_id)
             self.set_availability(node_id, "active", pause_s=0.1)
@@ -473,6 +498,7 @@ class ClusterMachine(RuleBasedStateMachine):
         assert [service.spec.Name for service in cluster.view.services if service.is_removed] == []
         gateway.check_hosts_served(cluster)
         autoscale.check_load_is_met(cluster)
+        synced.check_follows_vault(cluster)
         self.stack.check_at_rest()
         self.versions.check_at_rest()
         for service in cluster.services:
@@ -511,6 +537,7 @@ class ClusterMachine(RuleBasedStateMachine):
         invariants.check_drains(self.cluster)
         autoscale.check_counts(self.cluster, self.autoscaled)
         generated.check_no_early_renewal(self.cluster)
+        synced.check_pairs_match(self.cluster)
         self.stack.check_ends_whole()
         self.versions.check()
         self._check_rotations_last()

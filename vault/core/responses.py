@@ -16,12 +16,14 @@ from vault.errors import (
     VaultRefused,
     VaultSealed,
     VaultUnavailable,
+    VaultUnreachable,
 )
 
 _MAX_REASON_LENGTH: Final = 300
 _ERROR_COUNT: Final = re.compile(r"\d{1,9} errors? occurred:")
 # 412: a standby has not caught up yet.
 _TEMPORARY_STATUSES: Final = (HTTPStatus.PRECONDITION_FAILED, HTTPStatus.TOO_MANY_REQUESTS)
+_PROXY_STATUSES: Final = range(HTTPStatus.BAD_GATEWAY, HTTPStatus.GATEWAY_TIMEOUT + 1)
 
 
 class VaultToken(Struct, frozen=True, kw_only=True):
@@ -68,10 +70,12 @@ def decode_response(path: str, status: int, body: bytes) -> VaultResponse:
         ) from None
 
 
-def _to_error(path: str, status: int, reason: str) -> VaultError:
+def _to_error(path: str, status: int, reason: str) -> VaultError:  # noqa: PLR0911 - one for each case
     detail = f": {reason}" if reason else ""
     if status == HTTPStatus.SERVICE_UNAVAILABLE and "sealed" in reason:
         return VaultSealed("Vault is sealed")
+    if status in _PROXY_STATUSES and not reason:
+        return VaultUnreachable(f"cannot reach Vault: its proxy answers with status {status}")
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR or status in _TEMPORARY_STATUSES:
         return VaultUnavailable(f"Vault failed with status {status} for {path}{detail}")
     if status == HTTPStatus.FORBIDDEN:

@@ -92,6 +92,12 @@ def collect_labels(spec: SecretSpec) -> dict[str, str]:
     return {**_convert_options(spec), **_select_labels(spec)}
 
 
+def validate_labels(spec: SecretSpec) -> dict[str, str]:
+    """Return the result of `collect_labels` for a client's spec. Errors: InvalidSpec."""
+    parse_source(spec)
+    return collect_labels(spec)
+
+
 def parse_source(spec: SecretSpec) -> VaultSource | None:
     """Parse a secret's labels; return None if its driver is not Vault. Errors: InvalidSpec."""
     if not _has_driver(spec):

@@ -14,6 +14,7 @@ from manager.core.orchestrator.updater import get_blocked_reason
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
 from manager.core.store.query import View
 from manager.secrets.reload.core.progress import get_reload_error
+from manager.secrets.vault.core.status import describe_task_problem
 from process.times import to_api_time
 
 
@@ -55,7 +56,7 @@ def _get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
 
     The task may still be running there, but clients would wrongly count it as available. A task
     that finds no node also names the reason why its update is blocked, and a running task why its
-    reload failed.
+    reload failed or its secret is not synced.
     """
     if is_refused_by_scheduler(task) and task.desired_state is TaskState.RUNNING:
         service = view.services.get(task.service_id)
@@ -64,7 +65,11 @@ def _get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
     node = view.nodes.get(task.node_id)
     should_run = task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
     if node is None or not should_run or not is_temporarily_down(node):
-        error = should_run and not task.status.Err and get_reload_error(task)
+        error = (
+            should_run
+            and not task.status.Err
+            and (get_reload_error(task) or describe_task_problem(view, task.spec))
+        )
         return replace(task.status, Err=error) if error else task.status
     name = node.display_name
     reason = f"node {name} is down, and the task fits no other node"

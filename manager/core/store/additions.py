@@ -47,6 +47,7 @@ KINDS: Final[dict[str, int]] = {
     "certificate": 3,
     "claim": 3,
     "signing_key": 3,
+    "sync_problem": 3,
     "stack_revision": 3,
     "acme_account": 3,
 }

@@ -25,6 +25,7 @@ from manager.core.store.tables import (
     SERVICES,
     SIGNING_KEYS,
     STACK_REVISIONS,
+    SYNC_PROBLEMS,
     TASKS,
     VOLUMES,
     T,
@@ -174,6 +175,7 @@ class View:
     certificates = _RowsAttribute(CERTIFICATES)
     acme_accounts = _RowsAttribute(ACME_ACCOUNTS)
     signing_keys = _RowsAttribute(SIGNING_KEYS)
+    sync_problems = _RowsAttribute(SYNC_PROBLEMS)
 
     def __init__(self, state: StoreState) -> None:
         self._state = state

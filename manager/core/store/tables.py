@@ -44,6 +44,7 @@ from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.objects.signing_key import SigningKey
 from manager.core.objects.stack import StackRevision
+from manager.core.objects.sync_problem import SyncProblem
 from manager.core.objects.task import Task, intern_status
 from manager.core.objects.volume import Volume
 from manager.core.store.errors import NoSuchObject
@@ -338,12 +339,13 @@ ROLLOUTS: Table[Rollout] = Table("rollout", Rollout, {})
 CERTIFICATES: Table[Certificate] = Table("certificate", Certificate, {})
 ACME_ACCOUNTS: Table[AcmeAccount] = Table("acme_account", AcmeAccount, {})
 SIGNING_KEYS: Table[SigningKey] = Table("signing_key", SigningKey, {})
+SYNC_PROBLEMS: Table[SyncProblem] = Table("sync_problem", SyncProblem, {})
 
 TABLES: Mapping[str, Table[Any]] = {
     table.kind: table
     for table in (
         CLUSTERS, NODES, SERVICES, TASKS, NETWORKS, CLAIMS,
         SECRETS, CONFIGS, VOLUMES, EXTENSIONS, RESOURCES, REVISIONS, ROLLOUTS,
-        CERTIFICATES, ACME_ACCOUNTS, SIGNING_KEYS, STACK_REVISIONS,
+        CERTIFICATES, ACME_ACCOUNTS, SIGNING_KEYS, SYNC_PROBLEMS, STACK_REVISIONS,
     )
 }  # fmt: skip

@@ -34,6 +34,7 @@ from manager.core.store.tables import (
     SERVICES,
     SIGNING_KEYS,
     STACK_REVISIONS,
+    SYNC_PROBLEMS,
     TASKS,
     VOLUMES,
     T,
@@ -149,6 +150,7 @@ class Transaction:
     certificates = _EditableRowsAttribute(CERTIFICATES)
     acme_accounts = _EditableRowsAttribute(ACME_ACCOUNTS)
     signing_keys = _EditableRowsAttribute(SIGNING_KEYS)
+    sync_problems = _EditableRowsAttribute(SYNC_PROBLEMS)
 
     def __init__(self, draft: StoreDraft, now_ns: int) -> None:
         self._draft = draft

@@ -59,6 +59,7 @@ def check_config_spec(spec: ConfigSpec) -> None:
     check_file_name(spec.Name)
     parse_keep_count(spec.Labels)
     _check_templating(spec.Templating, spec.Data)
+    parse_source(SecretSpec(Labels=spec.Labels))  # a config has no driver, so refuse Vault's labels
     _check_size("config", spec.Data, CONFIG_LIMIT_BYTES)
     check_storable(spec)
 

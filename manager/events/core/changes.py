@@ -17,6 +17,7 @@ from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.signing_key import SigningKey
 from manager.core.objects.stack import StackRevision
+from manager.core.objects.sync_problem import SyncProblem
 from manager.core.objects.task import Task
 from manager.core.rollout.events import to_rollout_event
 from manager.core.store.apply import StoreEvent
@@ -27,6 +28,7 @@ from manager.events.core.updates import Update, get_node_name
 from manager.identity.core.status import to_key_event
 from manager.secrets.core.events import to_version_event
 from manager.secrets.reload.core.events import to_reload_event
+from manager.secrets.vault.core.status import to_sync_event
 from manager.stacks.core.events import to_stack_event
 
 FindObject = Callable[[str, str], Any]
@@ -62,6 +64,8 @@ def _to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent |
             return [_to_task_event(task, change.old), to_reload_event(task, change.old)]
         case Rollout():
             return [to_rollout_event(subject, change)] if isinstance(subject, Service) else []
+        case SyncProblem():
+            return [to_sync_event(change)]
         case SigningKey():
             return [to_key_event(change)]
         case StackRevision():
@@ -99,8 +103,8 @@ def _get_labels(subject: Any) -> Mapping[str, str]:
             return {**((container and container.Labels) or {}), **subject.service_labels}
         case SigningKey():
             return {}
-        case StackRevision():
-            return {NAMESPACE_LABEL: subject.stack}
+        case StackRevision() | SyncProblem():
+            return {NAMESPACE_LABEL: subject.stack} if subject.stack else {}
         case _:
             return subject.spec.Labels or {}
 

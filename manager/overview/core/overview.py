@@ -26,6 +26,7 @@ from manager.overview.core.finding import FindingSubject
 from manager.overview.core.tasks import check_credentials, check_tasks
 from manager.secrets.expiry.core.findings import check_expiries
 from manager.secrets.generate.core.findings import check_renewals
+from manager.secrets.vault.core.status import check_synced_secrets
 
 MAX_FINDINGS: Final = 100
 """The limit of each list: the problems, and the changes."""
@@ -73,6 +74,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
             yield from check_credentials(view, service)
             yield from check_update(view, service, now_ns)
     yield from check_expiries(view, now_ns)
+    yield from check_synced_secrets(view)
     yield from check_renewals(view, now_ns)
     for autoscaler in observed.autoscalers:
         if autoscaler.Problem:

@@ -1,1 +1,16 @@
-"""Synced secrets: the leader copies values from Vault."""
+"""Synced secrets: the leader copies values from Vault into ordinary versions.
+
+    loop.py ──► sync.py ──► reader.py ──► Vault
+    one task     │  ▲        one token for each stack
+    for each     ▼  └── `skep secret rotate NAME`
+    group       core/plan.py: new versions, or problems
+
+A *group* is the secrets of one stack that read one path in one role.
+
+Invariants:
+- A group is read in one request, and switches in one transaction or not at all.
+- A failure never changes a value. It is stored as a `SyncProblem`: once for all secrets if Vault is
+  sealed or unreachable.
+- A read that changes nothing writes nothing.
+- The leader reads with the identity of the secret's stack. Its tokens are only in memory.
+"""

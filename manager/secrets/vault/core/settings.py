@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
-from api.label_values import parse_label
+from api.label_values import parse_label, unquote
 from manager.core.store.query import View
 from manager.gateway.core.ca_labels import get_swarm_labels, load_root_cas
 from vault.core.settings import ADDRESS, CA, SYNTAX, VaultSettings, parse_settings
@@ -21,6 +21,14 @@ def load_settings(view: View) -> VaultSettings:
             f"the cluster has no Vault: set its address with `skep cluster label {ADDRESS}=URL`"
         )
     return replace(settings, ca_pem=load_root_cas(view, CA, settings.ca_name).encode())
+
+
+def get_settings_inputs(view: View) -> object:
+    """Return a value that changes whenever the settings do, and is cheaper to compute."""
+    labels = get_swarm_labels(view)
+    name = unquote(labels.get(CA, ""))
+    ca = (view.secrets.find(name=name) or view.configs.find(name=name)) if name else None
+    return [labels.get(label) for label in SYNTAX], ca and ca.id
 
 
 def check_vault_labels(view: View, labels: Mapping[str, str]) -> None:

@@ -6,35 +6,23 @@ import pytest
 
 from api.access.principal import SYSTEM
 from api.errors import Conflict, NotFound
-from api.types.contents import Cause
 from api.types.secrets import SecretSpec
 from api.types.services import UpdateConfig
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
-from manager.secrets.rotate import rotate_secret_or_config, store_version
-from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from manager.secrets.rotate import rotate_secret_or_config
+from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas
 from tests.unit.manager.secrets.harness import (
     CANARY,
     fail_tasks_with,
     numbers,
-    roll_back,
     roll_back_secret,
     rotate,
     start,
     wait_for_pause,
     wait_for_tasks,
 )
-
-
-async def sync(cluster: ServiceCluster, data: bytes) -> bool:
-    """Store a value as a loop does; return whether it became a version."""
-    response = await cluster.store.update(
-        lambda tx: store_version(
-            tx, SECRET, "key", data, author="", cause=Cause.SYNCED, is_automatic=True
-        )
-    )
-    return not response.Unchanged
 
 
 async def test_bad_value_stops_after_the_first_batch_and_the_rollback_spares_the_others() -> None:
@@ -96,29 +84,3 @@ async def test_missing_target_is_refused() -> None:
             await roll_back_secret(cluster)
         with pytest.raises(NotFound, match="no version 7: its newest versions are 1"):
             await roll_back_secret(cluster, 7)
-
-
-async def test_sync_does_not_undo_a_rollback_but_brings_the_next_change() -> None:
-    async with service_cluster() as cluster:
-        await start(cluster)
-        await sync(cluster, b"two")
-        await sync(cluster, b"bad")
-        await roll_back_secret(cluster)
-        await roll_back_secret(cluster, 1)
-
-        assert [await sync(cluster, data) for data in (b"bad", b"fixed", b"bad")] == [
-            False,
-            True,
-            True,
-        ]
-
-
-async def test_sync_does_not_undo_the_rollback_of_a_service() -> None:
-    async with service_cluster() as cluster:
-        service_id = await start(cluster)
-        await sync(cluster, b"two")
-        await roll_back(cluster, service_id)
-        rolled_back = cluster.service(service_id).spec
-
-        assert not await sync(cluster, b"two")
-        assert cluster.service(service_id).spec == rolled_back

@@ -38,6 +38,7 @@ from manager.core.objects.rollout import Rollout, Step
 from manager.core.objects.secret import Secret
 from manager.core.objects.signing_key import SigningKey
 from manager.core.objects.stack import SavedService, StackRevision, StackSnapshot
+from manager.core.objects.sync_problem import SyncProblem
 from manager.core.objects.task import TaskNetwork
 from manager.core.objects.version_record import VersionRecord
 from manager.core.objects.volume import Volume
@@ -97,6 +98,7 @@ def _create(tx: Transaction, schema: int) -> None:
         record = VersionRecord(number=2, created_ns=1, author="root", cause=Cause.ROTATED)
         tx.configs.update(replace(tx.configs.require("config1"), records=[record]))
         _create_certificate(tx)
+        tx.sync_problems.create(SyncProblem(id="vault", reason="Vault is sealed"))
         tx.signing_keys.create(SigningKey(id="sk1", private_pem="KEY", public_jwk={"kty": "RSA"}))
         tx.claims.create(
             Claim(id="cl1", service_name="web", slot=1, node_id="n1", volumes=["data"])

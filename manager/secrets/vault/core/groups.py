@@ -1,0 +1,72 @@
+"""Group the synced secrets that one request reads, and schedule the requests."""
+
+from __future__ import annotations
+
+import zlib
+from typing import Final, NamedTuple
+
+from api.types.secrets import SecretSpec
+from manager.core.objects.secret import Secret
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.identity.core.claims import get_stack
+from manager.secrets.core.names import is_older_version
+from vault.core.sources import PATH, VaultSource, collect_labels, is_synced, parse_source_labels
+
+# The rest of the interval is the time for the request and the commit.
+_PERIOD_SHARE: Final = 0.9
+_MAX_FIRST_DELAY_S: Final = 60.0
+_MAX_RETRY_DELAY_S: Final = 60.0
+_MAX_TICK_S: Final = 1.0
+_TICKS_PER_INTERVAL: Final = 20
+
+
+class SyncGroup(NamedTuple):
+    """A path in Vault, and the identity that reads it. An empty role is the swarm's."""
+
+    stack: str
+    role: str
+    path: str
+
+
+def is_current_synced(secret: Secret) -> bool:
+    """Return whether a secret is the version that follows Vault."""
+    return is_synced(secret.spec) and not is_older_version(secret)
+
+
+def parse_member(spec: SecretSpec) -> tuple[SyncGroup, VaultSource]:
+    """Return a synced secret's group and settings. Errors: InvalidArgument."""
+    source = parse_source_labels(collect_labels(spec))
+    return SyncGroup(get_stack(spec.Labels), source.role, source.path), source
+
+
+def find_members(state: View | Transaction, group: SyncGroup) -> dict[str, VaultSource]:
+    """Return the settings of a group's secrets, by name."""
+    candidates = filter(is_current_synced, state.secrets.by(label=PATH))
+    parsed = ((secret.spec.Name, *parse_member(secret.spec)) for secret in candidates)
+    return {name: source for name, own_group, source in parsed if own_group == group}
+
+
+def has_same_value(stored: SecretSpec, new: SecretSpec) -> bool:
+    """Return whether two specs select the same value, with the rights of the same stack."""
+    return _select_value(stored) == _select_value(new)
+
+
+def compute_first_delay_s(group: SyncGroup, interval_s: float) -> float:
+    """Return the delay of a group's first read. The groups' delays are spread evenly."""
+    share = zlib.crc32("\0".join(group).encode()) / 2**32
+    return share * min(interval_s * _PERIOD_SHARE, _MAX_FIRST_DELAY_S)
+
+
+def compute_next_read_s(started_s: float, interval_s: float, failures: int) -> float:
+    """Return when to read again. Times are rounded down, so that several reads share a wake-up."""
+    period_s = interval_s * _PERIOD_SHARE
+    if failures:
+        return started_s + min(period_s, 2 ** min(failures - 1, 10), _MAX_RETRY_DELAY_S)
+    tick_s = min(interval_s / _TICKS_PER_INTERVAL, _MAX_TICK_S)
+    return (started_s + period_s) // tick_s * tick_s
+
+
+def _select_value(spec: SecretSpec) -> tuple[str, ...]:
+    group, source = parse_member(spec)
+    return group.stack, source.path, source.field, source.template

@@ -1,0 +1,91 @@
+"""Decide what Vault's fields mean for the secrets of one group."""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from api.cluster_errors import InvalidSpec
+from api.types.secrets import SecretSpec
+from manager.core.objects.secret import Secret
+from manager.core.store.query import View
+from manager.core.validate.secrets import SECRET_LIMIT_BYTES, check_secret_spec
+from manager.secrets.core.history import find_rolled_back, get_number
+from vault.core.sources import VaultSource
+from vault.core.values import UnusableValue, render_value
+
+
+class SyncMember(NamedTuple):
+    """A secret's current version, and its settings."""
+
+    secret: Secret
+    source: VaultSource
+
+
+class SyncPlan(Struct, frozen=True, kw_only=True):
+    """The result of one read. All maps are by the secret's name, and the first is exclusive.
+
+    values:     the data of the new versions.
+    failures:   why a secret does not get Vault's value.
+    rollbacks:  why a secret keeps the value that a user has returned to.
+    """
+
+    values: dict[str, bytes] = field(default_factory=dict)
+    failures: dict[str, str] = field(default_factory=dict)
+    rollbacks: dict[str, str] = field(default_factory=dict)
+
+    def __repr__(self) -> str:
+        return f"SyncPlan(changed={[*self.values]}, failures={self.failures})"  # omits the data
+
+
+def build_data(spec: SecretSpec, source: VaultSource, fields: Mapping[str, Any]) -> bytes:
+    """Return a synced secret's data. Errors: UnusableValue, which never quotes the data."""
+    data = render_value(source.path, fields, source.field, source.template)
+    if len(data) >= SECRET_LIMIT_BYTES:
+        raise UnusableValue(
+            f"the value at {source.path} in Vault has {len(data)} bytes: a secret must have less "
+            f"than {SECRET_LIMIT_BYTES}"
+        )
+    if spec.Templating is not None and not hmac.compare_digest(data, spec.Data):
+        check_secret_spec(replace(spec, Data=b"sample"))
+        try:
+            check_secret_spec(replace(spec, Data=data))
+        except InvalidSpec:
+            raise UnusableValue(
+                f"the value at {source.path} in Vault is not a valid template for the driver golang"
+            ) from None
+    return data
+
+
+def plan_sync(
+    view: View, members: Sequence[SyncMember], fields: Mapping[str, Any], *, keeps_rollbacks: bool
+) -> SyncPlan:
+    """Return the new values of a group, if all its secrets can have theirs.
+
+    keeps_rollbacks: change nothing if Vault differs only by values that users have rolled back.
+    """
+    values, failures, rollbacks = {}, {}, {}
+    for secret, source in members:
+        name = secret.spec.Name
+        try:
+            data = build_data(secret.spec, source, fields)
+        except UnusableValue as error:
+            failures[name] = error.message
+            continue
+        if hmac.compare_digest(data, secret.spec.Data):
+            continue
+        values[name] = data
+        left = find_rolled_back(view.secrets, secret) if keeps_rollbacks else None
+        if left is not None and hmac.compare_digest(data, left.spec.Data):
+            number = get_number(view.secrets, left)
+            rollbacks[name] = f"version {number} was rolled back, but Vault still has its value"
+    if values and rollbacks.keys() == values.keys():
+        return SyncPlan(failures=failures, rollbacks=rollbacks)
+    if failures:
+        reason = f"it switches together with secret {min(failures)}: {failures[min(failures)]}"
+        return SyncPlan(failures=dict.fromkeys(values, reason) | failures)
+    return SyncPlan(values=values)

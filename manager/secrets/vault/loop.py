@@ -1,0 +1,208 @@
+"""The leader's loop that polls Vault for synced secrets."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Final
+
+import structlog
+
+from api.access.principal import SYSTEM
+from api.cluster_errors import InvalidSpec
+from api.errors import SkepError, Unavailable
+from manager.core.store.apply import StoreEvent
+from manager.core.store.query import View
+from manager.core.store.tables import SECRETS
+from manager.core.store.watch import WatchFilter
+from manager.loops.controller import NEVER, run_controller
+from manager.loops.isolation import isolate
+from manager.ports.vault import FieldSource
+from manager.secrets.core.names import get_original_name
+from manager.secrets.vault.core.groups import (
+    SyncGroup,
+    compute_first_delay_s,
+    compute_next_read_s,
+    is_current_synced,
+    parse_member,
+)
+from manager.secrets.vault.core.plan import SyncMember, SyncPlan, plan_sync
+from manager.secrets.vault.core.problems import (
+    SERVER_PROBLEM_ID,
+    Problems,
+    describe_outage,
+    describe_problems,
+    format_problem_id,
+    select_changed,
+    store_problems,
+)
+from manager.secrets.vault.core.status import list_synced_secrets
+from manager.secrets.vault.sync import SyncOutdated, apply_plan, load_members
+from manager.store.replicated_store import ReplicatedStore
+from process.clock import Clock
+from vault.core.sources import VaultSource, is_synced
+from vault.errors import VaultError, VaultSealed, VaultUnavailable, VaultUnreachable
+
+log = structlog.get_logger(__name__)
+
+_MAX_CONCURRENT_READS: Final = 8
+
+
+@dataclass(slots=True)
+class _Poller:
+    """The settings of a group's secrets by name, and the task that reads them."""
+
+    sources: dict[str, VaultSource] = field(default_factory=dict)
+    task: asyncio.Task[None] | None = None
+
+
+class SyncLoop:
+    """Keeps one polling task for each group, and restarts it when the group's settings change."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock, vault: FieldSource) -> None:
+        self._store = store
+        self._clock = clock
+        self._vault = vault
+        self._reads = asyncio.Semaphore(_MAX_CONCURRENT_READS)
+        self._tasks = asyncio.TaskGroup()
+        self._pollers: dict[SyncGroup, _Poller] = {}
+        self._groups: dict[str, SyncGroup] = {}
+        self._changed_names: set[str] = set()
+        self._response_count = 0
+
+    async def run(self) -> None:
+        """Sync secrets until cancelled. Call this once."""
+        synced = WatchFilter(SECRETS, where=lambda secret: is_synced(secret.spec))
+        async with self._tasks:
+            await run_controller(self, self._store, self._clock, synced)
+
+    def resync(self, view: View) -> None:
+        """Look at every secret that is synced, or was."""
+        self._changed_names.update(
+            self._groups,
+            (secret.spec.Name for secret in list_synced_secrets(view)),
+            (problem.secret_name for problem in view.sync_problems),
+        )
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Remember the name of a changed secret."""
+        self._changed_names.add(get_original_name(event.object))
+
+    async def reconcile(self) -> float:
+        """Start and stop polling tasks, and remove the problems of removed secrets."""
+        names, self._changed_names = self._changed_names, set()
+        view = self._store.view()
+        changed_groups: set[SyncGroup] = set()
+        for name in names:
+            with isolate("secret", name):
+                changed_groups.update(self._update_member(view, name))
+        for group in sorted(changed_groups):
+            self._restart(view, group)
+        ended = [format_problem_id(name) for name in names if name not in self._groups]
+        with suppress(Unavailable):  # the next leader removes them
+            await self._record(
+                dict.fromkeys(ended if self._groups else [*ended, SERVER_PROBLEM_ID])
+            )
+        return NEVER
+
+    def _update_member(self, view: View, name: str) -> list[SyncGroup]:
+        """Move a secret into its present group; return the groups that have changed."""
+        secret = view.secrets.find(name=name)
+        new = parse_member(secret.spec) if secret and is_current_synced(secret) else None
+        changed = []
+        if old_group := self._groups.get(name):
+            if new == (old_group, self._pollers[old_group].sources[name]):
+                return []
+            del self._groups[name], self._pollers[old_group].sources[name]
+            changed.append(old_group)
+        if new is not None:
+            group, source = new
+            self._groups[name] = group
+            self._pollers.setdefault(group, _Poller()).sources[name] = source
+            changed.append(group)
+        return changed
+
+    def _restart(self, view: View, group: SyncGroup) -> None:
+        poller = self._pollers[group]
+        if poller.task is not None:
+            poller.task.cancel()
+        if not poller.sources:
+            del self._pollers[group]
+            return
+        # A secret that joins a group may have a newer value than the others.
+        is_urgent = poller.task is not None or any(
+            format_problem_id(name) in view.sync_problems for name in poller.sources
+        )
+        poller.task = self._tasks.create_task(self._poll(group, dict(poller.sources), is_urgent))
+
+    async def _poll(
+        self, group: SyncGroup, sources: dict[str, VaultSource], is_urgent: bool
+    ) -> None:
+        interval_s = min(source.interval_s for source in sources.values())
+        delay_s, failures = 0.0 if is_urgent else compute_first_delay_s(group, interval_s), 0
+        while True:
+            await self._clock.sleep(delay_s)
+            async with self._reads:
+                started_s, is_done = self._clock.now_s(), False
+                members = load_members(self._store.view(), sources)
+                # Without a quorum, nothing can be recorded either.
+                with suppress(Unavailable), isolate("secret", min(sources)):
+                    is_done = await self._sync(group, members, is_retry=failures > 0)
+            failures = 0 if is_done else failures + 1
+            delay_s = compute_next_read_s(started_s, interval_s, failures) - self._clock.now_s()
+
+    async def _sync(
+        self, group: SyncGroup, members: Sequence[SyncMember], *, is_retry: bool
+    ) -> bool:
+        """Read a group, and store the result; return whether its secrets follow Vault."""
+        response_count = self._response_count
+        try:
+            fields = await self._vault.read(*group, is_polling=True)
+        except (VaultError, InvalidSpec) as error:
+            if isinstance(error, VaultUnavailable) and not is_retry:
+                return False  # one lost connection is not worth a report
+            is_outage = isinstance(error, VaultSealed | VaultUnreachable | InvalidSpec)
+            if is_outage and response_count == self._response_count:
+                await self._record(describe_outage(_describe(error)))
+            else:
+                await self._record_failure(members, error)
+            return False
+        self._response_count += 1
+        plan = plan_sync(self._store.view(), members, fields, keeps_rollbacks=True)
+        if plan.values:
+            return await self._store_versions(members, plan)
+        await self._record(describe_problems((secret for secret, _ in members), plan))
+        return not plan.failures
+
+    async def _store_versions(self, members: Sequence[SyncMember], plan: SyncPlan) -> bool:
+        try:
+            await self._store.update(lambda tx: apply_plan(tx, members, plan, SYSTEM.author))
+        except (SyncOutdated, Unavailable):
+            return False
+        except SkepError as error:  # a service or a label cannot use the value
+            await self._record_failure(members, error)
+            return False
+        log.info("secret.synced", names=sorted(plan.values))
+        return True
+
+    async def _record_failure(self, members: Sequence[SyncMember], error: SkepError) -> None:
+        secrets = [secret for secret, _ in members]
+        plan = SyncPlan(failures={secret.spec.Name: _describe(error) for secret in secrets})
+        await self._record(describe_problems(secrets, plan))
+
+    async def _record(self, problems: Problems) -> None:
+        changed = select_changed(self._store.view(), problems)
+        if not changed:
+            return
+        stored = await self._store.update(lambda tx: store_problems(tx, changed))
+        for problem_id, problem in stored.items():
+            if problem is None:
+                log.info("secret.sync_resumed", subject=problem_id)
+            else:
+                log.warning("secret.not_synced", subject=problem_id, reason=problem.reason)
+
+
+def _describe(error: SkepError) -> str:
+    return error.reason if isinstance(error, InvalidSpec) else error.message

@@ -1,0 +1,157 @@
+"""Read from Vault as the leader, with one short-lived token for each stack and role."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from dataclasses import dataclass, field
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, Final
+
+from manager.identity.core.claims import build_sync_request
+from manager.identity.tokens import issue_token
+from manager.secrets.vault.core.hints import explain_login_error, explain_read_error
+from manager.secrets.vault.core.settings import get_settings_inputs, load_settings
+from manager.store.replicated_store import ReplicatedStore
+from process.clock import Clock
+from vault.core.responses import VaultResponse
+from vault.core.settings import VaultSettings
+from vault.core.sources import MODE
+from vault.core.values import UnusableValue, read_fields
+from vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnreachable
+
+if TYPE_CHECKING:
+    from vault.client import VaultClient
+
+# Below the time for which a follower waits for the leader's response.
+_TIMEOUT_S: Final = 25.0
+_USED_SHARE_OF_TTL: Final = 0.8
+_MAX_TOKEN_AGE_S: Final = 3600.0
+# A denial may mean that the token was revoked, or that its role has got other policies since.
+_LOGIN_AFTER_DENIAL_S: Final = 30.0
+_MAX_LOGINS: Final = 10_000
+
+
+async def create_client(settings: VaultSettings) -> VaultClient:
+    """Return a client. Its module is slow to import, so that happens in a thread."""
+    module = await asyncio.to_thread(import_module, "vault.client")
+    client: VaultClient = module.VaultClient(settings.address, settings.ca_pem, settings.namespace)
+    return client
+
+
+@dataclass(slots=True, repr=False)
+class _Login:
+    """The token of one stack and role. Times are on the monotonic clock."""
+
+    stack: str
+    role: str
+    token: str = ""
+    since_s: float = 0.0
+    until_s: float = 0.0
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+
+@dataclass(slots=True, repr=False)
+class _Connection:
+    """The client and the tokens for one state of the swarm's settings."""
+
+    inputs: object
+    settings: VaultSettings
+    client: VaultClient
+    logins: dict[tuple[str, str], _Login] = field(default_factory=dict)
+
+
+class VaultReader:
+    """Implements `FieldSource` for one term of leadership."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
+        self._store = store
+        self._clock = clock
+        self._connection: _Connection | None = None
+        self._connect_lock = asyncio.Lock()
+
+    async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> dict[str, Any]:
+        """Return the fields at a path. Refuse a response with a lease, and revoke the lease."""
+        connection = await self._connect()
+        key = stack, role or connection.settings.sync_role
+        if len(connection.logins) >= _MAX_LOGINS:
+            connection.logins.clear()
+        login = connection.logins.get(key) or connection.logins.setdefault(key, _Login(*key))
+        try:
+            async with asyncio.timeout(_TIMEOUT_S):
+                token, response = await self._request(connection, login, path, is_polling)
+        except TimeoutError:
+            raise VaultUnreachable("cannot reach Vault: no response in time") from None
+        if response.lease_id:
+            outcome = await _revoke_lease(connection.client, login, token, response)
+            raise UnusableValue(
+                f"each read of {path} makes new credentials with a lease, so it cannot be synced "
+                f"({outcome}): use the label {MODE}=leased"
+            )
+        return read_fields(response)
+
+    async def close(self) -> None:
+        """Close the connections, and forget the tokens, which soon expire."""
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            await connection.client.close()
+
+    async def _connect(self) -> _Connection:
+        async with self._connect_lock:
+            view = self._store.view()
+            inputs = get_settings_inputs(view)
+            if self._connection is None or self._connection.inputs != inputs:
+                await self.close()
+                settings = load_settings(view)
+                self._connection = _Connection(inputs, settings, await create_client(settings))
+            return self._connection
+
+    async def _request(
+        self, connection: _Connection, login: _Login, path: str, is_polling: bool
+    ) -> tuple[str, VaultResponse]:
+        """Read a path, after a denial with a new token too; return the token and the response."""
+        started_s = self._clock.now_s()
+        stale_before_s = started_s - (_LOGIN_AFTER_DENIAL_S if is_polling else 0.0)
+        token, has_retried = await self._get_token(connection, login), False
+        while True:
+            try:
+                return token, await connection.client.read(token, path)
+            except VaultRefused as error:
+                is_stale = login.token != token or login.since_s < stale_before_s
+                if has_retried or not is_stale or not isinstance(error, VaultDenied):
+                    raise explain_read_error(error, path, login.stack, login.role) from None
+            token, has_retried = await self._get_token(connection, login, denied=token), True
+
+    async def _get_token(self, connection: _Connection, login: _Login, denied: str = "") -> str:
+        async with login.lock:
+            if login.token not in ("", denied) and self._clock.now_s() < login.until_s:
+                return login.token
+            if denied and login.token == denied:
+                login.token = ""
+                with suppress(VaultError):
+                    await connection.client.revoke_self(denied)
+            jwt = await issue_token(self._store, build_sync_request(login.stack))
+            auth_path, started_s = connection.settings.auth_path, self._clock.now_s()
+            try:
+                token = await connection.client.login_jwt(auth_path, login.role, jwt)
+            except VaultRefused as error:
+                raise explain_login_error(error, auth_path) from None
+            age_s = min(token.ttl_s * _USED_SHARE_OF_TTL or _MAX_TOKEN_AGE_S, _MAX_TOKEN_AGE_S)
+            login.token, login.since_s, login.until_s = token.value, started_s, started_s + age_s
+            return token.value
+
+
+async def _revoke_lease(
+    client: VaultClient, login: _Login, token: str, response: VaultResponse
+) -> str:
+    """End an unwanted lease, and describe the outcome. Any token may end itself and its leases."""
+    try:
+        await client.revoke_lease(token, response.lease_id)
+    except VaultError:
+        if login.token == token:
+            login.token = ""
+        try:
+            await client.revoke_self(token)
+        except VaultError:
+            return "this lease could not be revoked, and will expire"
+    return "this lease was revoked"

@@ -1,0 +1,111 @@
+"""Read a group of synced secrets from Vault, and store their new versions together."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from api.errors import Conflict
+from api.ids import new_object_id
+from api.types.contents import Cause, RotateResponse
+from manager.cluster.env import ClusterEnv
+from manager.cluster.secrets import SECRET
+from manager.core.objects.secret import Secret
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.ports.outcomes import NotLeader
+from manager.ports.vault import FieldSource
+from manager.secrets.core.versions import make_current
+from manager.secrets.expiry.core.label import inherit_labels
+from manager.secrets.rotate import distribute_version
+from manager.secrets.vault.core.groups import find_members, is_current_synced, parse_member
+from manager.secrets.vault.core.plan import SyncMember, SyncPlan, build_data, plan_sync
+from manager.secrets.vault.core.problems import describe_problems, store_problems
+from vault.core.sources import VaultSource
+from vault.core.values import UnusableValue
+
+
+class SyncOutdated(Conflict):
+    """A secret changed while Vault was read, so the response may be older than the secret."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(f"secret {name} changed while Vault was read: try again")
+
+
+async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
+    """Return a synced secret's value in Vault. Errors: InvalidArgument, VaultError."""
+    group, source = parse_member(secret.spec)
+    fields = await _get_vault(env).read(*group, is_polling=False)
+    return build_data(secret.spec, source, fields)
+
+
+async def prepare_sync(
+    env: ClusterEnv, secret: Secret, author: str
+) -> Callable[[Transaction], RotateResponse]:
+    """Read a secret's group on request; return the change that stores it, even after a rollback.
+
+    Errors:  InvalidArgument, Conflict, VaultError; in the change, those of `apply_plan`.
+    """
+    name, view = secret.spec.Name, env.store.view()
+    if not is_current_synced(secret):
+        raise Conflict(f"secret {name} is an older version of a removed secret: create it again")
+    group, _ = parse_member(secret.spec)
+    members = load_members(view, find_members(view, group))
+    fields = await _get_vault(env).read(*group, is_polling=False)
+    plan = plan_sync(view, members, fields, keeps_rollbacks=False)
+    if plan.failures:
+        raise UnusableValue(plan.failures.get(name) or min(plan.failures.values()))
+
+    def change(tx: Transaction) -> RotateResponse:
+        response = apply_plan(tx, members, plan, author, requested=name)[name]
+        others = [
+            f"secret {other} reads the same path, and got a new version too"
+            for other in sorted(plan.values.keys() - {name})
+        ]
+        return replace(response, Warnings=[*response.Warnings, *others])
+
+    return change
+
+
+def load_members(view: View, sources: Mapping[str, VaultSource]) -> list[SyncMember]:
+    """Return the current versions of the named secrets, with their settings."""
+    secrets = ((view.secrets.find(name=name), source) for name, source in sources.items())
+    return [SyncMember(secret, source) for secret, source in secrets if secret is not None]
+
+
+def apply_plan(
+    tx: Transaction, members: Sequence[SyncMember], plan: SyncPlan, author: str, requested: str = ""
+) -> dict[str, RotateResponse]:
+    """Store a plan's versions and problems, and update each service once.
+
+    requested: a secret whose services are updated even if it has no new version.
+    Errors:  SyncOutdated, and those of a service update.
+    """
+    currents = []
+    for secret, _ in members:
+        name = secret.spec.Name
+        if tx.secrets.get(secret.id) != secret:
+            raise SyncOutdated(name)
+        if name in plan.values:
+            new = SECRET.factory(new_object_id(), replace(secret.spec, Data=plan.values[name]))
+            labels, cause = inherit_labels(secret.spec.Labels, {}), Cause.SYNCED
+            currents.append(make_current(tx, SECRET.table, new, labels, author=author, cause=cause))
+        elif name == requested:
+            currents.append(secret)
+    store_problems(tx, describe_problems((secret for secret, _ in members), plan))
+    # The first call updates all services, so only its response lists them.
+    currents.sort(key=lambda current: current.spec.Name != requested)
+    return {
+        current.spec.Name: distribute_version(
+            tx, SECRET, current, author, is_new=current.spec.Name in plan.values, siblings=currents
+        )
+        for current in currents
+    }
+
+
+def _get_vault(env: ClusterEnv) -> FieldSource:
+    vault = env.vault()
+    if vault is None:
+        raise NotLeader
+    return vault
