@@ -5,8 +5,8 @@ from __future__ import annotations
 from manager.core.store.query import View
 from manager.ports.metrics import Gauge
 from manager.secrets.core.history import get_current_since_ns
-from manager.secrets.core.names import is_older_version
-from manager.secrets.expiry.core.findings import list_expiring_versions
+from manager.secrets.core.names import get_kind_name, is_older_version
+from manager.secrets.expiry.core.findings import list_expiring_versions, list_visible_versions
 from manager.secrets.generate.core.renewals import compute_renewal_ns
 from manager.secrets.vault.core.status import find_problem, list_synced_secrets
 
@@ -16,12 +16,12 @@ _LABELS = ("kind", "name")
 def build_secret_gauges(view: View, now_ns: int) -> list[Gauge]:
     """Return gauges with at most one sample for each name, however many versions it has."""
     rotations, renewals = {}, {}
-    secrets = [("secret", secret) for secret in view.secrets if not secret.is_internal]
-    for kind, version in (*secrets, *(("config", config) for config in view.configs)):
+    for version in list_visible_versions(view):
+        labels = (get_kind_name(version), version.spec.Name)
         if not is_older_version(version):
-            rotations[kind, version.spec.Name] = get_current_since_ns(version) / 1e9
+            rotations[labels] = get_current_since_ns(version) / 1e9
         if due_ns := compute_renewal_ns(version):
-            renewals[kind, version.spec.Name] = due_ns / 1e9
+            renewals[labels] = due_ns / 1e9
     ends: dict[tuple[str, str], float] = {}
     expiring: dict[tuple[str, str], float] = {}
     for item in sorted(list_expiring_versions(view), key=lambda item: item.expiry.end_ns):

@@ -26,6 +26,11 @@ def format_old_version_name(name: str, object_id: str) -> str:
     return name[: _MAX_NAME_LENGTH - len(suffix)] + suffix
 
 
+def get_kind_name(version: Secret | Config) -> str:
+    """Return `secret` or `config`."""
+    return "secret" if isinstance(version, Secret) else "config"
+
+
 def get_original_name(version: Secret | Config) -> str:
     """Return the name by which services refer to a version."""
     return version.spec.Labels.get(VERSION_OF_LABEL, version.spec.Name)

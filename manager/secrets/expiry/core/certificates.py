@@ -15,7 +15,6 @@ from cryptography import x509
 MAX_CERTIFICATES: Final = 500
 
 _PEM_BODY: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*)")
-_ESCAPED_LINE_BREAK: Final = re.compile(rb"\\[rn]")
 # A SEQUENCE with a length of one or two bytes.
 _DER_PREFIXES: Final = (b"\x30\x81", b"\x30\x82")
 
@@ -41,7 +40,8 @@ def _iter_candidates(data: bytes) -> Iterator[bytes]:
     if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):  # as PowerShell writes files
         data = data.replace(b"\0", b"")
     for block in _PEM_BODY.finditer(data):
+        body = block[1].replace(rb"\r", b"").replace(rb"\n", b"")  # JSON escapes line breaks
         try:
-            yield binascii.a2b_base64(_ESCAPED_LINE_BREAK.sub(b"", block[1]))
+            yield binascii.a2b_base64(body)
         except binascii.Error:
             yield b""  # it counts towards the limit

@@ -11,7 +11,7 @@ from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_secrets import format_time
-from manager.secrets.core.names import get_original_name
+from manager.secrets.core.names import get_kind_name, get_original_name
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.expiry.core.certificates import find_earliest_validity
 from manager.secrets.expiry.core.label import ExpiresLabel, get_expires
@@ -61,15 +61,17 @@ def describe_expired(version: Secret | Config, now_ns: int) -> list[str]:
     expiry = get_expiry(version)
     if expiry is None or now_ns < expiry.end_ns:
         return []
-    kind = "secret" if isinstance(version, Secret) else "config"
-    return [expiry.describe(f"{kind} {get_original_name(version)}", now_ns)]
+    return [expiry.describe(f"{get_kind_name(version)} {get_original_name(version)}", now_ns)]
 
 
 def describe_expired_references(tx: Transaction, spec: TaskSpec) -> list[str]:
     """Return a warning for each expired secret or config of a task spec."""
-    ids = dict.fromkeys(secret_and_config_ids(spec))
-    versions = filter(None, (tx.secrets.get(id_) or tx.configs.get(id_) for id_ in ids))
-    return [warning for version in versions for warning in describe_expired(version, tx.now_ns)]
+    return [
+        warning
+        for version_id in dict.fromkeys(secret_and_config_ids(spec))
+        if (version := tx.secrets.get(version_id) or tx.configs.get(version_id))
+        for warning in describe_expired(version, tx.now_ns)
+    ]
 
 
 def _get_validity(version: Secret | Config) -> tuple[int, int] | None:

@@ -15,7 +15,7 @@ from manager.core.store.query import View
 from manager.gateway.core.certificate_label import CERTIFICATE, get_certificate_settings
 from manager.gateway.core.certificate_secrets import load_secret_certificate
 from manager.overview.core.finding import FindingSubject, join_names
-from manager.secrets.core.names import get_original_name, is_older_version
+from manager.secrets.core.names import get_kind_name, get_original_name, is_older_version
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.expiry.core.expiry import Expiry, get_expiry
 from manager.secrets.generate.core.renewals import compute_renewal_ns
@@ -31,8 +31,7 @@ class ExpiringVersion(Struct, frozen=True):
     @property
     def subject(self) -> FindingSubject:
         """The kind and the name of the secret or config."""
-        kind = "secret" if isinstance(self.version, Secret) else "config"
-        return FindingSubject(kind, get_original_name(self.version))
+        return FindingSubject(get_kind_name(self.version), get_original_name(self.version))
 
     def needs_attention(self, now_ns: int) -> bool:
         """Return whether the expiry is near or past, and no scheduled renewal comes before it."""
@@ -40,10 +39,14 @@ class ExpiringVersion(Struct, frozen=True):
         return now_ns >= self.expiry.warning_ns and not will_be_renewed
 
 
+def list_visible_versions(view: View) -> list[Secret | Config]:
+    """Return all versions of the secrets and configs that users see."""
+    return [*(secret for secret in view.secrets if not secret.is_internal), *view.configs]
+
+
 def list_expiring_versions(view: View) -> list[ExpiringVersion]:
     """Return the current versions that have an expiry, and the older ones that are still in use."""
-    versions: list[Secret | Config] = [*view.configs.scan()]
-    versions += (secret for secret in view.secrets.scan() if not secret.is_internal)
+    versions = list_visible_versions(view)
     expiries = [(version, expiry) for version in versions if (expiry := get_expiry(version))]
     users = _find_users(view) if expiries else {}
     return [
