@@ -56,10 +56,15 @@ def _poll(
         return ExitCode.FAILED
     watched.update(service.Service for service in status.Services if service.IsPending)
     services = [service for service in status.Services if service.Service in watched]
-    progress.update(*(f"{s.Service}: {s.State}: {s.Message}" for s in services))
+    progress.update(*map(_format_progress, services))
     if any(service.State in _UNFINISHED_STATES for service in services):
         return None
     return _report_result(progress, kind, name, services)
+
+
+def _format_progress(service: ServiceRotation) -> str:
+    suffix = "; done" if service.State is RotationState.DONE else ""
+    return f"{service.Service}: {service.Message}{suffix}"
 
 
 def _report_result(

@@ -14,7 +14,7 @@ from client.output.formats import add_format_flags, print_listing
 from client.output.terminal import print_warning
 from client.times import format_time
 
-_HISTORY_HEADINGS = ("VERSION", "ID", "CREATED", "EXPIRES", "BY", "CAUSE", "USED BY")
+_HISTORY_HEADINGS = ("VERSION", "ID", "CREATED", "EXPIRES", "BY", "CAUSE", "USED BY", "KEPT FOR")
 _USAGE_HEADINGS = ("NAME", "VERSION", "SERVICE", "USE", "TASK", "NODE", "STATE")
 _SHORT_ID_LENGTH = 12
 
@@ -33,7 +33,6 @@ def _show_history(kind: str, args: argparse.Namespace) -> int:
 
 
 def _format_entry(entry: HistoryEntry) -> Sequence[str]:
-    users = [*entry.UsedBy, *(f"{name} (for rollbacks)" for name in entry.KeptFor)]
     return (
         _format_number(entry),
         entry.ID[:_SHORT_ID_LENGTH],
@@ -41,7 +40,8 @@ def _format_entry(entry: HistoryEntry) -> Sequence[str]:
         format_time(entry.ExpiresAt) if entry.ExpiresAt else "-",
         entry.Author or "-",
         _format_cause(entry),
-        ", ".join(users) or "-",
+        ", ".join(entry.UsedBy) or "-",
+        ", ".join(entry.KeptFor) or "-",
     )
 
 
@@ -81,7 +81,7 @@ def _format_use(use: VersionUse) -> Sequence[str]:
 def _define_history(kind: str, name: str) -> Command:
     return Command(
         description=f"List the versions of a {kind}, newest first: who made each and why, and "
-        "which services use it. The content is never shown.",
+        "which services use it or keep it for a rollback. The content is never shown.",
         examples=(f"skep {kind} history {name}", f"skep {kind} history {name} --format json"),
         add_arguments=partial(_add_history_arguments, kind),
         run=partial(_show_history, kind),

@@ -26,7 +26,7 @@ async def plan_rotation(
         response = rotate(tx)
         rows = tx.rows(kind.table)
         older_ids = {v.id for v in list_older_versions(rows, rows.require(response.ID).spec.Name)}
-        updates = {
+        updates: dict[str, PlannedUpdate] = {
             name: PlannedUpdate(Service=name, Action=UpdateAction.REREAD)
             for name in response.Services
         }

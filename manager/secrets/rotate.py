@@ -15,6 +15,7 @@ from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.secrets_and_configs import SecretOrConfigKind, check_gateway_tls_use
 from manager.core.objects.secret import Secret
+from manager.core.objects.service import Service
 from manager.core.secret_labels import check_new_version, find_label_referrers
 from manager.core.store.query import Rows
 from manager.core.store.transaction import Transaction
@@ -115,7 +116,7 @@ def store_version(
     else:
         new = kind.factory(new_object_id(), spec)
         current = make_current(tx, kind.table, new, new_labels, author=author, cause=cause)
-    response = distribute_version(tx, kind, current, author, is_new=not is_same)
+    response: RotateResponse = distribute_version(tx, kind, current, author, is_new=not is_same)
     if has_date(newest.spec.Labels) and EXPIRES not in new_labels:
         warning = f"the date in {EXPIRES} stays with the old version: --expires sets a new one"
         return replace(response, Warnings=[*response.Warnings, warning])
@@ -141,16 +142,17 @@ def distribute_version(
         check_new_version(tx, current)
         names = set(find_label_referrers(tx, current))
     tls_services, warnings = check_gateway_tls_use(tx, current)
+    names.update(tls_services)
     new_ids = {
         older.id: version.id
         for version in (current, *siblings)
         for older in list_older_versions(rows, version.spec.Name)
     }
-    services = update_services(tx, new_ids, author)
+    services: list[Service] = update_services(tx, new_ids, author)
     return RotateResponse(
         ID=current.id,
         Version=get_number(rows, current),
-        Services=sorted({*names, *tls_services, *(service.spec.Name for service in services)}),
+        Services=sorted(names.union(service.spec.Name for service in services)),
         Jobs=sorted(service.spec.Name for service in services if service.job is not None),
         Unchanged=not is_new,
         Warnings=warnings or describe_expired(current, tx.now_ns),

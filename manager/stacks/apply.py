@@ -13,17 +13,18 @@ from api.types.stacks import StackDeployRequest
 from manager.cluster.configs import CONFIG
 from manager.cluster.networks.create import add_network, parse_network_request
 from manager.cluster.secrets import SECRET
+from manager.core.objects.config import Config
 from manager.core.objects.network import Network
+from manager.core.objects.secret import Secret
 from manager.core.objects.stack import SavedService, StackSnapshot
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
-from manager.secrets.core.names import get_original_name
+from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import find_newest_versions, with_versions
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
 from manager.stacks.core.admission import iter_hopeless_dependencies
 from manager.stacks.core.diff import diff_values
 from manager.stacks.core.members import (
-    is_older_version,
     list_contents,
     list_networks,
     list_services,
@@ -74,9 +75,11 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
     _write_services(changeset, snapshot.services.values(), write)
     check_new_contents(changeset)
     tx = changeset.tx
-    versions = filter(
-        None, (tx.secrets.get(c.id) or tx.configs.get(c.id) for c in snapshot.contents)
-    )
+    versions: list[Secret | Config] = [
+        version
+        for saved in snapshot.contents
+        if (version := tx.secrets.get(saved.id) or tx.configs.get(saved.id))
+    ]
     kept = {
         *(("service", name) for name in snapshot.services),
         *(("network", network.Name) for network in snapshot.networks),

@@ -48,7 +48,7 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     spec = normalize_spec(with_newest_contents(tx, spec))
     stored = [] if service is None else [*filter(None, (service.spec, service.previous_spec))]
     changeset.warn("service", spec.Name, check_service_spec(spec, stored))
-    if feature := find_missing_feature(WriteRequest("", spec, *stored[:1]), tx.schema):
+    if feature := find_missing_feature(WriteRequest("", spec, next(iter(stored), None)), tx.schema):
         raise FeatureUnavailable(feature)
     if service is None:
         _create(changeset, SavedService(spec, saved.registry_auth))

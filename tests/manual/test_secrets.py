@@ -71,7 +71,7 @@ def test_rotation_and_rollback_return_once_all_tasks_have_the_version(
     output = shell.run(manager, example("secrets.md", "rollback"))
 
     assert read_in_tasks(swarm, "/run/secrets/password") == ["old"] * 3
-    assert re.search(r"^3 \(current\) .* root@host0 +rollback to 1 +web$", output, re.MULTILINE)
+    assert re.search(r"^3 \(current\) .* root@host0 +rollback to 1 +web +-$", output, re.MULTILINE)
     assert len(re.findall(r"password +3 \(current\) +web +service .* running", output)) == 3
     filters = ("--filter=type=secret", "--filter=action=rotate", "--filter=action=rollback")
     events = manager.skep("events", "--since=5m", "--no-follow", *filters, "--format={{.Action}}")

@@ -30,14 +30,15 @@ def split_surplus(view: View | Transaction, table: Table[T], name: str) -> tuple
     surplus = [version for version in _list_surplus(view, versions) if is_older_version(version)]
     if not surplus:
         return [], []
-    # A gateway serves the previous version of a certificate until its key is rotated too.
-    needed_ids = set(collect_label_uses(view)) if len(surplus) == len(versions) - 1 else set()
+    needed_ids = {version.id for version in surplus if _is_needed(view, version.id)}
+    if surplus[-1] in versions[-2:]:
+        # A gateway serves the previous version of a certificate until its key is rotated too.
+        needed_ids.update(collect_label_uses(view))
     newest = versions[-1]
     # A sync recognizes the value that a rollback has left, and does not store it again.
     has_source = isinstance(newest, Secret) and newest.spec.Driver is not None
     if has_source and (rolled_back := find_rolled_back(rows, newest)):
         needed_ids.add(rolled_back.id)
-    needed_ids.update(version.id for version in surplus if _is_needed(view, version.id))
     return (
         [version for version in surplus if version.id not in needed_ids],
         [version for version in surplus if version.id in needed_ids],

@@ -56,7 +56,7 @@ def collect_label_uses(view: View | Transaction) -> LabelUses:
 
 def list_uses(view: View, versions: Sequence[T], label_uses: LabelUses) -> list[VersionUse]:
     """Return the uses of one name, newest version first, given the result of `list_versions`."""
-    blanks = {
+    blanks: dict[str, VersionUse] = {
         version.id: VersionUse(
             Name=get_original_name(version),
             Version=version.records[-1].number,

@@ -67,3 +67,23 @@ async def test_mistyped_label_is_refused_with_its_spelling(api: ApiHarness) -> N
     refusal = await api.expect_error("POST", "/secrets/create", secret)
 
     assert refusal == (400, 'label "skep.Rotate" has no effect: write skep.rotate')
+
+
+@pytest.mark.parametrize("noun", ["secret", "config"])
+async def test_routes_of_versions_show_no_content(api: ApiHarness, noun: str) -> None:
+    await api.create(f"{noun}s", {"Name": "usage", "Data": DATA})
+    path, new = f"/{noun}s/usage", base64.b64encode(b"other value").decode()
+
+    writes = [("plan", {"Data": new}), ("rotate", {"Data": new}), ("rollback", {})]
+    answers = [await api.app.request("POST", f"{path}/{route}", body) for route, body in writes]
+    reads = [f"{path}/versions", f"{path}/usage", f"{path}/rotation", f"/cluster/{noun}s/usage"]
+    history, *others = [await api.app.get(target) for target in reads]
+
+    assert [(status, answer["Version"]) for status, answer in answers] == [
+        (200, 2),
+        (200, 2),
+        (200, 3),
+    ]
+    assert [entry["Cause"] for entry in history] == ["rollback", "rotated", "created"]
+    assert others == [[], {"IsCurrent": True, "Services": []}, []]
+    assert not any(value in str([answers, history]) for value in (DATA, new, "other value"))

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from api.access.principal import SYSTEM
+from api.types.objects import Driver
 from api.types.secrets import SecretSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
@@ -13,9 +15,11 @@ from manager.core.store.tables import SECRETS
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.keep_label import KEEP_LABEL
 from manager.secrets.core.retention import split_surplus
+from manager.secrets.rotate import rotate_secret_or_config
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.secrets.harness import (
     numbers,
+    roll_back_secret,
     rotate,
     start,
     store_unnumbered_versions,
@@ -124,3 +128,17 @@ async def test_copy_of_an_older_version_does_not_displace_the_current_one() -> N
 
         assert list_removable(cluster) == []
         assert cluster.store.view().secrets.find(name="key") is not None
+
+
+async def test_rolled_back_value_of_a_source_stays_until_the_next_version() -> None:
+    async with service_cluster() as cluster:
+        env = cluster.cluster.env
+        await create_object(env, SECRET, SecretSpec(Name="key", Driver=Driver(Name="generate")))
+        await rotate_secret_or_config(env, SECRET, "key", None, SYSTEM)
+        await roll_back_secret(cluster)
+        await label_swarm(cluster, "1")
+        assert (numbers(cluster), list_removable(cluster)) == ([1, 2, 3], [])
+
+        await rotate_secret_or_config(env, SECRET, "key", None, SYSTEM)
+
+        await cluster.settle(lambda: numbers(cluster) == [4])

@@ -359,6 +359,25 @@ def test_history_is_bounded_and_keeps_the_secrets_of_its_revisions(shop: Shop) -
     assert shop.view.secrets.find(name="shop_key").id == oldest.id
 
 
+def test_deploy_leaves_older_versions_to_their_policy(shop: Shop) -> None:
+    web = service("web", mode=replicas(0), secrets=KEY)
+    shop.deploy(stack(web, key=b"1"))
+    for number in range(2, 14):
+        labels = {
+            **shop.view.secrets.find(name="shop_key").spec.Labels,
+            "skep.keep-versions": "all",
+        }
+        shop.call(
+            rotate_secret_or_config(shop.env, SECRET, "shop_key", b"%d" % number, SYSTEM, labels)
+        )
+    release = stack(web, key=b"14")
+
+    shop.deploy(replace(release, Secrets=[replace(release.Secrets[0], Labels=labels)]))
+
+    assert sorted(map(int, shop.secrets)) == [*range(1, 15)]
+    assert shop.view.secrets.find(name="shop_key").records[-1].cause == "stack deploy"
+
+
 def test_rollback_returns_to_the_stack_that_docker_deployed(shop: Shop) -> None:
     shop.call(create_service(shop.env, service("web")))
     shop.deploy(stack(service("web", "v2"), service("new")))

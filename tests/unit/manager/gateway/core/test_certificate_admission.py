@@ -11,6 +11,8 @@ from manager.cluster.secrets_and_configs import remove_object
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.update import roll_back_service
+from manager.secrets.core.retention import split_surplus
+from manager.secrets.queries import list_usage
 from manager.secrets.rotate import rotate_secret_or_config
 from tests.fakes.acme import https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
@@ -137,6 +139,20 @@ async def test_two_secrets_serve_the_old_pair_until_both_are_rotated(cluster, or
 
     assert (cluster.served(), cluster.problems()) == ({HOST: SECOND.pem}, [])
     await remove_object(cluster.env, SECRET, old.id)
+
+
+async def test_policy_keeps_the_old_half_of_a_pair_that_is_still_served(cluster):
+    for part in ("chain", "key"):
+        await cluster.add_secret(part, getattr(FIRST, part))
+    await cluster.services.create(https_spec(HOST, "chain, key"))
+    keep_one = {"skep.keep-versions": "1"}
+
+    await rotate_secret_or_config(cluster.env, SECRET, "chain", SECOND.chain, SYSTEM, keep_one)
+
+    removable, needed = split_surplus(cluster.env.store.view(), SECRET.table, "chain")
+    assert (removable, [version.spec.Data for version in needed]) == ([], [FIRST.chain])
+    uses = list_usage(cluster.env, SECRET, "chain")
+    assert [(use.Version, use.Service, use.Use) for use in uses] == [(1, "web", "certificate")]
 
 
 async def test_secret_can_be_removed_only_after_its_service(cluster):
