@@ -84,7 +84,7 @@ class NodeAssignments:
             new = None
             if task is not None:
                 task, missing_ids = self._driver_values.resolve(task, view)
-                if missing_ids and _waits_for_secrets(old, task):
+                if _may_hold_back(old, task) and (missing_ids or _is_service_removed(task, view)):
                     continue
                 new = _to_sent_task(task, missing_ids)
             self._count_dependencies(old, -1, old_counts)
@@ -148,14 +148,22 @@ def must_notify_node(old: Task | None, new: Task, action: Action) -> bool:
     return after.has_ended and not before.has_ended and bool(_list_dependencies(before))
 
 
-def _waits_for_secrets(sent: _SentTask | None, task: Task) -> bool:
-    """Return whether a task is held back while values of secret drivers are missing.
+def _is_service_removed(task: Task, view: View) -> bool:
+    """Return whether a task is about to be stopped. Its secrets may already be gone."""
+    service = view.services.get(task.service_id)
+    return service is not None and service.is_removed
+
+
+def _may_hold_back(sent: _SentTask | None, task: Task) -> bool:
+    """Return whether sending a task would make its node build its files, and so can wait.
 
     A task that the node already has is always sent to a new session, or the node would remove it.
     """
     if task.desired_state > TaskState.COMPLETE or task.status.State > TaskState.RUNNING:
         return False
-    return task.status.State is TaskState.ASSIGNED if sent is None else sent.spec != task.spec
+    if sent is None:
+        return task.status.State is TaskState.ASSIGNED
+    return sent.spec is not task.spec and sent.spec != task.spec
 
 
 def _to_sent_task(task: Task, missing_ids: Sequence[str] = ()) -> _SentTask:

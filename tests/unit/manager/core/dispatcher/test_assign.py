@@ -79,6 +79,16 @@ def ids(items: Iterable[object]) -> list[str]:
     return [item.ID for item in items]  # type: ignore[attr-defined]  # all items have one
 
 
+def test_task_of_a_removed_service_is_not_started() -> None:
+    """The scheduler may assign it before the orchestrator stops it, when its secret is gone."""
+    removed = Service(id="web", spec=ServiceSpec(Name="web"), is_removed=True)
+    assignments = NodeAssignments("n1")
+
+    assert not assignments.compute_complete(view(removed, task(1)))
+    change = assignments.compute_changes(["t1"], view(removed, task(1, desired=S.REMOVE)))
+    assert "t1" in ids(change.items)
+
+
 def test_complete_set_has_dependencies_before_tasks() -> None:
     change = NodeAssignments("n1").compute_complete(
         view(task(1), task(2, S.RUNNING), task(3, node_id="n2"), task(4, S.PENDING))
