@@ -58,7 +58,7 @@ else
 fi
 
 extra=
-[ "$purpose" = dev ] && extra='[dev]'
+[ "$purpose" = dev ] && extra='[dev,sigstore]'
 echo "Installing Skep${extra} and its packages"
 # Release 0.1.0 had the name skep.
 if compgen -G "$venv/lib/*/site-packages/skep-*.dist-info" >/dev/null; then

@@ -14,7 +14,8 @@ from packaging.utils import canonicalize_name
 ROOT = Path(__file__).parents[2]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 PACKAGES = PROJECT["tool"]["mypy"]["packages"]
-REQUIREMENTS = [Requirement(text) for text in PROJECT["project"]["dependencies"]]
+_SIGSTORE_EXTRA = PROJECT["project"]["optional-dependencies"]["sigstore"]
+REQUIREMENTS = list(map(Requirement, PROJECT["project"]["dependencies"] + _SIGSTORE_EXTRA))
 _IMPORT = re.compile(r"^ *(?:from (\w+)[\w.]* import |import (\w+)[\w.]*(?: as \w+)?$)", re.M)
 
 

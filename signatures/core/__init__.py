@@ -1,0 +1,1 @@
+"""Signature formats and their verification; no I/O."""

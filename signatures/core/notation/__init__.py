@@ -1,0 +1,1 @@
+"""Signatures of Notation, the Notary Project's tool."""

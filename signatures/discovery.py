@@ -1,0 +1,151 @@
+"""Download the signatures of an image, in at most three round trips for a usual image.
+
+    manifests/sha256-HEX.sig ------------------------------> blobs   (cosign's tag format)
+    referrers/DIGEST, manifests/sha256-HEX --> manifests --> blobs   (bundles, Notation)
+
+Both lists of referrers are read: a registry that gained the API later has older signatures only
+in the tag.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Iterator
+from contextlib import contextmanager
+
+from api.errors import SkepError
+from registry.core.link_header import parse_next_page_query
+from registry.core.manifest import OCI_INDEX, Descriptor, ImageIndex, Manifest
+from registry.core.media_types import ACCEPTED_MANIFESTS
+from signatures.core import artifacts
+from signatures.core.artifacts import MAX_LIST_BYTES, MAX_PAGES, MAX_SIGNATURE_BYTES, MAX_SIGNATURES
+from signatures.core.errors import SignatureRejected, VerificationUnavailable
+from signatures.core.proof import Proof, SignatureFormat, describe_layer
+from signatures.repository import Document, Repository
+
+_MAX_PARALLEL_REQUESTS = 8
+_ACCEPT_MANIFEST = ", ".join(ACCEPTED_MANIFESTS)
+
+
+class SignatureSearch:
+    """One search for the signatures of an image. No problem with one part stops the others.
+
+    `reasons` names the parts that were rejected or left out. `failure` is the registry's first
+    error; if there is one, a valid signature may have been missed.
+    """
+
+    def __init__(self, repository: Repository, digest: str) -> None:
+        self.proofs: list[Proof] = []
+        self.reasons: list[str] = []
+        self.failure: SkepError | None = None
+        self._repository = repository
+        self._digest = digest
+        self._tag = artifacts.format_referrers_tag(digest)
+        self._slots = asyncio.Semaphore(_MAX_PARALLEL_REQUESTS)
+
+    async def run(self, timeout_s: float) -> None:
+        """Collect the signatures that the registry delivers in time."""
+        try:
+            async with asyncio.timeout(timeout_s):
+                await _run_all(self._search_signature_tag(), self._search_referrers())
+        except TimeoutError:
+            self.failure = self.failure or VerificationUnavailable(
+                f"the registry did not deliver the signatures within {timeout_s:g} s"
+            )
+        # The order of arrival varies, and the same image should get the same message.
+        self.proofs.sort(key=Proof.describe)
+        self.reasons.sort()
+
+    async def _search_signature_tag(self) -> None:
+        with self._record_problems("cosign's signature tag"):
+            document = await self._read(f"manifests/{self._tag}.sig", _ACCEPT_MANIFEST)
+            if document is None:
+                return
+            manifest = artifacts.parse_document(document.body, Manifest)
+            layers = self._limit(manifest.layers[::-1], "signatures in cosign's tag")
+            await _run_all(*(self._fetch_tag_layer(manifest, layer) for layer in layers))
+
+    async def _fetch_tag_layer(self, manifest: Manifest, layer: Descriptor) -> None:
+        with self._record_problems(describe_layer(SignatureFormat.COSIGN_TAG, layer.digest)):
+            if not await self._fetch_signature(manifest, layer):
+                raise SignatureRejected(f"its type is {layer.mediaType!r}, not an image signature")
+
+    async def _search_referrers(self) -> None:
+        tagged: list[Descriptor] = []
+        listed: list[Descriptor] = []
+        await _run_all(self._list_from_tag(tagged), self._list_from_api(listed))
+        referrers = self._limit(artifacts.order_referrers(tagged + listed), "referrers")
+        await _run_all(*map(self._fetch_referrer, referrers))
+
+    async def _list_from_tag(self, referrers: list[Descriptor]) -> None:
+        with self._record_problems("the tag of the referrers"):
+            if document := await self._read(f"manifests/{self._tag}", _ACCEPT_MANIFEST):
+                referrers += artifacts.parse_document(document.body, ImageIndex).manifests
+
+    async def _list_from_api(self, referrers: list[Descriptor]) -> None:
+        path = first_path = f"referrers/{self._digest}"
+        with self._record_problems("the list of referrers"):
+            for _ in range(MAX_PAGES):
+                if (page := await self._read(path, OCI_INDEX)) is None:
+                    return
+                referrers += artifacts.parse_document(page.body, ImageIndex).manifests
+                if not (query := parse_next_page_query([page.link])):
+                    return
+                path = f"{first_path}?{query}"
+            raise SignatureRejected(f"only its first {MAX_PAGES} pages were read")
+
+    async def _fetch_referrer(self, referrer: Descriptor) -> None:
+        with self._record_problems(describe_layer("referrer", referrer.digest)):
+            content = await self._read_content("manifests", referrer, _ACCEPT_MANIFEST)
+            manifest = artifacts.parse_document(content, Manifest)
+            if manifest.layers:  # the specifications allow a signature one layer
+                await self._fetch_signature(manifest, manifest.layers[0])
+
+    async def _fetch_signature(self, manifest: Manifest, layer: Descriptor) -> bool:
+        """Download a layer if it is a signature, and return whether it is."""
+        signature_format = artifacts.detect_format(manifest, layer)
+        if signature_format is None:
+            return False
+        annotations = layer.annotations if signature_format is SignatureFormat.COSIGN_TAG else {}
+        annotations_size = sum(len(name) + len(value) for name, value in annotations.items())
+        artifacts.check_size(layer.size + annotations_size, MAX_SIGNATURE_BYTES)
+        content = await self._read_content("blobs", layer, "*/*")
+        self.proofs.append(Proof(format=signature_format, content=content, annotations=annotations))
+        return True
+
+    async def _read_content(self, folder: str, descriptor: Descriptor, accept: str) -> bytes:
+        artifacts.check_size(descriptor.size, MAX_SIGNATURE_BYTES)
+        document = await self._read(f"{folder}/{descriptor.digest}", accept, MAX_SIGNATURE_BYTES)
+        if document is None:
+            raise SignatureRejected("it is listed, but the registry does not have it")
+        artifacts.check_content(document.body, descriptor)
+        return document.body
+
+    async def _read(
+        self, path: str, accept: str, max_bytes: int = MAX_LIST_BYTES
+    ) -> Document | None:
+        async with self._slots:
+            document = await self._repository.read(path, accept=accept, max_bytes=max_bytes)
+        if document is not None:
+            artifacts.check_size(len(document.body), max_bytes)
+        return document
+
+    def _limit(self, descriptors: list[Descriptor], kind: str) -> list[Descriptor]:
+        if len(descriptors) > MAX_SIGNATURES:
+            self.reasons.append(f"{len(descriptors)} {kind}: only {MAX_SIGNATURES} were read")
+        return descriptors[:MAX_SIGNATURES]
+
+    @contextmanager
+    def _record_problems(self, part: str) -> Iterator[None]:
+        try:
+            yield
+        except SignatureRejected as rejection:
+            self.reasons.append(f"{part}: {rejection}")
+        except SkepError as error:
+            self.failure = self.failure or error
+
+
+async def _run_all(*steps: Coroutine[None, None, None]) -> None:
+    async with asyncio.TaskGroup() as group:
+        for step in steps:
+            group.create_task(step)

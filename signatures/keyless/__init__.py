@@ -1,0 +1,1 @@
+"""Verification of keyless signatures by the library `sigstore`, in a child process."""

@@ -1,0 +1,92 @@
+"""Fetch a Sigstore instance's trusted root by TUF, and cache it. Runs in the child process.
+
+The repository is asked at most once an hour. While it is unreachable, the cached root stays in use
+until the first of the signed metadata files expires.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+from sigstore._internal.tuf import DEFAULT_TUF_URL
+from sigstore._utils import read_embedded
+from tuf.api.exceptions import DownloadError, RepositoryError
+from tuf.api.metadata import TOP_LEVEL_ROLE_NAMES, Metadata
+from tuf.ngclient.updater import Updater
+from tuf.ngclient.urllib3_fetcher import Urllib3Fetcher
+
+from api.types.signers import SigstoreInstance
+from signatures.core.errors import VerificationUnavailable
+
+_TARGET = "trusted_root.json"
+_REFRESH_INTERVAL_S = 3600
+_SOCKET_TIMEOUT_S = 4
+
+
+class _CachedRoot(Struct, frozen=True, kw_only=True):
+    text: str
+    asked_s: float
+    expires_s: float
+
+
+def fetch_trusted_root(
+    instance: SigstoreInstance, cache_dir: Path, now_s: float
+) -> tuple[str, str]:
+    """Return the text of the trusted root, and a warning if it could not be refreshed.
+
+    Errors:  VerificationUnavailable; OSError.
+    """
+    mirror = instance.TUFMirror or DEFAULT_TUF_URL
+    first_root = instance.TUFRoot.encode() or read_embedded("root.json", DEFAULT_TUF_URL)
+    # Metadata that was trusted under one first root must not be used under another.
+    directory = cache_dir / hashlib.sha256(f"{mirror} {instance.TUFRoot}".encode()).hexdigest()[:32]
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    cache_file = directory / "cache.json"
+    with (directory / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        cached = _read_cache(cache_file, now_s)
+        if cached and 0 <= now_s - cached.asked_s < _REFRESH_INTERVAL_S:
+            return cached.text, ""
+        warning = ""
+        try:
+            cached = _refresh(mirror, first_root, directory, now_s)
+        except (DownloadError, RepositoryError) as error:
+            warning = f"cannot get Sigstore's trusted root from {mirror}: {error}"
+            if cached is None:
+                raise VerificationUnavailable(warning) from error
+        cache_file.write_bytes(msgspec.json.encode(replace(cached, asked_s=now_s)))
+        return cached.text, warning
+
+
+def _read_cache(path: Path, now_s: float) -> _CachedRoot | None:
+    """Return the cached root, unless it is missing, incomplete or expired."""
+    try:
+        cached = msgspec.json.decode(path.read_bytes(), type=_CachedRoot)
+    except (FileNotFoundError, ValueError, msgspec.MsgspecError):
+        return None
+    return cached if now_s < cached.expires_s else None
+
+
+def _refresh(mirror: str, first_root: bytes, directory: Path, now_s: float) -> _CachedRoot:
+    updater = Updater(
+        metadata_dir=str(directory),
+        metadata_base_url=mirror,
+        target_base_url=f"{mirror}/targets/",
+        fetcher=Urllib3Fetcher(socket_timeout=_SOCKET_TIMEOUT_S),
+        bootstrap=first_root,
+    )
+    if (target := updater.get_targetinfo(_TARGET)) is None:
+        raise RepositoryError(f"the repository has no {_TARGET}")
+    path = directory / "target.json"
+    if updater.find_cached_target(target, str(path)) is None:
+        updater.download_target(target, str(path))
+    expiries = [
+        Metadata.from_file(str(directory / f"{role}.json")).signed.expires.timestamp()
+        for role in TOP_LEVEL_ROLE_NAMES
+    ]
+    return _CachedRoot(text=path.read_text("utf-8"), asked_s=now_s, expires_s=min(expiries))
