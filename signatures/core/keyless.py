@@ -144,8 +144,8 @@ def _convert_to_bundle(proof: Proof, signature: CosignSignature, certificate: by
         "inclusionPromise": {"signedEntryTimestamp": promise.signed_entry_timestamp},
         "inclusionProof": {
             "logIndex": "0",
-            "treeSize": "0",
-            "rootHash": b"",
+            "treeSize": "1",
+            "rootHash": bytes(32),
             "hashes": [],
             "checkpoint": {"envelope": ""},
         },

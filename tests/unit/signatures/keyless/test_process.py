@@ -1,0 +1,144 @@
+"""Keyless signatures, verified by the real library in its child process."""
+
+import json
+import sys
+
+import pytest
+from msgspec.structs import replace
+
+from api.errors import Unsupported
+from api.types.signers import SigstoreInstance
+from process.clock import SystemClock
+from signatures.core.errors import NotSigned, VerificationUnavailable
+from signatures.core.proof import SignatureFormat
+from signatures.keyless.process import check_installed
+from signatures.verifier import Verifier
+from tests.fakes.signatures import (
+    IMAGE,
+    OTHER_IMAGE,
+    FakeRepository,
+    key_signer,
+    new_key,
+    sign_bundle,
+    to_json,
+)
+from tests.private_sigstore import IDENTITY, PrivateSigstore, keyless_signer
+
+SIGSTORE = PrivateSigstore()
+SIGNER = keyless_signer(SIGSTORE.instance)
+TAG, BUNDLE = SignatureFormat.COSIGN_TAG, SignatureFormat.COSIGN_BUNDLE
+LOG_ENTRY = "dev.sigstore.cosign/bundle"
+
+
+@pytest.fixture
+def verify(tmp_path):
+    verifier = Verifier(SystemClock(), tmp_path)
+    return lambda *proofs, signers=(SIGNER,): verifier.verify_image(
+        FakeRepository(*proofs), IMAGE, signers
+    )
+
+
+def read_entry(proof):
+    if proof.format is TAG:
+        return json.loads(proof.annotations[LOG_ENTRY])
+    return json.loads(proof.content)["verificationMaterial"]["tlogEntries"][0]
+
+
+def with_entry(proof, entry):
+    if proof.format is TAG:
+        return replace(proof, annotations={**proof.annotations, LOG_ENTRY: json.dumps(entry)})
+    bundle = json.loads(proof.content)
+    bundle["verificationMaterial"]["tlogEntries"] = [entry] if entry else []
+    return replace(proof, content=to_json(bundle))
+
+
+async def check_rejections(verify, expected):
+    """Verify pairs of a signature and a part of its reason, all in one process."""
+    with pytest.raises(NotSigned) as error:
+        await verify(*(proof for proof, _ in expected))
+    reasons = dict(reason.split(": ", 1) for reason in error.value.reasons)
+    assert len(reasons) == len(expected)
+    for proof, part in expected:
+        assert part in reasons[proof.describe()]
+
+
+@pytest.mark.parametrize("signature_format", [TAG, BUNDLE])
+async def test_valid_signature_is_found_beside_a_forged_one(verify, signature_format):
+    good = SIGSTORE.sign(signature_format)
+
+    verified = await verify(PrivateSigstore().sign(signature_format), good)
+
+    assert (verified.signer, verified.identity, verified.proof) == ("ci", IDENTITY, good)
+
+
+async def test_log_entry_of_another_signature_is_rejected(verify):
+    def swap_entry(signature_format, digest, case):
+        proof = SIGSTORE.sign(signature_format, annotations={"case": case})
+        other = SIGSTORE.sign(signature_format, digest, annotations={"case": case})
+        return with_entry(proof, read_entry(other))
+
+    await check_rejections(
+        verify,
+        [
+            (swap_entry(TAG, IMAGE, "a"), "log entry is inconsistent"),
+            (swap_entry(TAG, OTHER_IMAGE, "b"), "log entry is inconsistent"),
+            (swap_entry(BUNDLE, IMAGE, "c"), "log entry signatures do not match"),
+            (swap_entry(BUNDLE, OTHER_IMAGE, "d"), "log entry payload hash does not match"),
+        ],
+    )
+
+
+async def test_forged_certificates_times_and_payloads_are_rejected(verify):
+    backdated = SIGSTORE.sign(TAG, days_ago=0, annotations={"case": "backdated"})
+    entry = read_entry(backdated)
+    entry["Payload"]["integratedTime"] -= 36 * 3600
+    altered = SIGSTORE.sign(TAG, annotations={"case": "signed"})
+    unproven = SIGSTORE.sign(BUNDLE)
+    unproven_entry = read_entry(unproven)
+    unproven_entry["inclusionProof"]["treeSize"] = "2"
+
+    await check_rejections(
+        verify,
+        [
+            (PrivateSigstore().sign(TAG), "certificate chain"),
+            (PrivateSigstore().sign(BUNDLE), "certificate chain"),
+            (SIGSTORE.sign(TAG, days_ago=0, annotations={"case": "late"}), "not valid at"),
+            (SIGSTORE.sign(BUNDLE, days_ago=0), "not valid at"),
+            (with_entry(backdated, entry), "invalid inclusion promise"),
+            (replace(altered, content=altered.content.replace(b"signed", b"x")), "is invalid"),
+            (with_entry(unproven, unproven_entry), "inclusion proof"),
+            (with_entry(SIGSTORE.sign(BUNDLE), None), "exactly one log entry"),
+            (with_entry(SIGSTORE.sign(BUNDLE), {"logIndex": []}), "failed to load bundle"),
+        ],
+    )
+
+
+async def test_bundle_cannot_show_two_parsers_different_content(verify):
+    """Protobuf's JSON has two spellings of each field, and Skep reads only one."""
+    trusted = json.loads(SIGSTORE.sign(BUNDLE).content)
+    stranger = SIGSTORE.sign(BUNDLE, identity="stranger@example.com")
+    bundle = json.loads(stranger.content)
+    bundle["verification_material"] = bundle["verificationMaterial"]
+    bundle["verificationMaterial"] = trusted["verificationMaterial"]
+
+    with pytest.raises(NotSigned):
+        await verify(replace(stranger, content=to_json(bundle)))
+
+
+async def test_unusable_trusted_root_is_no_verdict(verify):
+    signer = keyless_signer(SigstoreInstance(TrustedRoot='{"mediaType": "x"}'))
+
+    with pytest.raises(VerificationUnavailable, match="trusted root is unusable"):
+        await verify(SIGSTORE.sign(BUNDLE), signers=[signer])
+
+
+async def test_missing_extra_is_explained_and_does_not_stop_other_signers(verify, monkeypatch):
+    monkeypatch.setitem(sys.modules, "sigstore", None)
+    key, keyless = new_key(), SIGSTORE.sign(BUNDLE)
+
+    with pytest.raises(Unsupported, match=r"pip install 'skep-engine\[sigstore\]'"):
+        check_installed()
+    with pytest.raises(VerificationUnavailable, match="need the library sigstore"):
+        await verify(keyless)
+    verified = await verify(keyless, sign_bundle(key), signers=[SIGNER, key_signer(key)])
+    assert verified.signer == "release"
