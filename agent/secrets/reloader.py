@@ -35,12 +35,17 @@ ReloadCallback: TypeAlias = Callable[[ReloadStatus], Awaitable[None]]
 
 @dataclass(frozen=True, slots=True)
 class ReloaderEnv:
-    """The dependencies of reloaders. `build_files` waits until the node has its assignments."""
+    """The dependencies of reloaders.
+
+    `wait_for_secrets` waits until the node has a task's secrets. They follow the task after a
+    restart of the daemon, and if a new leader has to ask a secret driver again.
+    """
 
     executor: Executor
     files: TaskFiles
     clock: Clock
     build_files: Callable[[AssignedTask], Awaitable[Sequence[TaskFile]]]
+    wait_for_secrets: Callable[[AssignedTask], Awaitable[None]]
 
 
 class Reloader:
@@ -92,6 +97,7 @@ class Reloader:
         await self._changed.wait_for(lambda: self._task.ReloadNumber != last_number)
 
     async def _reload(self, number: int, report: ReloadCallback) -> None:
+        await self._env.wait_for_secrets(self._task)
         try:
             await self.refresh()
             log.info("task.reloaded", task=task_name(self._task), number=number)

@@ -88,6 +88,7 @@ class TaskWorker:
         self._assignments = Assignments()
         self._reporter = Reporter()
         self._task_changed = Notifier()
+        self._assignments_changed = Notifier()
         self._runners: dict[str, TaskRunner] = {}
         self.log_publisher = LogPublisher(env.logs, self._runners.get, self._task_changed)
         self._runner_tasks: dict[str, asyncio.Task[None]] = {}
@@ -110,7 +111,9 @@ class TaskWorker:
             wait_for_drain=self._wait_for_drain,
             pin_networks=self._pin_networks,
         )
-        self._reloader_env = ReloaderEnv(env.executor, env.files, env.clock, self._build_files)
+        self._reloader_env = ReloaderEnv(
+            env.executor, env.files, env.clock, self._build_files, self._wait_for_secrets
+        )
 
     @property
     def error_message(self) -> str:
@@ -155,6 +158,7 @@ class TaskWorker:
         previous, current = self._assignments, self._assignments.apply(messages)
         self._assignments = current
         self._has_secrets.set()
+        self._assignments_changed.notify()
         for task in current.tasks.values():
             if previous.tasks.get(task.ID) != task:
                 self._add_or_update(task)
@@ -371,6 +375,11 @@ class TaskWorker:
         networks = self._assignments.networks
         ids = (attachment.NetworkID for attachment in task.Networks)
         return self._env.networks.pin_networks([networks[id_] for id_ in ids if id_ in networks])
+
+    async def _wait_for_secrets(self, task: AssignedTask) -> None:
+        spec = task.Spec.ContainerSpec
+        ids = {reference.SecretID for reference in spec.Secrets} if spec is not None else set()
+        await self._assignments_changed.wait_for(lambda: ids <= self._assignments.secrets.keys())
 
     async def _build_files(self, task: AssignedTask) -> Sequence[TaskFile]:
         if _has_files(task):

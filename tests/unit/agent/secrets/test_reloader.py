@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from agent.core.assignments import AssignmentsMessage
 from agent.secrets.reloader import SETTLE_S
 from api.change_mode import MODE_LABEL, SIGNAL_LABEL
-from api.types.assignments import AssignedSecret
+from api.types.assignments import AssignedSecret, AssignedTask
 from api.types.container_spec import ContainerSpec
 from api.types.objects import Driver
 from api.types.secrets import FileTarget, SecretReference
@@ -21,10 +21,10 @@ from tests.unit.agent.waiting import until
 SIGNAL = {MODE_LABEL: "signal"}
 
 
-def assign(
-    harness: WorkerHarness, number: int, data: bytes, labels: dict[str, str] = SIGNAL
-) -> None:
-    """Assign the task with a version of its secret, which is a template, and nothing else."""
+def make_items(
+    number: int, data: bytes, labels: dict[str, str] = SIGNAL
+) -> tuple[AssignedSecret, AssignedTask]:
+    """Return a version of the secret, which is a template, and the task that should have it."""
     secret = AssignedSecret(ID=f"s{number}", Data=data, Templating=Driver(Name="golang"))
     reference = SecretReference(SecretID=secret.ID, File=FileTarget(Name="key"))
     task = replace(
@@ -34,7 +34,13 @@ def assign(
         Status=TaskStatus(State=TaskState.RUNNING if number else TaskState.ASSIGNED),
         ReloadNumber=number,
     )
-    message = AssignmentsMessage(items=(secret, task), is_complete=True)
+    return secret, task
+
+
+def assign(
+    harness: WorkerHarness, number: int, data: bytes, labels: dict[str, str] = SIGNAL
+) -> None:
+    message = AssignmentsMessage(items=make_items(number, data, labels), is_complete=True)
     harness.manager.assignment_messages.put_nowait(message)
 
 
@@ -135,6 +141,22 @@ async def test_broken_template_keeps_the_old_files_and_is_reported() -> None:
         assert (get_content(harness), harness.container.signals) == (b"one", [])
         assign(harness, 2, b"two")
         await wait_healthy(harness, 2)
+
+
+async def test_reload_waits_for_a_secret_that_follows_its_task() -> None:
+    harness = WorkerHarness()
+    async with harness.running():
+        await start(harness)
+        assign(harness, 1, b"two")
+        await wait_healthy(harness, 1)
+        secret, task = make_items(2, b"three")
+
+        harness.assign(task, complete=True)
+        await until(lambda: harness.records.tasks["t"].task.ReloadNumber == 2, "the request")
+        harness.manager.assignment_messages.put_nowait(AssignmentsMessage(items=(secret,)))
+
+        await wait_healthy(harness, 2)
+        assert get_content(harness) == b"three"
 
 
 async def test_signal_that_a_killed_daemon_owes_is_sent_without_managers() -> None:
