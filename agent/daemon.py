@@ -33,6 +33,7 @@ from engine.wiring import Engine, start
 from process.logs import configure_logging
 from process.malloc import limit_malloc_arenas
 from process.version import installed_version
+from registry import config_file
 
 log = structlog.get_logger(__name__)
 
@@ -99,6 +100,7 @@ async def _serve(
     for signal_number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         loop.add_signal_handler(signal_number, signals.put_nowait, signal_number)
     live_settings = LiveSettings(config.settings)
+    await _share_registry_settings(config.settings)
     metrics_listeners = swarm_wiring.open_metrics_listeners(config)
     swarm = swarm_wiring.prepare(config)
     engine = await start(live_settings, swarm.view)
@@ -153,9 +155,19 @@ async def _reload(live_settings: LiveSettings, read_config: ConfigReader, env: S
     else:
         live_settings.current = apply_reload(live_settings.current, new_config.settings)
         _set_up_logs(new_config)
+        await _share_registry_settings(live_settings.current)
         log.info("daemon.reloaded")
         await publish_reload(env)
     notify("READY=1")
+
+
+async def _share_registry_settings(settings: Settings) -> None:
+    """Write the settings of registries for the manager, which verifies the images of services."""
+    path = settings.exec_root / config_file.FILE_NAME
+    try:
+        await asyncio.to_thread(config_file.write_registry_config, path, settings)
+    except OSError as error:
+        log.warning("daemon.registry_settings_not_shared", path=str(path), error=error.strerror)
 
 
 def _set_up_logs(config: DaemonConfig) -> None:

@@ -112,6 +112,7 @@ def new_node(
             serve_tunnel=partial(serve_tunnel, TunnelServer(app)),
             overlays=overlays,
             usage=UsageSampler(counters.read, clock),
+            set_trust_policy=engine.containers.trust.set_swarm_policy,
         ),
         state,
     )
@@ -120,7 +121,7 @@ def new_node(
 
 
 async def remove_tasks(engine: Engine, node_id: str) -> None:
-    """Remove the swarm's task containers, task files and networks from this machine.
+    """Remove the swarm's task containers, task files, networks and trust policy from this machine.
 
     Only the tasks of `node_id` are removed, or all tasks if it is "". Other containers are kept,
     but disconnected from swarm networks. Failures are only logged, so the node can still leave.
@@ -131,6 +132,7 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
             if task_node_id is not None and node_id in ("", task_node_id):
                 operation = remove(engine.containers, container.id, force=True, volumes=True)
                 group.create_task(_log_failure(operation, container=container.id))
+    await engine.containers.trust.set_swarm_policy(b"")
     engine.overlay.state.attachments = NoAttachments()
     overlay = EngineOverlay(engine.overlay)
     await _log_failure(close_gateway(engine.overlay))

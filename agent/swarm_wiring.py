@@ -36,12 +36,12 @@ from api.http.app import Api
 from api.http.listeners import Listener, ListenerAccess, listen
 from api.http.server import ApiServer
 from api.types.nodes import NodeDescription
-from engine.images.credentials import parse_credentials
 from engine.images.distribution import inspect_distribution
 from engine.ports.cluster import NoCluster
 from engine.system.info import info
 from engine.wiring import Engine
 from process.clock import SystemClock
+from registry.credentials import parse_credentials
 
 
 @dataclass(frozen=True, slots=True)

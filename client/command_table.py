@@ -106,6 +106,12 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("identity keys", "client.commands.identity:KEYS", "list the public keys, or print them as PEM or JWKS"),
         Entry("identity rotate", "client.commands.identity:ROTATE", "publish the next signing key"),
 
+        Entry("trust", "", "let only signed images run"),
+        Entry("trust apply", "client.commands.trust:APPLY", "set the trust policy from a file"),
+        Entry("trust show", "client.commands.trust:SHOW", "show the rules of the trust policy"),
+        Entry("trust verify", "client.commands.trust:VERIFY", "verify an image, and explain the verdict"),
+        Entry("trust rm", "client.commands.trust:RM", "remove the trust policy"),
+
         Entry("cluster", "", "show the managers, and back up their state"),
         Entry("cluster status", "client.commands.cluster:STATUS", "show the managers' Raft roles and replication progress"),
         Entry("cluster label", "client.commands.cluster:LABEL", "set labels of the cluster, such as skep.rebalance=auto"),

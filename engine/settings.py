@@ -8,6 +8,7 @@ from pathlib import Path
 
 from api.types.containers import Ulimit
 from api.types.resources import GenericResource
+from api.types.trust import TrustPolicy
 from engine.builder.cache.core.usage import PruneRule
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.core.runtime.id_maps import IdMaps
@@ -136,6 +137,7 @@ class Settings:
     max_concurrent_downloads: int = 3
     max_concurrent_uploads: int = 5
     max_download_attempts: int = 5
+    trust_policy: TrustPolicy | None = None
 
     @property
     def firewall_families(self) -> frozenset[int]:

@@ -86,6 +86,7 @@ from engine.routes import (
 )
 from engine.settings import LiveSettings, container_root_ids
 from engine.system.env import ObjectCounts, SystemEnv
+from engine.trust.enforcer import TrustEnforcer
 from engine.usages import create_usage_providers
 from engine.volumes.env import VolumesEnv
 from engine.volumes.restore import restore as restore_volumes
@@ -154,6 +155,7 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
         env = engine.containers
         await engine.build.cache.load()  # first, so that the image GC keeps the cache's layers
         await restore_images(env.images)
+        await env.trust.load()
         await restore_builds(engine.build)
         await restore_volumes(env.volumes)
         resources.push_async_callback(shut_down_networks, env.networks)
@@ -190,7 +192,7 @@ async def _create_engine(
         settings, resources, records, events, clock, store, await host.info()
     )
     volumes = _create_volumes_env(settings, resources, records, events, clock)
-    containers_env = _create_containers_env(resources, store, images, volumes, networks)
+    containers_env = _create_containers_env(resources, records, store, images, volumes, networks)
     build_env = create_build_env(containers_env, resources, records)
     system = SystemEnv(
         settings=settings,
@@ -325,6 +327,7 @@ def _create_gateway(env: OverlayEnv) -> NodeGateway:
 
 def _create_containers_env(
     resources: AsyncExitStack,
+    records: Records,
     store: ContainerStore,
     images: ImagesEnv,
     volumes: VolumesEnv,
@@ -362,6 +365,7 @@ def _create_containers_env(
         processes=HostProcesses(),
         stats=KernelStatsFiles(),
         archiver=ChrootArchiver(rootfs),
+        trust=TrustEnforcer(images, records),
     )
 
 

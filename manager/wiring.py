@@ -24,6 +24,7 @@ from manager.adapters.http_metrics_provider import HttpMetricsProvider
 from manager.adapters.instrumented import InstrumentedProposer, InstrumentedStorage
 from manager.adapters.issuer import LocalIssuer
 from manager.adapters.keys import Keys
+from manager.adapters.lazy_image_verifier import LazyImageVerifier
 from manager.adapters.leader_ca import GrpcLeaderCA
 from manager.adapters.leader_logs import LeaderLogs
 from manager.adapters.manager_client import ManagerClient
@@ -62,6 +63,7 @@ from manager.routes import (
     swarm,
     tasks,
     traefik,
+    trust,
 )
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_forwarded
@@ -89,6 +91,7 @@ from manager.tunnel.tunnels import Tunnels
 from pki.channels import Credentials
 from process.clock import Clock, SystemClock
 from process.malloc import limit_malloc_arenas
+from registry import config_file
 
 if TYPE_CHECKING:
     from manager.unlock.auto_unlock import AutoUnlock, UnlockKeyCipher
@@ -115,6 +118,7 @@ ROUTES = (
     stats,
     swarm,
     tasks,
+    trust,
 )
 
 
@@ -218,6 +222,11 @@ def _wire(
         node_id, consensus, client, lambda: auto_unlock.error if auto_unlock else ""
     )
     leader = CurrentLeaderServices(_create_leader_env(node_id, store, status, issuer, clock))
+    image_verifier = LazyImageVerifier(
+        options.registry_config or options.socket.with_name(config_file.FILE_NAME),
+        options.socket.with_name("sigstore"),
+        clock,
+    )
     cluster_env = ClusterEnv(
         node_id=node_id,
         store=store,
@@ -230,6 +239,7 @@ def _wire(
             open_channel,
         ),
         on_unlock_key_shown=autolock.on_key_shown,
+        open_image_verifier=image_verifier.open,
         rollout_monitor=leader.create_getter(lambda term: term.monitor),
         stats=leader.create_getter(lambda term: term.stats),
         vault=leader.create_getter(lambda term: term.vault),
@@ -262,6 +272,7 @@ def _wire(
         autolock=autolock,
         auto_unlock=auto_unlock,
         client=client,
+        image_verifier=image_verifier,
         membership_client=MembershipClient(open_channel),
         open_channel=open_channel,
         app=app,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Set
 from http import HTTPStatus
 from pathlib import Path
 from typing import TypeVar
@@ -32,10 +32,10 @@ from registry.core.search import (
     parse_search_results,
 )
 from registry.download import BlobFile
-from registry.port import FetchedManifest
+from registry.port import FetchedManifest, FetchedPage
 from registry.requests import RegistryRequests
 from registry.retry import with_retries
-from registry.session import read_limited, translate_errors
+from registry.session import read_body_prefix, read_limited, translate_errors
 from registry.settings import LiveRegistrySettings
 from registry.upload import Uploader
 
@@ -65,10 +65,11 @@ class HttpRegistry:
 
     async def manifest(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
         """Implement `Registry.manifest`."""
+        return await self._retry_briefly(lambda: self._fetch_manifest(reference, auth))
+
+    async def _retry_briefly(self, request: Callable[[], Awaitable[Result]]) -> Result:
         attempts = min(_MANIFEST_ATTEMPTS, self._settings.current.max_download_attempts)
-        return await with_retries(
-            lambda: self._fetch_manifest(reference, auth), attempts, is_temporary_for_manifest
-        )
+        return await with_retries(request, attempts, is_temporary_for_manifest)
 
     async def _fetch_manifest(
         self, reference: Reference, auth: AuthConfig | None
@@ -95,6 +96,27 @@ class HttpRegistry:
                 return await read_limited(response, blob.size, f"blob {blob.digest}")
 
         return await self._retry(read)
+
+    async def read_page(
+        self,
+        reference: Reference,
+        path: str,
+        auth: AuthConfig | None,
+        *,
+        accept: str,
+        max_bytes: int,
+        absent: Set[int],
+    ) -> FetchedPage | None:
+        """Implement `Registry.read_page`."""
+
+        async def read() -> FetchedPage | None:
+            headers = {"Accept": accept}
+            async with self._requests.get(reference, path, auth, headers, absent) as response:
+                body = await read_body_prefix(response, max_bytes + 1)
+                link = ", ".join(response.headers.getall("Link", []))
+            return None if response.status in absent else FetchedPage(body[: max_bytes + 1], link)
+
+        return await self._retry_briefly(read)
 
     async def tags(self, reference: Reference, auth: AuthConfig | None) -> list[str]:
         """Implement `Registry.tags`."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import importlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Set
 from pathlib import Path
 from typing import cast
 
@@ -15,7 +15,7 @@ from api.references import Reference
 from api.types.registry import AuthConfig
 from registry.core.manifest import Descriptor
 from registry.core.search import SearchResult
-from registry.port import BlobSource, FetchedManifest, Registry
+from registry.port import BlobSource, FetchedManifest, FetchedPage, Registry
 from registry.settings import LiveRegistrySettings
 
 
@@ -42,6 +42,21 @@ class LazyRegistry:
     ) -> bytes:
         """Implement `Registry.read_blob`."""
         return await (await self._get_client()).read_blob(reference, blob, auth)
+
+    async def read_page(
+        self,
+        reference: Reference,
+        path: str,
+        auth: AuthConfig | None,
+        *,
+        accept: str,
+        max_bytes: int,
+        absent: Set[int],
+    ) -> FetchedPage | None:
+        """Implement `Registry.read_page`."""
+        return await (await self._get_client()).read_page(
+            reference, path, auth, accept=accept, max_bytes=max_bytes, absent=absent
+        )
 
     async def download(
         self,

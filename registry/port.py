@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence, Set
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
@@ -21,6 +21,14 @@ class FetchedManifest:
     media_type: str
     digest: str
     document: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class FetchedPage:
+    """A response's body, and its Link header."""
+
+    body: bytes
+    link: str
 
 
 class AuthProvider(Protocol):
@@ -70,6 +78,22 @@ class Registry(Protocol):
         self, reference: Reference, blob: Descriptor, auth: AuthConfig | None
     ) -> bytes:
         """Return a small blob, not verified; reading stops one byte after `blob.size`."""
+
+    async def read_page(
+        self,
+        reference: Reference,
+        path: str,
+        auth: AuthConfig | None,
+        *,
+        accept: str,
+        max_bytes: int,
+        absent: Set[int],
+    ) -> FetchedPage | None:
+        """Read a path below the repository's URL; return None for a status code in `absent`.
+
+        Reading stops one byte after `max_bytes`, and nothing is verified.
+        Errors:  as `manifest`.
+        """
 
     async def download(
         self,

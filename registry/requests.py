@@ -40,6 +40,7 @@ from registry.settings import LiveRegistrySettings
 _MAX_ERROR_BODY_BYTES = 64 << 10
 _MAX_REDIRECTS = 5
 _CHALLENGES_TTL_S = 300
+_FOUND: Set[int] = frozenset({HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT})
 _REDIRECTS_FOR_ANY_METHOD = {HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT}
 _REDIRECTS_FOR_READS = {HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.FOUND, HTTPStatus.SEE_OTHER}
 
@@ -77,15 +78,22 @@ class RegistryRequests:
 
     @asynccontextmanager
     async def get(
-        self, reference: Reference, path: str, auth: AuthConfig | None, headers: Mapping[str, str]
+        self,
+        reference: Reference,
+        path: str,
+        auth: AuthConfig | None,
+        headers: Mapping[str, str],
+        absent: Set[int] = frozenset(),
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Try each endpoint; yield the first successful response, or raise the last error."""
+        """Try each endpoint; yield the first successful response, or raise the last error.
+
+        The status codes in `absent` count as success, except from a mirror.
+        """
         failure: SkepError | None = None
         scope = f"repository:{reference.path}:pull"
-        request = RegistryRequest(
-            "GET", path, scope, {HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT}, headers
-        )
         for endpoint in await self.hosts.get_endpoints(reference.domain):
+            expected = _FOUND if endpoint.is_mirror else _FOUND | absent
+            request = RegistryRequest("GET", path, scope, expected, headers)
             try:
                 response = await self._read(endpoint, reference, request, auth)
             except RegistryUnreachable as error:

@@ -335,6 +335,7 @@ def _session_from_wire(message: wire.SessionMessage) -> SessionMessage | LeaderR
         availability=_AVAILABILITIES.get(message.availability, NodeAvailability.ACTIVE),
         roots=message.root_certificates,
         renew_certificate=message.renew_certificate,
+        trust_policy=message.trust_policy,
     )
 
 

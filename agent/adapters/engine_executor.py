@@ -31,11 +31,11 @@ from engine.containers.stop import send_signal, stop
 from engine.containers.wait import wait
 from engine.core.containers.health import HealthStatus, build_probe
 from engine.core.runtime.mount_points import HiddenFile
-from engine.images.credentials import parse_credentials
 from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
 from engine.overlay.state import OverlayState
 from engine.volumes.add_labels import add_labels
+from registry.credentials import parse_credentials
 
 log = structlog.get_logger(__name__)
 
@@ -63,7 +63,7 @@ class EngineExecutor:
         """Pull the image if it is missing, or if its tag has changed in the registry.
 
         Concurrent tasks share one pull. If the registry fails, the local image with that name is
-        used.
+        used. The image's signature is verified here, where the credentials are known.
         """
         pull_key = f"{reference} {auth}"
         pull_task = self._pulls.get(pull_key)
@@ -75,6 +75,9 @@ class EngineExecutor:
             await asyncio.shield(pull_task)
         except SkepError as error:
             raise NotFound(error.message) from error
+        if self._env.trust.is_enabled:
+            image = self._env.images.store.resolve(reference)
+            await self._env.trust.check(reference, image, parse_credentials(auth))
 
     def has_volume(self, name: str) -> bool:
         """Return whether the node has this volume."""

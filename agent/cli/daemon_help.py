@@ -58,6 +58,7 @@ HELP: Mapping[str, str] = {
     "default-shm-size": "size of /dev/shm",
     "default-ulimits": "default ulimit for containers",
     "no-new-privileges": "keep containers' processes from gaining privileges",
+    "trust-policy": "file with a policy that lets only signed images run on this node",
     "seccomp-profile": "seccomp profile: a file, builtin or unconfined",
     "userns-remap": "user whose subordinate ids containers use (user namespace remapping)",
     "default-ipc-mode": "IPC namespaces of containers: private or shareable",

@@ -50,6 +50,7 @@ class SessionMessage:
     availability: NodeAvailability
     roots: bytes = b""  # the trusted root CA certificates, in PEM
     renew_certificate: bool = False
+    trust_policy: bytes = b""  # in JSON
 
 
 @dataclass(frozen=True, slots=True)

@@ -47,6 +47,7 @@ RELOADABLE = (
     "max_concurrent_downloads",
     "max_concurrent_uploads",
     "max_download_attempts",
+    "trust_policy",
 )
 
 _SELINUXFS = Path("/sys/fs/selinux")

@@ -14,8 +14,9 @@ from msgspec import UNSET
 from agent.core.generic_resources import parse_generic_resources
 from agent.startup.builder_options import to_builder_settings
 from agent.startup.options import DaemonOptions
-from api.errors import InvalidArgument
+from api.errors import InvalidArgument, SkepError
 from api.types.containers import LogConfig
+from api.types.trust import TrustPolicy
 from engine.core.logs.log_options import check_log_config
 from engine.settings import AddressPool, RuntimeBinary, Settings
 from registry.core.settings import parse_insecure_registries, parse_mirrors
@@ -105,6 +106,19 @@ def _parse_shm_size(value: str | int) -> int:
     return int(match[1]) << _UNIT_SHIFTS[match[2].lower()]
 
 
+def _read_trust_policy(path: str) -> TrustPolicy:
+    """Read a policy file, with modules that a daemon without one does not import."""
+    from client.trust_file import read_policy_file  # noqa: PLC0415
+    from signatures.validate import validate_installed_policy  # noqa: PLC0415
+
+    if not Path(path).is_absolute():
+        raise InvalidConfiguration(f"trust-policy: not an absolute path: {path}")
+    try:
+        return validate_installed_policy(read_policy_file(path))
+    except SkepError as error:
+        raise InvalidConfiguration(f"trust-policy: {error.message}") from error
+
+
 def _identity(value: Any) -> Any:
     return value
 
@@ -122,6 +136,7 @@ _CONVERTERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "ip": ("default_host_ip", _identity),
     "insecure_registries": ("", parse_insecure_registries),
     "registry_mirrors": ("", parse_mirrors),
+    "trust_policy": ("", _read_trust_policy),
     "cdi_spec_dirs": ("", _parse_cdi_spec_dirs),
     "node_generic_resources": ("generic_resources", parse_generic_resources),
 }

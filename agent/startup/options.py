@@ -38,7 +38,7 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     """The options from the configuration file and the flags; UNSET if given in neither.
 
     The names are dockerd's, except for allow-plain-tcp, auto-unlock, firewall-table, log-format,
-    monitor-cgroup and monitor-path.
+    monitor-cgroup, monitor-path and trust-policy.
     """
 
     hosts: list[str] | UnsetType = UNSET
@@ -110,6 +110,7 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     max_concurrent_downloads: int | UnsetType = UNSET
     max_concurrent_uploads: int | UnsetType = UNSET
     max_download_attempts: int | UnsetType = UNSET
+    trust_policy: str | UnsetType = UNSET
     swarm_default_advertise_addr: str | UnsetType = UNSET
     auto_unlock: AutoUnlockSettings | UnsetType = UNSET
     node_generic_resources: list[str] | UnsetType = UNSET

@@ -76,6 +76,7 @@ class NodeEnv:
     serve_tunnel: Callable[[str, Credentials], Awaitable[None]]
     overlays: OverlaySync
     usage: UsageSampler
+    set_trust_policy: Callable[[bytes], Awaitable[None]]
 
 
 class SwarmNode:
@@ -355,6 +356,8 @@ class SwarmNode:
         )
 
     async def _on_session_message(self, message: SessionMessage) -> None:
+        # This comes first: the node must not count as joined while it enforces no policy.
+        await self._env.set_trust_policy(message.trust_policy)
         self._has_session = True
         self._membership_error = ""
         certificates = self._env.certificates

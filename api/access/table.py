@@ -65,6 +65,11 @@ SKEP_OPERATIONS: Final = (
     Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER),
     Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER),
 
+    Operation("TrustPolicyInspect", "GET /cluster/trust", "inspect", "cluster", MANAGER),
+    Operation("TrustPolicyApply", "POST /cluster/trust", "update", "cluster", LEADER),
+    Operation("TrustPolicyDelete", "DELETE /cluster/trust", "update", "cluster", LEADER),
+    Operation("TrustVerdict", "GET /cluster/trust/verdict", "inspect", "registry", LEADER),
+
     Operation("ClaimList", "GET /cluster/claims", "list", "claim", MANAGER),
     Operation("ClaimMove", "POST /cluster/claims/{name}/move", "update", "claim", LEADER),
     Operation("ClaimRelease", "DELETE /cluster/claims/{name}", "delete", "claim", LEADER),

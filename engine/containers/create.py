@@ -85,8 +85,8 @@ async def create(
     The record is persisted first and the writable layer is created last. A record without a layer
     is therefore an interrupted create, which the daemon rolls back at its next startup.
 
-    Errors:  InvalidArgument, NoSuchImage, NameInUse, Internal; NotFound if the image exists, but
-             not for the platform: clients then pull it.
+    Errors:  InvalidArgument, NoSuchImage, NameInUse, UntrustedImage, Internal; NotFound if the
+             image exists, but not for the platform: clients then pull it.
     """
     container_id = new_id()
     async with AsyncExitStack() as rollback:
@@ -101,6 +101,7 @@ async def create(
             else [_format_platform_warning(image, host_platform)]
         )
         rollback.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
+        trust_warnings = await env.trust.check(request.Image, image)
         record, warnings = await _build_record(
             env,
             request,
@@ -110,6 +111,7 @@ async def create(
             is_task=is_task,
             shallow_read_only=shallow_read_only,
         )
+        trust_warnings += await _check_image_mounts(env, record.mounts)
         record = replace(
             record,
             mounts=with_hidden_files(record.mounts, files or {}),
@@ -119,7 +121,7 @@ async def create(
         env.store.set(record)
         rollback.pop_all()
     publish_event(env, record, "create")
-    return ContainerCreateResponse(container_id, [*platform_warnings, *warnings])
+    return ContainerCreateResponse(container_id, [*platform_warnings, *trust_warnings, *warnings])
 
 
 def _format_platform_warning(image: ImageRecord, host: OciPlatform) -> str:
@@ -284,6 +286,15 @@ def _resolve_image_mount(env: ContainersEnv, mount: MountRecord) -> MountRecord:
         message = f'invalid mount config for type "image": {error.message}'
         raise InvalidArgument(message) from error
     return replace(mount, image_id=image.id, chain_ids=image.chain_ids)
+
+
+async def _check_image_mounts(env: ContainersEnv, mounts: list[MountRecord]) -> list[str]:
+    """Apply the trust policy to mounted images, whose programs a container can run."""
+    warnings = []
+    for mount in mounts:
+        if image := env.images.store.find(mount.image_id):
+            warnings += await env.trust.check(mount.source, image)
+    return warnings
 
 
 async def _prepare_bind_sources(env: ContainersEnv, mounts: list[MountRecord]) -> list[str]:

@@ -20,6 +20,7 @@ from engine.ports.rootfs import Rootfs
 from engine.ports.runtime import Monitor, OciRuntime
 from engine.ports.stats import StatsFiles
 from engine.settings import LiveSettings
+from engine.trust.enforcer import TrustEnforcer
 from engine.volumes.env import VolumesEnv
 from process.clock import Clock
 
@@ -48,3 +49,4 @@ class ContainersEnv:
     processes: ProcessLister
     stats: StatsFiles
     archiver: Archiver
+    trust: TrustEnforcer

@@ -37,6 +37,7 @@ class ImageStore:
         self._references_by_image: dict[str, set[str]] = {}
         self._layers: dict[str, LayerRecord] = {}
         self._compressed: dict[str, CompressedBlobInfo] = {}
+        self._proofs: dict[str, bytes] = {}
         self._unsynced_layers: set[str] = set()
         self._held: Counter[str] = Counter()
         self.indexes = IndexTable()
@@ -68,6 +69,7 @@ class ImageStore:
             if image_id in self._images:
                 self._set_reference(name, image_id)
         await self._load_indexes()
+        await self._load_proofs()
         self.view_cache.clear()
 
     async def _load_indexes(self) -> None:
@@ -82,6 +84,13 @@ class ImageStore:
                 stale.append(name)
         if stale:
             await self.forget_indexes(stale)
+
+    async def _load_proofs(self) -> None:
+        """Load the images' signatures; drop those whose image an older release has removed."""
+        proofs = await self._records.load("signature")
+        self._proofs = {key: proofs[key] for key in proofs.keys() & self._images.keys()}
+        if stale := proofs.keys() - self._images.keys():
+            await self._records.apply([RecordChange("signature", key, None) for key in stale])
 
     async def forget_indexes(self, references: Sequence[str]) -> None:
         """Remove the indexes of these references, which keep pointing to their images."""
@@ -190,6 +199,16 @@ class ImageStore:
         await self._records.apply([RecordChange("blob", digest, msgspec.json.encode(compressed))])
         self._compressed[digest] = compressed
 
+    def find_proofs(self, image_id: str) -> bytes | None:
+        """Return the document with an image's accepted signatures, which engine/trust wrote."""
+        return self._proofs.get(image_id)
+
+    async def put_proofs(self, image_id: str, document: bytes) -> None:
+        """Store an image's accepted signatures, unless the image has been removed."""
+        if image_id in self._images:
+            self._proofs[image_id] = document
+            await self._records.apply([RecordChange("signature", image_id, document)])
+
     def layer_records(self) -> list[LayerRecord]:
         """Return every unpacked layer."""
         return list(self._layers.values())
@@ -258,6 +277,7 @@ class ImageStore:
                 *self._reference_deletions(names),
                 *(RecordChange("index", name, None) for name in index_names),
                 RecordChange("image", image_id, None),
+                RecordChange("signature", image_id, None),
                 *(RecordChange("layer", chain_id, None) for chain_id in chain_ids),
                 *(RecordChange("blob", digest, None) for digest in unused_digests),
             ]
@@ -269,6 +289,7 @@ class ImageStore:
         for name in index_names:
             self.indexes.put(name, None)
         self._images.pop(image_id, None)
+        self._proofs.pop(image_id, None)
         for chain_id in chain_ids:
             self._layers.pop(chain_id, None)
         self.view_cache.clear()

@@ -13,6 +13,8 @@ RecordKind = Literal[
     "index",
     "layer",
     "blob",
+    "signature",
+    "trust policy",
     "network",
     "endpoint",
     "volume",
@@ -24,7 +26,7 @@ RecordKind = Literal[
 ]
 
 SYNCED_KINDS: Final[frozenset[RecordKind]] = frozenset(
-    {"container", "image", "reference", "index", "network", "volume"}
+    {"container", "image", "reference", "index", "network", "volume", "trust policy"}
 )
 """The kinds of user-created objects, whose changes are fsynced.
 

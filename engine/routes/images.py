@@ -25,7 +25,6 @@ from api.types.registry import AuthConfig
 from api.versions import effective_version, get_api_version
 from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.platform import normalize_platform, parse_platform
-from engine.images.credentials import parse_credentials
 from engine.images.env import ImagesEnv
 from engine.images.history import list_history
 from engine.images.import_ import ImportSpec, check_source, import_image
@@ -34,15 +33,17 @@ from engine.images.list import CONTAINER_COUNT_SINCE, get_cached_image_list, lis
 from engine.images.load import load
 from engine.images.progress import NO_PROGRESS
 from engine.images.prune import prune
-from engine.images.pull import pull
+from engine.images.pull import parse_pull_reference, pull
 from engine.images.push import push
 from engine.images.remove import remove
 from engine.images.save import save
 from engine.images.search import search
 from engine.images.tag import tag
-from engine.routes.envs import Images
+from engine.routes.envs import Containers, Images
 from engine.routes.progress import ProgressFeed, stream_progress
+from engine.trust.enforcer import TrustEnforcer
 from registry.core.manifest import OciPlatform
+from registry.credentials import parse_credentials
 
 router = APIRouter()
 
@@ -77,13 +78,15 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
 
 
 @router.post("/images/create")
-async def create_image(request: Request, env: Images, query: Query) -> Response:
+async def create_image(
+    request: Request, env: Images, containers: Containers, query: Query
+) -> Response:
     """Pull an image, or import one from a tar."""
     query = query.without_newer_than(get_api_version(request), {"platform": (1, 32)})
     if query.text("fromImage"):
         auth = parse_credentials(request.headers.get("x-registry-auth", ""))
         name, tag_, platform = map(query.text, ("fromImage", "tag", "platform"))
-        lines = stream_pull(env, name, tag_, platform, auth)
+        lines = stream_pull(env, name, tag_, platform, auth, containers.trust)
         return StreamResponse(await while_connected(request, lines))
     check_source(query.text("fromSrc"))
     return StreamResponse(
@@ -92,12 +95,21 @@ async def create_image(request: Request, env: Images, query: Query) -> Response:
 
 
 async def stream_pull(
-    env: ImagesEnv, name: str, tag: str, platform: str, auth: AuthConfig | None
+    env: ImagesEnv,
+    name: str,
+    tag: str,
+    platform: str,
+    auth: AuthConfig | None,
+    trust: TrustEnforcer | None = None,
 ) -> AsyncIterator[bytes]:
-    """Pull an image; return its progress lines."""
+    """Pull an image; return its progress lines, and the verdict of a trust policy."""
 
     async def fetch(feed: ProgressFeed) -> None:
-        await pull(env, name, tag, platform, auth, feed)
+        images = await pull(env, name, tag, platform, auth, feed)
+        if trust is not None:
+            reference = str(parse_pull_reference(name, tag))
+            for verdict in await trust.verify_pulled(reference, images, auth):
+                feed.report_message(verdict)
 
     return await stream_progress(env.clock, fetch)
 

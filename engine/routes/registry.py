@@ -8,10 +8,10 @@ from fastapi import APIRouter, Request
 
 from api.http.bodies import JsonResponse, body
 from api.types.registry import AuthConfig
-from engine.images.credentials import parse_credentials
 from engine.images.distribution import inspect_distribution
 from engine.images.login import login
 from engine.routes.envs import Images
+from registry.credentials import parse_credentials
 
 router = APIRouter()
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.gateway.core.monitor import RolloutMonitor
+from manager.ports.image_verifier import ImageVerifier
 from manager.ports.issuer import ExternalIssuer, Issuer
 from manager.ports.logs import ClusterLogs
 from manager.ports.members import RaftMembers
@@ -30,6 +31,7 @@ class ClusterEnv:
     external_issuer: ExternalIssuer
     logs: ClusterLogs
     on_unlock_key_shown: Callable[[], None]
+    open_image_verifier: Callable[[], Awaitable[ImageVerifier]]
     rollout_monitor: Callable[[], RolloutMonitor | None] = lambda: None
     stats: Callable[[], StatsStore | None] = lambda: None
     vault: Callable[[], FieldSource | None] = lambda: None

@@ -17,6 +17,7 @@ from manager.core.rollout.events import to_rollout_event
 from manager.core.store.apply import StoreEvent
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import (
+    CLUSTERS,
     CONFIGS,
     NETWORKS,
     NODES,
@@ -32,8 +33,10 @@ from manager.identity.core.status import to_key_event
 from manager.secrets.core.events import to_version_event
 from manager.secrets.vault.core.status import to_sync_event
 from manager.stacks.core.events import to_stack_event
+from manager.trust.core.events import to_policy_event, to_untrusted_event
 
 EVENT_TABLES = (
+    CLUSTERS,
     NODES,
     SERVICES,
     ROLLOUTS,
@@ -91,6 +94,9 @@ def _to_api_events(env: ManagerEnv, event: StoreEvent) -> list[ObjectEvent | Non
         return [to_key_event(event)]
     if event.kind == SYNC_PROBLEMS.kind:
         return [to_sync_event(event)]
+    if event.kind == CLUSTERS.kind:
+        return [to_policy_event(event)]
     if event.kind == STACK_REVISIONS.kind:
         return [to_stack_event(event)]
-    return [to_object_event(event), to_scaling_event(event) or to_version_event(event)]
+    detail = to_scaling_event(event) or to_version_event(event) or to_untrusted_event(event)
+    return [to_object_event(event), detail]

@@ -13,6 +13,7 @@ import grpc.aio
 from starlette.types import ASGIApp
 
 from api.errors import Conflict, SkepError
+from manager.adapters.lazy_image_verifier import LazyImageVerifier
 from manager.adapters.manager_client import ManagerClient
 from manager.adapters.membership_client import MembershipClient
 from manager.consensus.consensus import Consensus
@@ -76,6 +77,7 @@ class ManagerComponents:
     autolock: AutolockWatcher
     auto_unlock: AutoUnlock | None
     client: ManagerClient
+    image_verifier: LazyImageVerifier
     membership_client: MembershipClient
     open_channel: Callable[[str], grpc.aio.Channel]
     app: ASGIApp
@@ -118,6 +120,7 @@ class ManagerComponents:
                     task.cancel()
         finally:
             await self.client.reset()
+            await self.image_verifier.close()
             await self.storage.close()
 
     async def _keep_unlock_file(self) -> None:

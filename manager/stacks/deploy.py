@@ -36,6 +36,7 @@ from manager.stacks.core.history import find_latest, find_matching, list_revisio
 from manager.stacks.core.machine import fail
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.trial import forecast_tasks
+from manager.stacks.images import StackImages, check_request_images, check_snapshot_images
 from manager.stacks.transitions import start_revision, store_revision
 
 _PLAN_ID_LENGTH: Final = 16
@@ -63,7 +64,8 @@ class DeployInProgress(Conflict):
 
 async def plan_stack(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
     """Return the changes and faults of a deploy, and change nothing. Errors: InvalidArgument."""
-    return await _plan(env, await _prepare_request(env, request))
+    request = await _prepare_request(env, request)
+    return await _plan(env, request, await check_request_images(env, request))
 
 
 async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> StackDeployRequest:
@@ -90,9 +92,9 @@ async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> Stac
     return replace(request, Spec=replace(stack, Secrets=secrets))
 
 
-async def _plan(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
+async def _plan(env: ClusterEnv, request: StackDeployRequest, images: StackImages) -> StackPlan:
     try:
-        return await env.store.dry_run(lambda tx: _try_deploy(tx, request))
+        return await env.store.dry_run(lambda tx: _try_deploy(tx, request, images))
     except ChangeTooLarge as error:
         raise InvalidArgument(
             f"stack {request.Spec.Name} is too large for one deploy ({error.message}): split it, "
@@ -109,7 +111,8 @@ async def deploy_stack(
     """
     stack = request.Spec.Name
     request = await _prepare_request(env, request)
-    plan = await _plan(env, request)
+    images = await check_request_images(env, request)
+    plan = await _plan(env, request, images)
 
     def change(tx: Transaction) -> StackDeployResponse:
         _check_idle(tx, stack)
@@ -117,7 +120,8 @@ async def deploy_stack(
             raise StackRefused(stack, plan.Errors)
         changeset = Changeset(tx, stack, principal.author, env.rollout_monitor())
         baseline = take_snapshot(tx, stack, uses_stable_side=True)
-        apply_spec(changeset, request)
+        apply_spec(changeset, images.pin_request(request))
+        images.record(changeset)
         plan_id = _compute_plan_id(changeset)
         if request.PlanID not in ("", plan_id):
             raise Conflict(
@@ -137,7 +141,10 @@ async def roll_back_stack(
     Errors:  NotFound, StackRefused, InvalidArgument, DeployInProgress.
     """
     check_deadline(request.Deadline)
-    faults = await env.store.dry_run(lambda tx: _try_rollback(tx, stack, request.Revision))
+    snapshot, faults = await env.store.dry_run(
+        lambda tx: _try_rollback(tx, stack, request.Revision)
+    )
+    images = await check_snapshot_images(env, snapshot)
 
     def change(tx: Transaction) -> StackDeployResponse:
         if not request.Revision and (number := _abort(tx, stack, principal.author)):
@@ -148,18 +155,22 @@ async def roll_back_stack(
         changeset = Changeset(tx, stack, principal.author)
         baseline = take_snapshot(tx, stack, uses_stable_side=True)
         target = _find_rollback_target(tx, stack, request.Revision, baseline)
-        apply_snapshot(changeset, target.snapshot)
+        if target.snapshot != snapshot:
+            raise Conflict(f"stack {stack} has changed during the request: try again")
+        apply_snapshot(changeset, images.pin_snapshot(snapshot))
+        images.record(changeset)
         summary = f"rollback to revision {target.number}"
         return _commit(changeset, baseline, summary, request.Deadline)
 
     return await env.store.update(change)
 
 
-def _try_deploy(tx: Transaction, request: StackDeployRequest) -> StackPlan:
+def _try_deploy(tx: Transaction, request: StackDeployRequest, images: StackImages) -> StackPlan:
     stack = request.Spec.Name
     changeset = Changeset(tx, stack, "")
     baseline = take_snapshot(tx, stack, uses_stable_side=True)
-    apply_spec(changeset, request)
+    apply_spec(changeset, images.pin_request(request))
+    images.record(changeset)
     plan_id, latest = _compute_plan_id(changeset), find_latest(tx, stack)
     if latest is not None and not latest.state.is_final:
         changeset.warnings.append(DeployInProgress(latest).message)
@@ -180,16 +191,17 @@ def _try_deploy(tx: Transaction, request: StackDeployRequest) -> StackPlan:
     )
 
 
-def _try_rollback(tx: Transaction, stack: str, number: int) -> list[str]:
-    """Return the faults of a rollback. Undoing a deploy in progress is never refused."""
+def _try_rollback(tx: Transaction, stack: str, number: int) -> tuple[StackSnapshot, list[str]]:
+    """Return a rollback's target and faults. Undoing a deploy in progress is never refused."""
     latest = find_latest(tx, stack)
     if latest is not None and not latest.state.is_final:
-        return []
+        return StackSnapshot(), []
     changeset = Changeset(tx, stack, "")
     present = take_snapshot(tx, stack, uses_stable_side=True)
-    apply_snapshot(changeset, _find_rollback_target(tx, stack, number, present).snapshot)
+    snapshot = _find_rollback_target(tx, stack, number, present).snapshot
+    apply_snapshot(changeset, snapshot)
     _try_scheduler(changeset)
-    return changeset.faults
+    return snapshot, changeset.faults
 
 
 def _try_scheduler(changeset: Changeset) -> dict[str, TaskForecast]:

@@ -53,7 +53,7 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     if service is None:
         _create(changeset, SavedService(spec, saved.registry_auth))
         return
-    spec = keep_count(service, _inherit(service.spec, resolve_networks(tx, spec)))
+    spec = keep_count(service, inherit_from(service.spec, resolve_networks(tx, spec)))
     spec = keep_equivalent_tasks(service.spec, spec)
     registry_auth = saved.registry_auth or service.registry_auth
     fields = _diff(tx, service.spec, spec)
@@ -159,7 +159,7 @@ def _watch_if_updating(changeset: Changeset, service: Service) -> None:
         changeset.watch(service.id)
 
 
-def _inherit(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
+def inherit_from(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
     """Keep what a stack file cannot say: the count of forced updates, and a tag's pinned digest."""
     template = replace(new.TaskTemplate, ForceUpdate=old.TaskTemplate.ForceUpdate)
     before, after = old.TaskTemplate.ContainerSpec, template.ContainerSpec

@@ -49,6 +49,7 @@ class ManagerOptions:
     hosts: tuple[Address, ...] = ()
     tls: TlsFiles | None = None
     health: str = ""
+    registry_config: Path | None = None
 
 
 class InitConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -175,6 +176,13 @@ def _add_standalone_flags(parser: argparse.ArgumentParser) -> None:
         type=Path,
         metavar="FILE",
         help="file with the unlock key of an autolocked cluster; polled until the key is valid",
+    )
+    group.add_argument(
+        "--registry-config",
+        type=Path,
+        metavar="FILE",
+        help="JSON file with insecure-registries and registry-mirrors, as in daemon.json, for "
+        "verifying signed images",
     )
 
 

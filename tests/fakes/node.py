@@ -30,6 +30,7 @@ from engine.ports.name_server import QueryHandler
 from engine.ports.network import BridgeSpec, LinkSpec, UserNamespace
 from engine.ports.runtime import MonitoredProcess, MonitorExit, MonitorSpec, MonitorStream
 from engine.settings import LiveSettings, RuntimeBinary, Settings
+from engine.trust.enforcer import TrustEnforcer
 from engine.volumes.env import VolumesEnv
 from engine.volumes.store import VolumeStore
 from registry.core.manifest import OciPlatform
@@ -560,6 +561,7 @@ class Daemon:
             processes=cast("Any", None),
             stats=cast("Any", None),
             archiver=cast("Any", None),
+            trust=TrustEnforcer(images, machine.records),
         )
 
     async def boot(self) -> None:

@@ -21,6 +21,7 @@ from manager.core.objects.node import ManagerMember, Node
 from manager.core.store.migrate import SCHEMA
 from manager.core.store.transaction import Transaction
 from manager.store.replicated_store import ReplicatedStore
+from tests.fakes.image_verifier import FakeImageVerifier
 from tests.fakes.membership import FakeMembership, member
 from tests.fakes.proposer import FakeProposer
 
@@ -64,6 +65,7 @@ class SmallCluster:
         self.log = FakeProposer(self.store.apply)
         self.members = FakeMembership()
         self.issuer = LocalIssuer()
+        self.images = FakeImageVerifier()
         self.env = ClusterEnv(
             node_id="m1",
             store=self.store,
@@ -71,6 +73,7 @@ class SmallCluster:
             issuer=self.issuer,
             external_issuer=CfsslIssuer(lambda: None),
             on_unlock_key_shown=lambda: None,
+            open_image_verifier=self.images.open,
             logs=LeaderLogs(lambda: None, lambda: None, _no_channel),
         )
 

@@ -88,6 +88,7 @@ class BaseImages:
             image = image or await self._pull(request, vertex_id)
             self._env.cache.acquire_base(image)
             self.records.append(image)
+            await self._check_trust(request, image)
             document = await asyncio.to_thread(self._images.blobs.read, image.id)
         return BaseImage(
             reference=request.reference,
@@ -95,6 +96,12 @@ class BaseImages:
             chain_ids=tuple(image.chain_ids),
             config=parse_image_config(document),
         )
+
+    async def _check_trust(self, request: ImageRequest, image: ImageRecord) -> None:
+        """Apply the trust policy, since the build's steps run the image's programs."""
+        if (trust := self._env.containers.trust).is_enabled:
+            auth = await get_registry_auth(self._client, parse_normalized(request.reference))
+            await trust.check(request.reference, image, auth)
 
     def _find_local(self, request: ImageRequest) -> ImageRecord | None:
         platform = parse_platform(request.platform, self._images.platform)

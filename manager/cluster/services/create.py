@@ -20,6 +20,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.validate.services import check_service_spec
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.secrets.expiry.core.expiry import describe_expired_references
+from manager.trust.admission import ImageChange, admit_image
 
 _GENERATED_NAME_ID_LENGTH = 10
 
@@ -33,7 +34,8 @@ async def create_service(
 
     registry_auth:  registry credentials, encoded as in the X-Registry-Auth header.
     principal:      the user to record in the service's revision history.
-    Errors:  InvalidArgument, ServiceExists, ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
+    Errors:  InvalidArgument, ServiceExists, ReferencesMissing, PublishedPortTaken, NoSuchNetwork,
+             UntrustedImage.
     """
     service_id = new_object_id()
     sent = spec
@@ -41,11 +43,17 @@ async def create_service(
         replace(spec, Name=spec.Name or f"service-{service_id[:_GENERATED_NAME_ID_LENGTH]}")
     )
     warnings = check_service_spec(spec)
+    image = await admit_image(env, ImageChange(spec, registry_auth))
+    spec = image.pin(spec)
 
     def change(tx: Transaction) -> list[str]:
         admission_warnings = add_service(tx, service_id, spec, registry_auth, principal.author)
         stored = tx.services.require(service_id).spec
-        return [*admission_warnings, *describe_ignored_count(sent, stored)]
+        return [
+            *admission_warnings,
+            *image.record(tx, service_id),
+            *describe_ignored_count(sent, stored),
+        ]
 
     warnings += await env.store.update(change)
     return ServiceCreateResponse(ID=service_id, Warnings=warnings or None)

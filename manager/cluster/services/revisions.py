@@ -13,15 +13,19 @@ from manager.cluster.services.references import check_ports, check_references
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.services.update import (
     build_rollback_response,
+    find_current_service,
     manual_rollback_status,
     with_new_spec,
 )
+from manager.core.objects.revision import Revision
 from manager.core.objects.service import Service
 from manager.core.revisions import record_revision, revisions_of
 from manager.core.rollout.changes import active_rollout, supersede_rollout, with_revision_labels
+from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.secrets.core.references import find_newest_versions, with_versions
+from manager.trust.admission import ImageAdmission, ImageChange, admit_image
 from process.times import to_api_time
 
 
@@ -64,13 +68,15 @@ async def roll_back_to_revision(
     """Roll a service back to an earlier revision, following its rollback config.
 
     The replica count and the service's labels, other than task labels, are preserved.
-    Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken.
+    Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken, UntrustedImage.
     """
+    image = await admit_revision(env, await find_current_service(env, ref), number)
 
     def change(tx: Transaction) -> ServiceUpdateResponse:
         service = resolve_service(tx.services, ref)
         updated = replace(
-            with_revision(tx, service, number), update_status=manual_rollback_status(tx.now_ns)
+            with_revision(tx, service, number, image),
+            update_status=manual_rollback_status(tx.now_ns),
         )
         rollout = active_rollout(tx, service.id)
         if rollout is not None and service.spec == updated.spec:
@@ -79,23 +85,39 @@ async def roll_back_to_revision(
         record_revision(tx, service, updated, principal.author)
         if rollout is not None:
             supersede_rollout(tx, updated, rollout)
-        return build_rollback_response(tx, service.id)
+        return build_rollback_response(tx, service.id, image.record(tx, service.id))
 
     return await env.store.update(change)
 
 
+async def admit_revision(env: ClusterEnv, service: Service, number: int) -> ImageAdmission:
+    """Check the image of a revision. Errors: NoSuchRevision, UntrustedImage."""
+    revision = _get_revision(env.store.view(), service, number)
+    return await admit_image(env, ImageChange(revision.spec, revision.registry_auth, service))
+
+
+def _get_revision(view: View | Transaction, service: Service, number: int) -> Revision:
+    for revision in revisions_of(view, service.id):
+        if revision.number == number:
+            return revision
+    raise NoSuchRevision(service.spec.Name, number)
+
+
 def with_revision(
-    tx: Transaction, service: Service, number: int, *, use_latest_secrets: bool = False
+    tx: Transaction,
+    service: Service,
+    number: int,
+    image: ImageAdmission,
+    *,
+    use_latest_secrets: bool = False,
 ) -> Service:
     """Return the service with the task template and endpoint spec of a revision.
 
     use_latest_secrets: use the newest versions of the revision's secrets and configs.
     Errors:  NoSuchRevision, ReferencesMissing, PublishedPortTaken.
     """
-    revision = next((r for r in revisions_of(tx, service.id) if r.number == number), None)
-    if revision is None:
-        raise NoSuchRevision(service.spec.Name, number)
-    template = revision.spec.TaskTemplate
+    revision = _get_revision(tx, service, number)
+    template = image.pin(revision.spec).TaskTemplate
     if use_latest_secrets:
         newest = find_newest_versions(tx, template)
         template = with_versions(template, {old_id: new.id for old_id, new in newest.items()})

@@ -14,8 +14,9 @@ from api.types.rollouts import RolloutResult, RolloutStatus, RolloutStep
 from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
-from manager.cluster.services.revisions import with_revision
+from manager.cluster.services.revisions import admit_revision, with_revision
 from manager.core.objects.rollout import Rollout, RolloutState
+from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.admission import admit_rollout
 from manager.core.rollout.changes import (
@@ -96,19 +97,29 @@ async def control_rollout(
 async def retry_rollout(env: ClusterEnv, ref: str, principal: Principal) -> RolloutStatus:
     """Restart the last aborted rollout from its first step.
 
-    Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec; any error of `with_revision`.
+    Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec, UntrustedImage; any error of
+             `with_revision`.
     """
 
-    def change(tx: Transaction) -> None:
+    def resolve_aborted(tx: Transaction) -> tuple[Service, Rollout]:
         rollout = _resolve_rollout(tx, ref)
         if rollout.state is not RolloutState.ABORTED:
             raise NothingToRetry(rollout.state)
-        service = tx.services.require(rollout.id)
-        updated = with_revision(tx, service, rollout.canary, use_latest_secrets=True)
+        return tx.services.require(rollout.id), rollout
+
+    current, aborted = await env.store.update(resolve_aborted)
+    image = await admit_revision(env, current, aborted.canary)
+
+    def change(tx: Transaction) -> None:
+        service, rollout = resolve_aborted(tx)
+        if rollout.canary != aborted.canary:
+            raise StaleRollout("revision", aborted.canary, rollout.canary)
+        updated = with_revision(tx, service, rollout.canary, image, use_latest_secrets=True)
         stored = tx.services.update(updated)
         record_service_change(tx, service, stored, principal.author)
         # The service may since have gained a port or a network that the old revision lacks.
         admit_rollout(tx, stored, rollout)
+        image.record(tx, service.id)
 
     await env.store.update(change)
     return inspect_rollout(env, ref)

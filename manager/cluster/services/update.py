@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import StrEnum
 
 from msgspec.structs import replace
@@ -44,6 +45,7 @@ from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.warnings import iter_gateway_warnings, iter_outage_warnings
 from manager.secrets.core.references import describe_older_versions, without_versions
 from manager.secrets.expiry.core.expiry import describe_expired_references
+from manager.trust.admission import ImageChange, admit_image
 from process.times import to_api_time
 
 
@@ -67,10 +69,15 @@ async def update_service(
     registry_auth:  new registry credentials, or the source of the stored credentials to use.
     principal:      the user to record in the service's revision history.
     Errors:  NoSuchService, AmbiguousRef, StaleVersion, InvalidArgument; ServiceRename, ModeChange,
-             OldNetworksChange; ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
+             OldNetworksChange; ReferencesMissing, PublishedPortTaken, NoSuchNetwork;
+             UntrustedImage.
     """
     sent, spec = spec, normalize_spec(spec)
     warnings = check_service_spec(spec, _list_stored_specs(env, ref))
+    current = await find_current_service(env, ref)
+    auth = _select_registry_auth(current, registry_auth)
+    image = await admit_image(env, ImageChange(spec, auth, current))
+    spec = image.pin(spec)
 
     def change(tx: Transaction) -> list[str]:
         service = resolve_service(tx.services, ref)
@@ -87,7 +94,8 @@ async def update_service(
         read_meta = replace(service.meta, version_index=_effective_version(env, service, version))
         updated = replace(updated, meta=read_meta)
         monitor = env.rollout_monitor()
-        return [*count_warnings, *store_update(tx, service, updated, principal.author, monitor)]
+        update_warnings = store_update(tx, service, updated, principal.author, monitor)
+        return [*count_warnings, *update_warnings, *image.record(tx, service.id)]
 
     warnings += await env.store.update(change)
     return ServiceUpdateResponse(Warnings=warnings or None)
@@ -130,6 +138,14 @@ def _warn_if_blocked(tx: Transaction, service: Service) -> list[str]:
     return [f"the update is blocked: {reason}"] if reason else []
 
 
+async def find_current_service(env: ClusterEnv, ref: str) -> Service:
+    """Return a service before its transaction. Errors: NoSuchService, AmbiguousRef."""
+    if env.store.view().services.lookup(ref):
+        return resolve_service(env.store.view().services, ref)
+    # A new leader may not have applied the service's creation yet.
+    return await env.store.update(lambda tx: resolve_service(tx.services, ref))
+
+
 def _list_stored_specs(env: ClusterEnv, ref: str) -> list[ServiceSpec]:
     """Return a service's current and previous spec.
 
@@ -145,8 +161,12 @@ async def roll_back_service(
     """Swap a service's current and previous spec; if a rollout is in progress, abort it instead.
 
     Errors:  NoSuchService, AmbiguousRef, StaleVersion, NoPreviousSpec, PublishedPortTaken,
-             ReferencesMissing.
+             ReferencesMissing, UntrustedImage.
     """
+    current = await find_current_service(env, ref)
+    is_abort = active_rollout(env.store.view(), current.id) is not None
+    target = current.spec if is_abort else current.previous_spec or current.spec
+    image = await admit_image(env, ImageChange(target, current.previous_registry_auth, current))
 
     def change(tx: Transaction) -> ServiceUpdateResponse:
         service = resolve_service(tx.services, ref)
@@ -162,20 +182,22 @@ async def roll_back_service(
         check_references(tx, service.previous_spec)
         check_ports(tx, service.previous_spec, service.id)
         check_certificate(tx, service.previous_spec, service)
-        rolled_back = _with_previous_spec(service, service.previous_spec, tx.now_ns)
+        rolled_back = _with_previous_spec(service, image.pin(service.previous_spec), tx.now_ns)
         record_revision(
             tx, service, tx.services.update(rolled_back, version=base_version), principal.author
         )
-        return build_rollback_response(tx, service.id)
+        return build_rollback_response(tx, service.id, image.record(tx, service.id))
 
     return await env.store.update(change)
 
 
-def build_rollback_response(tx: Transaction, service_id: str) -> ServiceUpdateResponse:
+def build_rollback_response(
+    tx: Transaction, service_id: str, image_warnings: Sequence[str] = ()
+) -> ServiceUpdateResponse:
     """Return the response to a rollback, with warnings, such as for each rotation it undid."""
     service = tx.services.require(service_id)
     warnings = describe_older_versions(tx, service.spec.TaskTemplate)
-    warnings += _warn_if_blocked(tx, service)
+    warnings += [*image_warnings, *_warn_if_blocked(tx, service)]
     return ServiceUpdateResponse(Warnings=warnings) if warnings else ServiceUpdateResponse()
 
 

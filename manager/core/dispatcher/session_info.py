@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+import msgspec
 from msgspec import Struct
 
 from api.types.nodes import NodeRole
@@ -24,10 +25,11 @@ class WeightedPeer(Struct, frozen=True):
 
 
 class ClusterSessionInfo(Struct, frozen=True):
-    """The session information that all nodes share. `roots` is the CA bundle in PEM."""
+    """The session information that all nodes share. `roots` is in PEM, the policy in JSON."""
 
     managers: tuple[WeightedPeer, ...]
     roots: str
+    trust_policy: bytes = b""
 
 
 class SessionInfo(Struct, frozen=True):
@@ -58,6 +60,7 @@ def build_cluster_info(
             if node.manager is not None
         ),
         roots=roots,
+        trust_policy=msgspec.json.encode(cluster.trust_policy) if cluster.trust_policy else b"",
     )
 
 

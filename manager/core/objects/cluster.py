@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct, field
 
 from api.types.swarm import SwarmSpec
+from api.types.trust import TrustPolicy
 from manager.core.objects.meta import StoredObject
 
 CLUSTER_NAME = "default"
@@ -88,6 +89,7 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     subnet_size: int = 24
     data_path_port: int = 4789
     last_allocated: LastAllocated = field(default=LastAllocated(), name="last_given")
+    trust_policy: TrustPolicy | None = None
 
     def __repr__(self) -> str:
         return f"Cluster(id={self.id!r}, meta={self.meta!r})"

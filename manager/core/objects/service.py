@@ -23,6 +23,19 @@ class JobRun(Struct, frozen=True, gc=False, kw_only=True):
     considered_ns: int = 0
 
 
+class ImageCheck(Struct, frozen=True, gc=False, kw_only=True, omit_defaults=True):
+    """The result of verifying an image under the trust policy.
+
+    fingerprint:  identifies the signer of the accepted signature, which holds until `expires_ns`.
+    problem:      the reason why no signature was accepted.
+    """
+
+    image: str
+    fingerprint: str = ""
+    expires_ns: int | None = None
+    problem: str = ""
+
+
 class Service(StoredObject, frozen=True, kw_only=True):
     """A service.
 
@@ -46,3 +59,5 @@ class Service(StoredObject, frozen=True, kw_only=True):
     is_removed: bool = False
     scaling_decisions: list[ScalingDecision] = field(default_factory=list)
     """The autoscaler's last changes of the replica count, oldest first."""
+    image_checks: list[ImageCheck] = field(default_factory=list)
+    """The results for the service's last images, oldest first."""

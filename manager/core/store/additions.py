@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from api.additions import Additions, compute_min_version
 from api.types.tasks import TaskStatus
+from manager.core.objects.cluster import Cluster
 from manager.core.objects.config import Config
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Analysis, Rollout
@@ -31,8 +32,9 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "notify_error": 3,
         "history": 3,
     },
+    Cluster: {"trust_policy": 3},
     JobRun: {"is_waiting": 2, "considered_ns": 2},
-    Service: {"scaling_decisions": 3},
+    Service: {"image_checks": 3, "scaling_decisions": 3},
     Secret: {"records": 3, "last_removed_number": 3},
     Config: {"records": 3, "last_removed_number": 3},
     Node: {"gateway_networks": 3, "drain": 3},

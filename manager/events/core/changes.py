@@ -12,6 +12,7 @@ from api.types.stacks import NAMESPACE_LABEL
 from api.types.tasks import TaskState
 from manager.autoscale.core.events import to_scaling_event
 from manager.core.object_events import ObjectEvent, to_object_event
+from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
@@ -30,6 +31,7 @@ from manager.secrets.core.events import to_version_event
 from manager.secrets.reload.core.events import to_reload_event
 from manager.secrets.vault.core.status import to_sync_event
 from manager.stacks.core.events import to_stack_event
+from manager.trust.core.events import to_policy_event, to_untrusted_event
 
 FindObject = Callable[[str, str], Any]
 """Returns an object by kind and id, even if it has since been removed; None if it is unknown."""
@@ -68,10 +70,13 @@ def _to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent |
             return [to_sync_event(change)]
         case SigningKey():
             return [to_key_event(change)]
+        case Cluster():
+            return [to_policy_event(change)]
         case StackRevision():
             return [to_stack_event(change)]
         case _:
-            return [to_object_event(change), to_scaling_event(change) or to_version_event(change)]
+            detail = to_scaling_event(change) or to_version_event(change)
+            return [to_object_event(change), detail or to_untrusted_event(change)]
 
 
 def _to_task_event(task: Task, old: Task | None) -> ObjectEvent | None:

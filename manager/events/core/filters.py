@@ -19,6 +19,7 @@ _TYPES = (
     "signing-key",
     "stack",
     "task",
+    "trust",
     GAP,
 )
 

@@ -27,6 +27,7 @@ from manager.overview.core.tasks import check_credentials, check_tasks
 from manager.secrets.expiry.core.findings import check_expiries
 from manager.secrets.generate.core.findings import check_renewals
 from manager.secrets.vault.core.status import check_synced_secrets
+from manager.trust.core.findings import check_trust
 
 MAX_FINDINGS: Final = 100
 """The limit of each list: the problems, and the changes."""
@@ -68,6 +69,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     yield from check_signing_keys(view)
     yield from check_nodes(view)
     yield from check_stacks(view, now_ns)
+    yield from check_trust(view)
     for service in view.services.scan():
         if not service.is_removed:
             yield from check_tasks(view, service, now_ns)

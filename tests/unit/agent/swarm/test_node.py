@@ -63,6 +63,7 @@ class NodeHarness:
                 worker=idle_worker(self.clock),
                 overlays=idle_overlays(self.clock),
                 usage=idle_sampler(self.clock),
+                set_trust_policy=lambda _: asyncio.sleep(0),
             ),
             state,
         )

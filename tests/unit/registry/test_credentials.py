@@ -7,7 +7,7 @@ import base64
 import pytest
 from structlog.testing import capture_logs
 
-from engine.images.credentials import parse_credentials
+from registry.credentials import parse_credentials
 
 
 @pytest.mark.parametrize("document", [b'{"password":"secret"', b'["secret"]', b'{"auth":"secret"}'])

@@ -1,0 +1,138 @@
+"""Check a local image against a policy: by a stored proof if possible, or else in its registry."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from api.errors import SkepError
+from api.references import parse_normalized
+from api.types.registry import AuthConfig
+from api.types.trust import TrustMode, TrustPolicy
+from engine.images.env import ImagesEnv
+from engine.images.record import ImageRecord
+from engine.images.select_platform import is_id_or_digest
+from engine.trust.core.local_rules import ImageNames, select_rule
+from engine.trust.core.proofs import StoredProof, decode_proofs
+from engine.trust.prove import ProofFinder
+from process.ttl_cache import TtlCache
+from signatures.core.rules import RuleMatch, UntrustedImage, compute_fingerprint, find_rule
+
+log = structlog.get_logger(__name__)
+
+_WARNING_TTL_S: Final = 300
+
+_Key = tuple[str, ImageNames, tuple[str, ...]]
+"""An image's id and names, and the fingerprints of the signers."""
+
+
+class ImageChecker:
+    """Verifies images. Concurrent checks of one image share their requests."""
+
+    def __init__(self, images: ImagesEnv) -> None:
+        self._images = images
+        self._finder = ProofFinder(images)
+        self._searches: dict[tuple[_Key, AuthConfig | None], asyncio.Task[StoredProof | str]] = {}
+        # In warn mode, containers of an unsigned image must not each wait for the registry.
+        self._problems: TtlCache[_Key, str] = TtlCache(_WARNING_TTL_S)
+
+    async def check(
+        self, policy: TrustPolicy, ref: str, image: ImageRecord, auth: AuthConfig | None
+    ) -> list[str]:
+        """Implement `TrustEnforcer.check` for one policy."""
+        names, rule = self._select_rule(policy, ref, image)
+        if not rule.mode.needs_signature or self._find_accepted(image, names, rule):
+            return []
+        key = _build_key(image, names, rule)
+        problem = self._problems.get(key) if rule.mode is TrustMode.WARN else None
+        if problem is None:
+            outcome = await self._search(image, names, rule, auth)
+            if isinstance(outcome, StoredProof):
+                return []
+            problem = outcome
+            self._problems.put(key, problem)
+            self._report(image, ref, rule, problem)
+        message = self._describe_violation(policy, ref, names, rule, problem)
+        if rule.mode is TrustMode.REFUSE:
+            raise UntrustedImage(message)
+        return [message]
+
+    async def describe(
+        self, policy: TrustPolicy, ref: str, image: ImageRecord, auth: AuthConfig | None
+    ) -> list[str]:
+        """Implement `TrustEnforcer.verify_pulled` for one policy."""
+        names, rule = self._select_rule(policy, ref, image)
+        if not rule.mode.needs_signature:
+            return []
+        accepted = self._find_accepted(image, names, rule)
+        outcome = accepted or await self._search(image, names, rule, auth)
+        if isinstance(outcome, StoredProof):
+            return [f"Signed by: {outcome.signer}"]
+        return [f"Warning: {self._describe_violation(policy, ref, names, rule, outcome)}"]
+
+    def _select_rule(
+        self, policy: TrustPolicy, ref: str, image: ImageRecord
+    ) -> tuple[ImageNames, RuleMatch]:
+        store = self._images.store
+        local = [*store.references(image.id), *store.indexes.find_index_references(image.id)]
+        requested = None
+        if not is_id_or_digest(image, ref):
+            requested = parse_normalized(ref).with_default_tag()
+            if requested.digest == image.id:  # `NAME@ID` names no manifest
+                requested = replace(requested, digest="").with_default_tag()
+        names = ImageNames(requested, tuple(map(parse_normalized, local)))
+        return names, select_rule(policy, names, self._images.settings.current.registry_mirrors)
+
+    def _find_accepted(
+        self, image: ImageRecord, names: ImageNames, rule: RuleMatch
+    ) -> StoredProof | None:
+        """Return a stored proof that was verified for one of the rule's signers."""
+        now_ns = self._images.clock.now_ns()
+        for proof in decode_proofs(self._images.store.find_proofs(image.id)):
+            is_requested = names.digest in ("", proof.digest)
+            if is_requested and rule.accepts(proof.fingerprint, proof.expires_ns, now_ns):
+                return proof
+        return None
+
+    async def _search(
+        self, image: ImageRecord, names: ImageNames, rule: RuleMatch, auth: AuthConfig | None
+    ) -> StoredProof | str:
+        """Return a new proof, or the reason why there is none."""
+
+        async def search() -> StoredProof | str:
+            try:
+                return await self._finder.find(image, names, rule, auth)
+            except SkepError as error:
+                return error.message
+            finally:
+                del self._searches[key]
+
+        key = _build_key(image, names, rule), auth
+        if key not in self._searches:
+            self._searches[key] = asyncio.create_task(search(), name="trust.search")
+        return await asyncio.shield(self._searches[key])
+
+    def _describe_violation(
+        self, policy: TrustPolicy, ref: str, names: ImageNames, rule: RuleMatch, problem: str
+    ) -> str:
+        message = rule.describe_violation(ref, problem)
+        if (name := names.requested) is None:
+            return message
+        if (
+            find_rule(policy, name, self._images.settings.current.registry_mirrors).mode
+            is rule.mode
+        ):
+            return message
+        return f"{message}, and applies because the image was not pulled from {name.name}"
+
+    def _report(self, image: ImageRecord, ref: str, rule: RuleMatch, problem: str) -> None:
+        attributes = {"name": ref, "mode": rule.mode.value, "rule": rule.pattern, "reason": problem}
+        log.warning("trust.image_untrusted", image=ref, mode=rule.mode.value, reason=problem)
+        self._images.events.publish("image", "untrusted", image.id, attributes)
+
+
+def _build_key(image: ImageRecord, names: ImageNames, rule: RuleMatch) -> _Key:
+    return image.id, names, tuple(map(compute_fingerprint, rule.signers))

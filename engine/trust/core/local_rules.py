@@ -1,0 +1,84 @@
+"""Choose the rule for a local image, and the places to look for its signatures.
+
+Anyone can give a local image any name. A name alone can therefore make the rule stricter, but not
+more lenient, except in the mode `allow-local`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from api.references import DEFAULT_DOMAIN, Reference
+from api.types.trust import TrustMode, TrustPolicy
+from signatures.core.rules import CATCH_ALL, RuleMatch, find_rule, get_rule, normalize_repository
+
+_MAX_SOURCES: Final = 4
+_MODES: Final = tuple(TrustMode)
+
+
+class ImageNames(Struct, frozen=True):
+    """The name by which a client asked for an image (None for its id), and all its local names."""
+
+    requested: Reference | None
+    local: tuple[Reference, ...]
+
+    @property
+    def origins(self) -> list[Reference]:
+        """The image's digests in the repositories that it was pulled from, or pushed to."""
+        return [name for name in self.local if name.digest]
+
+    @property
+    def digest(self) -> str:
+        """The requested digest; "" for a tag or an id."""
+        return self.requested.digest if self.requested else ""
+
+    def is_from(self, name: Reference) -> bool:
+        """Return whether the image is known to be in a name's repository."""
+        return normalize_repository(name) in map(normalize_repository, self.origins)
+
+
+def select_rule(policy: TrustPolicy, names: ImageNames, mirrors: Sequence[str]) -> RuleMatch:
+    """Return the rule for an image. An id is as good as the image's best name."""
+    fallback = _find_most_lenient([find_rule(policy, name, mirrors) for name in names.origins])
+    fallback = fallback or get_rule(policy, CATCH_ALL)
+
+    def select_by_name(name: Reference) -> RuleMatch:
+        rule = find_rule(policy, name, mirrors)
+        is_exempt = rule.mode is TrustMode.ALLOW_LOCAL and bool(rule.pattern)
+        is_stricter = _rank(rule) <= _rank(fallback)
+        return rule if is_exempt or is_stricter or names.is_from(name) else fallback
+
+    candidates = [names.requested] if names.requested else names.local
+    return _find_most_lenient([select_by_name(name) for name in candidates]) or fallback
+
+
+def list_sources(names: ImageNames) -> list[Reference]:
+    """Return the references under which a registry may have the image's signatures, best first."""
+    requested = names.requested
+    if requested is not None and requested.digest:
+        return [requested]
+    origins = sorted(names.origins, key=lambda name: not requested or name.name != requested.name)
+    # A loaded image has only tags. A built image's tag means nothing on Docker Hub.
+    tags = [
+        name
+        for name in ([requested] if requested else names.local)
+        if not name.digest and name.domain != DEFAULT_DOMAIN and not names.is_from(name)
+    ]
+    return [*origins, *tags][:_MAX_SOURCES]
+
+
+def _find_most_lenient(rules: Sequence[RuleMatch]) -> RuleMatch | None:
+    """Return the most lenient rule, with the signers of all rules in its mode."""
+    if not rules:
+        return None
+    best = max(rules, key=_rank)
+    signers = {s.Name: s for rule in rules if rule.mode is best.mode for s in rule.signers}
+    return replace(best, signers=tuple(signers.values()))
+
+
+def _rank(rule: RuleMatch) -> int:
+    return _MODES.index(rule.mode)

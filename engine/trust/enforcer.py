@@ -1,0 +1,107 @@
+"""The node's trust policies, and the check that precedes every use of an image."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+from collections.abc import Sequence
+from itertools import product
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+import structlog
+
+from api.errors import Internal, SkepError
+from api.types.registry import AuthConfig
+from api.types.trust import TrustPolicy
+from engine.images.env import ImagesEnv
+from engine.images.record import ImageRecord
+from engine.ports.records import RecordChange, Records
+
+if TYPE_CHECKING:  # a node without a policy does not import the verifier
+    from engine.trust.checker import ImageChecker
+
+log = structlog.get_logger(__name__)
+
+_SWARM_KEY: Final = "swarm"
+
+
+class TrustEnforcer:
+    """Holds the swarm's policy. An image must satisfy it, and also the policy of daemon.json."""
+
+    def __init__(self, images: ImagesEnv, records: Records) -> None:
+        self._images = images
+        self._records = records
+        self._swarm_document = b""
+        self._stored_document = b""
+        self._checker: ImageChecker | None = None
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether the node has any policy."""
+        return bool(self._swarm_document) or self._images.settings.current.trust_policy is not None
+
+    async def load(self) -> None:
+        """Read the swarm's policy, which applies even while no manager responds."""
+        documents = await self._records.load("trust policy")
+        self._swarm_document = self._stored_document = documents.get(_SWARM_KEY, b"")
+
+    async def set_swarm_policy(self, document: bytes) -> None:
+        """Apply and store the swarm's policy, in JSON; b"" removes it.
+
+        If the policy cannot be stored, it still applies, and the next call stores it.
+        """
+        self._swarm_document = document
+        if document == self._stored_document:
+            return
+        try:
+            await self._records.apply([RecordChange("trust policy", _SWARM_KEY, document or None)])
+        except SkepError as error:
+            log.warning("trust.policy_not_stored", error=error.message)
+        else:
+            self._stored_document = document
+            log.info("trust.policy_changed", is_enabled=bool(document))
+
+    async def check(
+        self, ref: str, image: ImageRecord, auth: AuthConfig | None = None
+    ) -> list[str]:
+        """Admit an image that a client calls `ref`; return warnings. Errors: UntrustedImage."""
+        warnings = []
+        for policy in self._list_policies():
+            warnings += await (await self._get_checker()).check(policy, ref, image, auth)
+        return warnings
+
+    async def verify_pulled(
+        self, ref: str, images: Sequence[ImageRecord], auth: AuthConfig | None
+    ) -> list[str]:
+        """Store the proofs of pulled images, and return the verdicts as lines for the client.
+
+        Only a pull has the client's credentials: a request to create a container has none.
+        """
+        lines = []
+        for policy, image in product(self._list_policies(), images):
+            lines += await (await self._get_checker()).describe(policy, ref, image, auth)
+        return lines
+
+    def _list_policies(self) -> list[TrustPolicy]:
+        own = self._images.settings.current.trust_policy
+        policies = [] if own is None else [own]
+        return (
+            [*policies, _decode_policy(self._swarm_document)] if self._swarm_document else policies
+        )
+
+    async def _get_checker(self) -> ImageChecker:
+        if self._checker is None:
+            module = await asyncio.to_thread(importlib.import_module, "engine.trust.checker")
+            self._checker = self._checker or module.ImageChecker(self._images)
+        return self._checker
+
+
+def _decode_policy(document: bytes) -> TrustPolicy:
+    try:
+        return msgspec.json.decode(document, type=TrustPolicy)
+    except msgspec.MsgspecError as error:
+        raise Internal(
+            f"this node cannot read the swarm's trust policy ({error}), so it runs no new "
+            "containers: upgrade the node, or apply the policy again"
+        ) from error

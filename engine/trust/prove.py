@@ -1,0 +1,110 @@
+"""Find a signature that covers a local image, and store it with the image."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+from signatures.core.proof import Proof
+from signatures.verifier import Verified, Verifier
+
+from api.errors import Forbidden, SkepError, Unavailable
+from api.references import Reference
+from api.types.registry import AuthConfig
+from engine.core.images.platform import best_match
+from engine.images.env import ImagesEnv
+from engine.images.record import ImageRecord
+from engine.trust.core.local_rules import ImageNames, list_sources
+from engine.trust.core.proofs import StoredProof, decode_proofs, encode_proofs
+from registry.core.manifest import MAX_MANIFEST_BYTES, ImageIndex, Manifest, parse_manifest
+from signatures.core.rules import RuleMatch
+from signatures.registry_repository import RegistryRepository
+
+_TIMEOUT_S: Final = 30.0
+
+
+class ProofFinder:
+    """Verifies the stored proofs of an image for new signers, or fetches a proof."""
+
+    def __init__(self, images: ImagesEnv) -> None:
+        self._images = images
+        self._verifier = Verifier(images.clock, images.settings.current.data_root / "sigstore")
+
+    async def find(
+        self, image: ImageRecord, names: ImageNames, rule: RuleMatch, auth: AuthConfig | None
+    ) -> StoredProof:
+        """Return a proof that the rule accepts. `auth` is for the requested name's registry.
+
+        Errors:  SkepError, with the reason for the most likely source.
+        """
+        try:
+            async with asyncio.timeout(_TIMEOUT_S):
+                found = await self._verify_stored(image, names, rule)
+                digest, verified = found or await self._fetch(image, names, rule, auth)
+        except TimeoutError as error:
+            raise Unavailable(f"the registry did not respond within {_TIMEOUT_S:g} s") from error
+        proof = StoredProof(
+            digest=digest,
+            proof=msgspec.Raw(msgspec.json.encode(verified.proof)),
+            signer=verified.signer,
+            fingerprint=rule.get_fingerprint(verified.signer),
+            expires_ns=verified.expires_ns,
+        )
+        store = self._images.store
+        stored = decode_proofs(store.find_proofs(image.id))
+        await store.put_proofs(image.id, encode_proofs(proof, stored))
+        return proof
+
+    async def _verify_stored(
+        self, image: ImageRecord, names: ImageNames, rule: RuleMatch
+    ) -> tuple[str, Verified] | None:
+        for stored in decode_proofs(self._images.store.find_proofs(image.id)):
+            if names.digest in ("", stored.digest):
+                with suppress(SkepError, msgspec.MsgspecError):  # the registry may have another one
+                    proof = msgspec.json.decode(stored.proof, type=Proof)
+                    verified = await self._verifier.verify_proof(proof, stored.digest, rule.signers)
+                    return stored.digest, verified
+        return None
+
+    async def _fetch(
+        self, image: ImageRecord, names: ImageNames, rule: RuleMatch, auth: AuthConfig | None
+    ) -> tuple[str, Verified]:
+        errors: list[SkepError] = []
+        for source in list_sources(names):
+            is_requested = names.requested is not None and source.domain == names.requested.domain
+            source_auth = auth if is_requested else None
+            repository = RegistryRepository(self._images.registry, source, source_auth)
+            try:
+                digest = await self._resolve(image, source, source_auth)
+                return digest, await self._verifier.verify_image(repository, digest, rule.signers)
+            except SkepError as error:
+                errors.append(error)
+        raise errors[0] if errors else Forbidden("it was not pulled from a registry")
+
+    async def _resolve(self, image: ImageRecord, source: Reference, auth: AuthConfig | None) -> str:
+        """Return the digest of a source, once its content is known to be the local image.
+
+        Local names prove nothing, since an archive can claim any name and digest.
+        """
+        digest, manifest = await self._read_manifest(source, auth)
+        if isinstance(manifest, ImageIndex):
+            own = (entry for entry in manifest.manifests if entry.digest == image.manifest_digest)
+            if entry := next(own, None) or best_match(manifest.manifests, image.platform):
+                _, manifest = await self._read_manifest(source.with_digest(entry.digest), auth)
+        configs = (image.id, image.config_digest)
+        if isinstance(manifest, ImageIndex) or manifest.config.digest not in configs:
+            raise Forbidden(f"it differs from the registry's {source.familiar}")
+        return digest
+
+    async def _read_manifest(
+        self, source: Reference, auth: AuthConfig | None
+    ) -> tuple[str, Manifest | ImageIndex]:
+        blobs = self._images.blobs
+        is_stored = bool(source.digest) and blobs.has(source.digest)
+        if is_stored and blobs.size(source.digest) <= MAX_MANIFEST_BYTES:
+            document = await asyncio.to_thread(blobs.read, source.digest)
+            return source.digest, parse_manifest(document)
+        fetched = await self._images.registry.manifest(source, auth)
+        return fetched.digest, parse_manifest(fetched.document)

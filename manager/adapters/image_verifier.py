@@ -1,0 +1,49 @@
+"""Verify images with the registry client. A manager without a trust policy does not import this."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from pathlib import Path
+
+from signatures.verifier import Verifier
+
+from api.references import Reference
+from api.types.signers import Signer
+from manager.ports.image_verifier import SignedImage
+from process.clock import Clock
+from registry.client import HttpRegistry
+from registry.config_file import RegistryConfig, read_registry_config
+from registry.credentials import parse_credentials
+from signatures.registry_repository import RegistryRepository
+
+
+class RegistryImageVerifier:
+    """Implements `ImageVerifier`. `current` has the settings that were last read from the file."""
+
+    def __init__(self, config_file: Path, cache_dir: Path, clock: Clock) -> None:
+        self._config_file = config_file
+        self.current = RegistryConfig()
+        self._registry = HttpRegistry(self)
+        self._verifier = Verifier(clock, cache_dir)
+
+    @property
+    def mirrors(self) -> Sequence[str]:
+        """Implement `ImageVerifier.mirrors`."""
+        return self.current.registry_mirrors
+
+    async def reload_settings(self) -> None:
+        """Read the registries' settings again. Errors: InvalidArgument."""
+        self.current = await asyncio.to_thread(read_registry_config, self._config_file)
+
+    async def verify(self, image: Reference, auth: str, signers: Sequence[Signer]) -> SignedImage:
+        """Implement `ImageVerifier.verify`."""
+        credentials = parse_credentials(auth)
+        digest = image.digest or (await self._registry.manifest(image, credentials)).digest
+        repository = RegistryRepository(self._registry, image, credentials)
+        verified = await self._verifier.verify_image(repository, digest, signers)
+        return SignedImage(digest, verified.signer, verified.identity, verified.expires_ns)
+
+    async def close(self) -> None:
+        """Close the connections to registries."""
+        await self._registry.close()

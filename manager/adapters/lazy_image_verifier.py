@@ -1,0 +1,35 @@
+"""Import the image verifier at its first use, since most clusters have no trust policy."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from process.clock import Clock
+
+if TYPE_CHECKING:
+    from manager.adapters.image_verifier import RegistryImageVerifier
+
+
+class LazyImageVerifier:
+    """Creates the verifier on demand. `config_file` has the registries' settings."""
+
+    def __init__(self, config_file: Path, cache_dir: Path, clock: Clock) -> None:
+        self._arguments = config_file, cache_dir, clock
+        self._verifier: RegistryImageVerifier | None = None
+
+    async def open(self) -> RegistryImageVerifier:
+        """Return the verifier, with current settings. Errors: InvalidArgument for their file."""
+        if self._verifier is None:
+            name = "manager.adapters.image_verifier"
+            module = await asyncio.to_thread(importlib.import_module, name)
+            self._verifier = self._verifier or module.RegistryImageVerifier(*self._arguments)
+        await self._verifier.reload_settings()
+        return self._verifier
+
+    async def close(self) -> None:
+        """Close the verifier's connections, if it was created."""
+        if self._verifier is not None:
+            await self._verifier.close()

@@ -1,0 +1,75 @@
+"""Verify and pin the images of a stack's services, before its transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from api.types.services import ServiceSpec
+from api.types.stacks import StackDeployRequest
+from manager.cluster.env import ClusterEnv
+from manager.core.objects.stack import SavedService, StackSnapshot
+from manager.stacks.changeset import Changeset
+from manager.stacks.services import inherit_from
+from manager.trust.admission import ImageAdmission, ImageChange, check_changes
+
+
+class StackImages(Struct, frozen=True):
+    """The trust policy's decisions, by the names of services."""
+
+    admissions: Mapping[str, ImageAdmission]
+
+    def pin_request(self, request: StackDeployRequest) -> StackDeployRequest:
+        """Return a request with the verified digests."""
+        services = [self._pin(spec) for spec in request.Spec.Services]
+        return replace(request, Spec=replace(request.Spec, Services=services))
+
+    def pin_snapshot(self, snapshot: StackSnapshot) -> StackSnapshot:
+        """Return a snapshot with the verified digests."""
+        services = {n: replace(s, spec=self._pin(s.spec)) for n, s in snapshot.services.items()}
+        return replace(snapshot, services=services)
+
+    def record(self, changeset: Changeset) -> None:
+        """Add the faults and warnings, and store the results with the written services."""
+        for name, admission in self.admissions.items():
+            if admission.is_refused:
+                changeset.faults.append(f"service {name}: {admission.violation}")
+            elif service := changeset.tx.services.find(name=name):
+                changeset.warn("service", name, admission.record(changeset.tx, service.id))
+
+    def _pin(self, spec: ServiceSpec) -> ServiceSpec:
+        admission = self.admissions.get(spec.Name)
+        return spec if admission is None else admission.pin(spec)
+
+
+async def check_request_images(env: ClusterEnv, request: StackDeployRequest) -> StackImages:
+    """Check the images that a deploy would change. A tag keeps the digest that it is pinned to."""
+    changes = [
+        _to_change(env, SavedService(spec, request.RegistryAuth.get(spec.Name, "")))
+        for spec in request.Spec.Services
+    ]
+    return await _check(
+        env,
+        [
+            replace(c, spec=inherit_from(c.service.spec, c.spec)) if c.service else c
+            for c in changes
+        ],
+    )
+
+
+async def check_snapshot_images(env: ClusterEnv, snapshot: StackSnapshot) -> StackImages:
+    """Check the images that a rollback would change."""
+    return await _check(env, [_to_change(env, saved) for saved in snapshot.services.values()])
+
+
+def _to_change(env: ClusterEnv, saved: SavedService) -> ImageChange:
+    service = env.store.view().services.find(name=saved.spec.Name)
+    stored_auth = "" if service is None else service.registry_auth
+    return ImageChange(saved.spec, saved.registry_auth or stored_auth, service)
+
+
+async def _check(env: ClusterEnv, changes: Sequence[ImageChange]) -> StackImages:
+    names = (change.spec.Name for change in changes)
+    return StackImages(dict(zip(names, await check_changes(env, changes), strict=True)))

@@ -1,0 +1,163 @@
+"""Verify and pin the images of services before a change is stored."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from api.errors import SkepError
+from api.references import Reference
+from api.types.services import ServiceSpec
+from api.types.trust import TrustMode, TrustPolicy
+from manager.cluster.env import ClusterEnv
+from manager.core.objects.service import ImageCheck, Service
+from manager.core.store.transaction import Transaction
+from manager.ports.image_verifier import ImageVerifier, SignedImage
+from manager.ports.outcomes import NotDone
+from manager.trust.core.checks import (
+    find_check,
+    get_image,
+    get_policy,
+    parse_image,
+    record_check,
+    with_image,
+)
+from signatures.core.rules import RuleMatch, UntrustedImage, find_rule
+
+TIMEOUT_S: Final = 20.0
+"""The limit for all checks of one request. A follower waits 30 s for the leader's response."""
+_MAX_CONCURRENT_CHECKS: Final = 8
+_MAX_PROBLEM_LENGTH: Final = 1000
+
+
+class PolicyChanged(NotDone):
+    """The images were checked under another policy. The request is retried."""
+
+    def __init__(self) -> None:
+        super().__init__("the trust policy changed during the request: try again")
+
+
+class ImageChange(Struct, frozen=True):
+    """A new spec, the credentials for its image, and the service as it is stored, if it exists."""
+
+    spec: ServiceSpec
+    auth: str
+    service: Service | None = None
+
+
+class ImageAdmission(Struct, frozen=True):
+    """The policy's decision about the image of a spec.
+
+    requested:  the image in the spec.
+    check:      the result; its image is pinned if a signature was accepted.
+    """
+
+    policy: TrustPolicy | None
+    requested: str = ""
+    rule: RuleMatch = RuleMatch()
+    check: ImageCheck | None = None
+
+    @property
+    def violation(self) -> str:
+        """The message for an image without an accepted signature; otherwise ""."""
+        problem = self.check and self.check.problem
+        return self.rule.describe_violation(self.requested, problem) if problem else ""
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether the change must not be stored."""
+        return bool(self.violation) and self.rule.mode is TrustMode.REFUSE
+
+    def pin(self, spec: ServiceSpec) -> ServiceSpec:
+        """Return a spec with the verified digest, if it has the requested image."""
+        is_requested = self.check is not None and get_image(spec) == self.requested
+        return with_image(spec, self.check.image) if self.check and is_requested else spec
+
+    def record(self, tx: Transaction, service_id: str) -> list[str]:
+        """Store the result with the changed service; return warnings. Errors: PolicyChanged."""
+        if get_policy(tx) != self.policy:
+            raise PolicyChanged
+        if self.check is not None:
+            record_check(tx, service_id, self.check)
+        return [self.violation] if self.violation else []
+
+
+async def admit_image(env: ClusterEnv, change: ImageChange) -> ImageAdmission:
+    """Check the image of one service. Errors: UntrustedImage."""
+    (admission,) = await check_changes(env, [change])
+    if admission.is_refused:
+        raise UntrustedImage(admission.violation)
+    return admission
+
+
+async def check_changes(env: ClusterEnv, changes: Sequence[ImageChange]) -> list[ImageAdmission]:
+    """Return the decision for each change. An image that its service has already is not checked."""
+    policy = get_policy(env.store.view())
+    new = {index: change for index, change in enumerate(changes) if _has_new_image(change)}
+    admissions = await check_images(env, policy, [*new.values()]) if policy and new else []
+    by_index = dict(zip(new, admissions, strict=False))
+    return [by_index.get(index, ImageAdmission(policy)) for index in range(len(changes))]
+
+
+async def check_images(
+    env: ClusterEnv, policy: TrustPolicy, changes: Sequence[ImageChange]
+) -> list[ImageAdmission]:
+    """Return the decision for each image. Equal images with equal credentials are verified once."""
+    verifier = await env.open_image_verifier()
+    deadline_s = asyncio.get_running_loop().time() + TIMEOUT_S
+    semaphore = asyncio.Semaphore(_MAX_CONCURRENT_CHECKS)
+    results: dict[tuple[Reference, str], asyncio.Task[SignedImage | str]] = {}
+
+    async def verify(reference: Reference, auth: str, rule: RuleMatch) -> SignedImage | str:
+        async with semaphore:
+            return await try_verify(verifier, reference, auth, rule, deadline_s)
+
+    async def check(change: ImageChange) -> ImageAdmission:
+        image, reference = get_image(change.spec), parse_image(change.spec)
+        rule = find_rule(policy, reference, verifier.mirrors) if reference else RuleMatch()
+        if reference is None or not rule.mode.needs_signature:
+            return ImageAdmission(policy)
+        stored = find_check(change.service, image) if change.service and reference.digest else None
+        if stored and rule.accepts(stored.fingerprint, stored.expires_ns, env.store.now_ns()):
+            return ImageAdmission(policy, image, rule, stored)
+        key = reference, change.auth
+        if key not in results:
+            results[key] = group.create_task(verify(*key, rule))
+        result = _to_check(image, reference, rule, await results[key])
+        return ImageAdmission(policy, image, rule, result)
+
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(check(change)) for change in changes]
+    return [task.result() for task in tasks]
+
+
+async def try_verify(
+    verifier: ImageVerifier, image: Reference, auth: str, rule: RuleMatch, deadline_s: float
+) -> SignedImage | str:
+    """Return an image's signer, or the reason why none of the rule's signers was found."""
+    try:
+        async with asyncio.timeout_at(deadline_s):
+            return await verifier.verify(image, auth, rule.signers)
+    except TimeoutError:
+        return f"the registry did not respond within {TIMEOUT_S:g} s"
+    except SkepError as error:
+        return error.message[:_MAX_PROBLEM_LENGTH]
+
+
+def _has_new_image(change: ImageChange) -> bool:
+    return change.service is None or get_image(change.service.spec) != get_image(change.spec)
+
+
+def _to_check(
+    image: str, reference: Reference, rule: RuleMatch, result: SignedImage | str
+) -> ImageCheck:
+    if isinstance(result, str):
+        return ImageCheck(image=image, problem=result)
+    return ImageCheck(
+        image=image if reference.digest else reference.with_digest(result.digest).familiar,
+        fingerprint=rule.get_fingerprint(result.signer),
+        expires_ns=result.expires_ns,
+    )

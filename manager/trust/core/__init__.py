@@ -1,0 +1,1 @@
+"""Results of checks, their events and their findings, without I/O."""

@@ -1,0 +1,75 @@
+"""Read and record the results of verifying a service's images."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.references import InvalidReference, Reference, parse_normalized
+from api.types.nodes import NodeDescription
+from api.types.services import ServiceSpec
+from api.types.trust import TrustPolicy
+from api.wire_version import supported_version
+from manager.core.objects.node import Node
+from manager.core.objects.service import ImageCheck, Service
+from manager.core.revisions import MAX_REVISIONS
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+
+_FIRST_ENFORCING_VERSION: Final = 2
+
+
+def get_policy(view: View | Transaction) -> TrustPolicy | None:
+    """Return the swarm's policy, if it has one."""
+    return next((cluster.trust_policy for cluster in view.clusters), None)
+
+
+def get_image(spec: ServiceSpec) -> str:
+    """Return a spec's image; "" if it has none."""
+    container = spec.TaskTemplate.ContainerSpec
+    return "" if container is None else container.Image
+
+
+def parse_image(spec: ServiceSpec) -> Reference | None:
+    """Return a spec's image; None if its name is invalid, which the spec's validation reports."""
+    try:
+        return parse_normalized(get_image(spec)).with_default_tag()
+    except InvalidReference:
+        return None
+
+
+def with_image(spec: ServiceSpec, image: str) -> ServiceSpec:
+    """Return a spec with another image."""
+    container = spec.TaskTemplate.ContainerSpec
+    if container is None or container.Image == image:
+        return spec
+    template = replace(spec.TaskTemplate, ContainerSpec=replace(container, Image=image))
+    return replace(spec, TaskTemplate=template)
+
+
+def find_check(service: Service, image: str) -> ImageCheck | None:
+    """Return the last result for one of a service's images."""
+    return next((check for check in service.image_checks if check.image == image), None)
+
+
+def record_check(tx: Transaction, service_id: str, check: ImageCheck) -> None:
+    """Store a result with a service, unless the service has another image by now."""
+    service = tx.services.get(service_id)
+    if service is None or get_image(service.spec) != check.image:
+        return
+    others = [other for other in service.image_checks if other.image != check.image]
+    checks = [*others, check][-MAX_REVISIONS:]
+    if checks != service.image_checks:
+        tx.services.update(replace(service, image_checks=checks))
+
+
+def list_older_nodes(nodes: Iterable[Node]) -> list[str]:
+    """Return the names of the nodes whose release cannot enforce a policy."""
+    return [node.display_name for node in nodes if _is_older(node.description)]
+
+
+def _is_older(node: NodeDescription) -> bool:
+    has_registered = bool(node.Engine.EngineVersion)
+    return has_registered and supported_version(node) < _FIRST_ENFORCING_VERSION
