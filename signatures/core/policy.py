@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from signatures.core.signers import validate_signer
 
 from api.errors import InvalidArgument
-from api.references import InvalidReference, is_domain, parse_normalized
+from api.references import DEFAULT_DOMAIN, InvalidReference, is_domain, parse_normalized
 from api.types.trust import TrustPolicy, TrustRule
-from signatures.core.rules import CATCH_ALL, SUBDOMAIN_PREFIX, normalize_host, normalize_repository
+from signatures.core.rules import CATCH_ALL, SUBDOMAIN_PREFIX, normalize_repository
 
 MAX_POLICY_BYTES: Final = 512 << 10
 MAX_SIGNERS: Final = 100
@@ -93,9 +93,10 @@ def _normalize_pattern(pattern: str) -> str:
         raise _pattern_error(pattern, f"write {prefix}/* for all repositories of a registry")
     if prefix == pattern:
         return _normalize_name(pattern, pattern)
-    if prefix.count("/") == 1 and prefix.endswith("/") and _looks_like_registry(prefix[:-1]):
-        return f"{normalize_host(prefix[:-1])}/*"
-    return _normalize_name(prefix + _PLACEHOLDER, pattern).removesuffix(_PLACEHOLDER) + "*"
+    name = _normalize_name(prefix + _PLACEHOLDER, pattern)
+    if name == f"{DEFAULT_DOMAIN}/library/{_PLACEHOLDER}" and not prefix.endswith("library/"):
+        return f"{DEFAULT_DOMAIN}/*"  # all of Docker Hub, and not only its official images
+    return name.removesuffix(_PLACEHOLDER) + "*"
 
 
 def _looks_like_registry(text: str) -> bool:

@@ -63,6 +63,8 @@ def _describe_syntax_error(error: yaml.MarkedYAMLError, text: str, file: str) ->
     message = f"invalid YAML: {error.problem}"
     if _TAB_INDENTATION.match(lines[index]):
         message = "YAML does not allow tabs for indentation: use spaces"
+    elif error.context == "while scanning an alias":
+        message = "a value that starts with * is an alias in YAML: put it in quotes"
     elif lines[index].startswith("```"):
         message = "this is the fence of a Markdown block: remove it"
     elif number := _find_no_break_space(lines[: index + 1]):

@@ -61,12 +61,10 @@ class RegistryServer:
         *,
         compress: bool = True,
         architecture: str = "amd64",
+        config: dict[str, object] | None = None,
     ) -> PushedImage:
         """Push an image of tar layers through the registry API, without using Skep's client."""
-        spec = ImageSpec([], layers, {})
-        config = json.loads(image_config(spec))
-        config["architecture"] = architecture
-        raw = json.dumps(config).encode()
+        raw = image_config(ImageSpec([], layers, config or {}, architecture))
         blobs = [gzip.compress(layer, 1, mtime=0) if compress else layer for layer in layers]
         kind = "application/vnd.docker.image.rootfs.diff.tar" + (".gzip" if compress else "")
         manifest = {
