@@ -52,6 +52,7 @@ from manager.gateway.core.admission import HostTaken
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import DeployInProgress, StackRefused
+from signatures.core.rules import UntrustedImage
 from tests.stateful import (
     autoscale,
     claims,
@@ -60,6 +61,7 @@ from tests.stateful import (
     invariants,
     stacks,
     synced,
+    trust,
     versions,
 )
 from tests.stateful.cluster import NODES, Cluster
@@ -235,7 +237,7 @@ class ClusterMachine(RuleBasedStateMachine):
     @rule(pick=picks, pause_s=pauses)
     def retry(self, pick: int, pause_s: float) -> None:
         operation = retry_rollout(self.cluster.env, self.pick(pick).id, SYSTEM)
-        self.attempt(operation, Conflict, NotFound, InvalidSpec)
+        self.attempt(operation, Conflict, NotFound, InvalidSpec, UntrustedImage)
         self.cluster.wait(pause_s)
 
     @has_services
@@ -244,7 +246,9 @@ class ClusterMachine(RuleBasedStateMachine):
         service = self.pick(pick)
         is_abort = invariants.rollout_of(self.cluster.view, service) is not None
         operation = roll_back_service(self.cluster.env, service.id, service.meta.version_index)
-        if self.attempt(operation, NoPreviousSpec, ReferencesMissing, HostTaken) and not is_abort:
+        refusals = [NoPreviousSpec, ReferencesMissing, HostTaken]
+        refusals += [] if is_abort else [UntrustedImage]
+        if self.attempt(operation, *refusals) and not is_abort:
             self.min_values.pop(service.id, None)
             self.expect_new_run(service)
         self.cluster.wait(pause_s)
@@ -255,7 +259,7 @@ class ClusterMachine(RuleBasedStateMachine):
         service = self.pick(pick)
         revision = revisions_of(self.cluster.view, service.id)[-back - 1 :][0]
         operation = roll_back_to_revision(self.cluster.env, service.id, revision.number, SYSTEM)
-        if self.attempt(operation, ReferencesMissing):
+        if self.attempt(operation, ReferencesMissing, UntrustedImage):
             self.min_values.pop(service.id, None)
             self.expect_new_run(service)
         self.cluster.wait(pause_s)
@@ -316,6 +320,29 @@ class ClusterMachine(RuleBasedStateMachine):
             for service in self.stack.services:
                 self.min_values.pop(service.id, None)
         self.cluster.wait(pause_s)
+
+    # Signed images
+
+    @has_services
+    @rule(
+        pick=picks,
+        accepted=st.sampled_from([*trust.SIGNERS, None]),
+        signer=st.sampled_from(trust.SIGNERS),
+        pause_s=pauses,
+    )
+    def deploy_signed(self, pick: int, accepted: str | None, signer: str, pause_s: float) -> None:
+        """Change the policy, then an image: only the accepted signer's is stored, and pinned."""
+        cluster, tag = self.cluster, f"signed:{next(self.numbers)}"
+        trust.set_signer(cluster, accepted)
+        pinned = cluster.leader.images.push(tag, signer)
+        if cluster.services:
+            service = self.pick(pick)
+            refusals = [] if accepted in (None, signer) else [UntrustedImage]
+            self.update(service, with_release(service.spec, tag), *refusals)
+            images = {invariants.image_of(other.spec.TaskTemplate) for other in cluster.services}
+            assert accepted is None or tag not in images, "an image was not pinned"
+            assert accepted == signer or pinned not in images, "an untrusted image was stored"
+        cluster.wait(pause_s)
 
     # The gateway
 

@@ -79,7 +79,7 @@ def with_release(service: ServiceSpec, image: str) -> ServiceSpec:
 
 
 def to_variable_name(image: str) -> str:
-    return image.replace(":", "_")
+    return image.partition("@")[0].replace(":", "_")
 
 
 def with_route(service: ServiceSpec, host: str | None) -> ServiceSpec:

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from api.types.services import ServiceSpec
-from manager.core.objects.service import Service
-from manager.trust.core.checks import get_image, get_policy
 from manager.trust.policy import NoTrustPolicy, apply_policy, remove_policy
 from tests.stateful.cluster import Cluster
 from tests.trust_policies import policy
@@ -22,9 +19,3 @@ def set_signer(cluster: Cluster, signer: str | None) -> None:
     else:
         rules = {"signed": f"refuse {signer}", "*": f"warn {signer}"}
         cluster.call(apply_policy(cluster.env, policy(rules)))
-
-
-def get_signer(cluster: Cluster) -> str | None:
-    """Return the signer that the policy accepts."""
-    rules = get_policy(cluster.view)
-    return None if rules is None else rules.Signers[0].Name

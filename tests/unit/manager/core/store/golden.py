@@ -17,8 +17,10 @@ from api.types.contents import Cause
 from api.types.nodes import NodeRole, NodeSpec
 from api.types.objects import Annotations, Driver
 from api.types.secrets import SecretSpec
+from api.types.signers import CosignSigner, Signer
 from api.types.swarm import SwarmSpec
 from api.types.tasks import TaskState, TaskStatus
+from api.types.trust import TrustPolicy, TrustRule
 from manager.core.objects.certificate import (
     ACCOUNT_ID,
     AcmeAccount,
@@ -36,6 +38,7 @@ from manager.core.objects.resource import Extension, Resource
 from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Rollout, Step
 from manager.core.objects.secret import Secret
+from manager.core.objects.service import ImageCheck
 from manager.core.objects.signing_key import SigningKey
 from manager.core.objects.stack import SavedService, StackRevision, StackSnapshot
 from manager.core.objects.sync_problem import SyncProblem
@@ -99,6 +102,7 @@ def _create(tx: Transaction, schema: int) -> None:
         tx.configs.update(replace(tx.configs.require("config1"), records=[record]))
         _create_certificate(tx)
         tx.sync_problems.create(SyncProblem(id="vault", reason="Vault is sealed"))
+        _add_trust_policy(tx)
         tx.signing_keys.create(SigningKey(id="sk1", private_pem="KEY", public_jwk={"kty": "RSA"}))
         tx.claims.create(
             Claim(id="cl1", service_name="web", slot=1, node_id="n1", volumes=["data"])
@@ -110,6 +114,16 @@ def _create(tx: Transaction, schema: int) -> None:
     tx.resources.create(
         Resource(id="r1", annotations=Annotations(Name="one"), kind="things", payload=b"\x01")
     )
+
+
+def _add_trust_policy(tx: Transaction) -> None:
+    policy = TrustPolicy(
+        Signers=[Signer(Name="release", Cosign=CosignSigner(PublicKey="KEY"))],
+        Rules=[TrustRule(Repositories=["*"], Signers=["release"])],
+    )
+    tx.clusters.update(replace(tx.clusters.require("c1"), trust_policy=policy))
+    check = ImageCheck(image="web:1", fingerprint="ab", expires_ns=9)
+    tx.services.update(replace(tx.services.require("s1"), image_checks=[check]))
 
 
 def _create_certificate(tx: Transaction) -> None:
