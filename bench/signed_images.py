@@ -19,7 +19,6 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-from tests.signing import Cosign
 
 from agent.adapters.unix_http import send_request
 from bench.swarm_measure import HEADER, Case, Metric, measure
@@ -28,6 +27,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan_registry import LanRegistry, run_lan_registry
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
+from tests.signing import Cosign
 from tests.trust_policies import policy
 
 _DEPLOYS = 11

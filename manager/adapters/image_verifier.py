@@ -6,8 +6,6 @@ import asyncio
 from collections.abc import Sequence
 from pathlib import Path
 
-from signatures.verifier import Verifier
-
 from api.references import Reference
 from api.types.signers import Signer
 from manager.ports.image_verifier import SignedImage
@@ -16,6 +14,7 @@ from registry.client import HttpRegistry
 from registry.config_file import RegistryConfig, read_registry_config
 from registry.credentials import parse_credentials
 from signatures.registry_repository import RegistryRepository
+from signatures.verifier import Verifier
 
 
 class RegistryImageVerifier:

@@ -9,12 +9,12 @@ from typing import Final
 
 import msgspec
 from msgspec.structs import replace
-from signatures.core.signers import validate_signer
 
 from api.errors import InvalidArgument
 from api.references import DEFAULT_DOMAIN, InvalidReference, is_domain, parse_normalized
 from api.types.trust import TrustPolicy, TrustRule
 from signatures.core.rules import CATCH_ALL, SUBDOMAIN_PREFIX, normalize_repository
+from signatures.core.signers import validate_signer
 
 MAX_POLICY_BYTES: Final = 512 << 10
 MAX_SIGNERS: Final = 100

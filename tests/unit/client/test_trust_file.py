@@ -2,11 +2,11 @@
 
 import msgspec
 import pytest
-from tests.signing import SigningCertificate, private_pem
 
 from api.errors import InvalidArgument
 from client.trust_file import read_policy_file
 from signatures.core.policy import validate_policy
+from tests.signing import SigningCertificate, private_pem
 from tests.trust_policies import policy, signer
 
 POLICY = policy({"reg.test/*": "warn release"})
