@@ -25,8 +25,8 @@ log = structlog.get_logger(__name__)
 
 _WARNING_TTL_S: Final = 300
 
-_Key = tuple[str, ImageNames, tuple[str, ...]]
-"""An image's id and names, and the fingerprints of the signers."""
+_Key = tuple[str, ImageNames, TrustMode, tuple[str, ...]]
+"""An image's id and names, and the rule's mode and signers."""
 
 
 class ImageChecker:
@@ -53,8 +53,9 @@ class ImageChecker:
             if isinstance(outcome, StoredProof):
                 return []
             problem = outcome
+            if rule.mode is TrustMode.REFUSE or self._problems.get(key) != problem:
+                self._report(image, ref, rule, problem)
             self._problems.put(key, problem)
-            self._report(image, ref, rule, problem)
         message = self._describe_violation(policy, ref, names, rule, problem)
         if rule.mode is TrustMode.REFUSE:
             raise UntrustedImage(message)
@@ -135,4 +136,4 @@ class ImageChecker:
 
 
 def _build_key(image: ImageRecord, names: ImageNames, rule: RuleMatch) -> _Key:
-    return image.id, names, tuple(map(compute_fingerprint, rule.signers))
+    return image.id, names, rule.mode, tuple(map(compute_fingerprint, rule.signers))

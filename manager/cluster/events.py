@@ -10,10 +10,8 @@ from typing import Any
 import msgspec
 
 from api.errors import Unavailable
-from manager.autoscale.core.events import to_scaling_event
 from manager.cluster.manager_env import ManagerEnv
-from manager.core.object_events import ObjectEvent, to_object_event
-from manager.core.rollout.events import to_rollout_event
+from manager.core.object_events import ObjectEvent
 from manager.core.store.apply import StoreEvent
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import (
@@ -29,11 +27,7 @@ from manager.core.store.tables import (
     SYNC_PROBLEMS,
 )
 from manager.core.store.watch import WatchFilter
-from manager.identity.core.status import to_key_event
-from manager.secrets.core.events import to_version_event
-from manager.secrets.vault.core.status import to_sync_event
-from manager.stacks.core.events import to_stack_event
-from manager.trust.core.events import to_policy_event, to_untrusted_event
+from manager.events.core.changes import to_object_events
 
 EVENT_TABLES = (
     CLUSTERS,
@@ -87,16 +81,6 @@ def _encode(env: ManagerEnv, events: list[StoreEvent]) -> bytes:
 
 
 def _to_api_events(env: ManagerEnv, event: StoreEvent) -> list[ObjectEvent | None]:
-    if event.kind == ROLLOUTS.kind:
-        service = env.store.view().services.get(event.object.id)
-        return [] if service is None else [to_rollout_event(service, event)]
-    if event.kind == SIGNING_KEYS.kind:
-        return [to_key_event(event)]
-    if event.kind == SYNC_PROBLEMS.kind:
-        return [to_sync_event(event)]
-    if event.kind == CLUSTERS.kind:
-        return [to_policy_event(event)]
-    if event.kind == STACK_REVISIONS.kind:
-        return [to_stack_event(event)]
-    detail = to_scaling_event(event) or to_version_event(event) or to_untrusted_event(event)
-    return [to_object_event(event), detail]
+    is_rollout = event.kind == ROLLOUTS.kind
+    subject = env.store.view().services.get(event.object.id) if is_rollout else event.object
+    return to_object_events(event, subject)

@@ -134,8 +134,8 @@ def test_warn_mode_reaches_docker_events_and_status(swarm, registry):
     wait_for_tasks(manager, "beta", 1)
     problems = manager.get("/cluster/overview")["Problems"]
     assert [(p["Name"], p["Reason"]) for p in problems] == [("beta", "untrusted-image")]
-    events = shell.run(manager, "skep events --since 10m --until 0s --filter type=service")
-    assert "untrusted" in events
+    events = ("events", "--since=10m", "--until=0s", "--filter=type=service")
+    wait_until(lambda: "service untrusted" in manager.docker(*events).stdout, "the event")
     assert "service beta: its tasks keep running, but none can start" in apply(manager, strict)
     manager.docker("service", "scale", "-d", "beta=2")
     wait_until(

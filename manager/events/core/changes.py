@@ -37,6 +37,13 @@ FindObject = Callable[[str, str], Any]
 """Returns an object by kind and id, even if it has since been removed; None if it is unknown."""
 
 _MAX_EVENTS_PER_CHANGE = 2
+_CONVERTERS: Mapping[type, Callable[[StoreEvent], ObjectEvent | None]] = {
+    Cluster: to_policy_event,
+    SigningKey: to_key_event,
+    StackRevision: to_stack_event,
+    SyncProblem: to_sync_event,
+}
+"""The kinds of objects that have events of their own, instead of create, update and remove."""
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.SHUTDOWN, TaskState.FAILED)
 
 
@@ -50,7 +57,7 @@ def convert_entry(
             if isinstance(change.object, Rollout)
             else change.object
         )
-        events = enumerate(_to_object_events(change, subject), rank * _MAX_EVENTS_PER_CHANGE)
+        events = enumerate(to_object_events(change, subject), rank * _MAX_EVENTS_PER_CHANGE)
         for number, object_event in events:
             if object_event is None or EventPosition(change.version, number) < start:
                 continue
@@ -60,20 +67,15 @@ def convert_entry(
                 yield Update(event, EventPosition(change.version, number + 1))
 
 
-def _to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent | None]:
+def to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent | None]:
+    """Return the events of a change, or None in their places. A rollout is about its service."""
     match change.object:
         case Task() as task:
             return [_to_task_event(task, change.old), to_reload_event(task, change.old)]
         case Rollout():
             return [to_rollout_event(subject, change)] if isinstance(subject, Service) else []
-        case SyncProblem():
-            return [to_sync_event(change)]
-        case SigningKey():
-            return [to_key_event(change)]
-        case Cluster():
-            return [to_policy_event(change)]
-        case StackRevision():
-            return [to_stack_event(change)]
+        case _ if convert := _CONVERTERS.get(type(change.object)):
+            return [convert(change)]
         case _:
             detail = to_scaling_event(change) or to_version_event(change)
             return [to_object_event(change), detail or to_untrusted_event(change)]

@@ -167,14 +167,14 @@ async def test_proof_is_removed_with_its_image(node):
     assert await node.harness.records.load("signature") == {}
 
 
-async def test_warn_mode_asks_the_registry_once_for_many_containers(node):
+async def test_warn_mode_asks_the_registry_once_for_many_containers(node, monkeypatch):
     await node.apply("warn release")
     await node.pull("app:unsigned")
     first, second = await asyncio.gather(node.check("app:unsigned"), node.check("app:unsigned"))
-    await node.env.registry.close()
-    object.__setattr__(node.env, "registry", NoRegistry())
+    monkeypatch.setattr(node.env.registry, "read_page", lambda *_, **__: pytest.fail("a request"))
     assert first == second == await node.check("app:unsigned")
     assert "warns of image" in first[0]
+    assert node.harness.actions().count("untrusted") == 1
 
 
 async def test_failing_registry_does_not_count_as_no_policy(node):
