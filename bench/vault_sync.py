@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import signal
 import sys
 import time
-from http import HTTPStatus
 from pathlib import Path
 
 from agent.adapters.unix_http import send_request
@@ -65,11 +63,8 @@ def _create_secret(manager: Host, vault: VaultServer, name: str, stack: str, **o
     vault.write(path, data={"password": os.urandom(16).hex()})
     driver = {"Name": "vault", "Options": {"path": path, "field": "password", **options}}
     spec = {"Name": name, "Labels": {NAMESPACE_LABEL: stack}, "Driver": driver}
-    with send_request(
-        manager.socket, "POST", "/secrets/create", json.dumps(spec).encode()
-    ) as response:
-        assert response.status == HTTPStatus.CREATED, response.read()
-    return path
+    with send_request(manager.socket, "POST", "/secrets/create", spec):
+        return path
 
 
 def _get_applied_index(manager: Host) -> int:

@@ -62,7 +62,7 @@ def shop() -> Iterator[Shop]:
         shop.run(example("vault.md", "connect") + example("vault.md", "sync-role"))
         # A new KV engine refuses requests for a moment.
         wait_until(lambda: vault.request("GET", "secret/config")[0] == 200, "the KV engine", 60)
-        shop.run(example("vault.md", "deploy"))
+        shop.run(example("vault.md", "deploy", {"--detach=false": "--detach"}))
         shop.wait_for_output("second", "service", "logs", SERVICE)
         wait_for_tasks(shop.manager, SERVICE, 1)
         yield shop
