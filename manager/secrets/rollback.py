@@ -49,7 +49,7 @@ async def roll_back_secret_or_config(
             )
         if not is_older_version(target):
             return distribute_version(tx, kind, target, author, is_new=False)
-        siblings = []
+        siblings: list[T] = []
         if isinstance(target, Secret) and isinstance(newest, Secret):
             siblings = [
                 _restore(tx, kind, v, author) for v in list_rollback_siblings(tx, newest, target)

@@ -143,9 +143,10 @@ def distribute_version(
         names = set(find_label_referrers(tx, current))
     tls_services, warnings = check_gateway_tls_use(tx, current)
     names.update(tls_services)
+    versions: list[T] = [current, *siblings]
     new_ids = {
         older.id: version.id
-        for version in (current, *siblings)
+        for version in versions
         for older in list_older_versions(rows, version.spec.Name)
     }
     services: list[Service] = update_services(tx, new_ids, author)

@@ -23,7 +23,7 @@ from manager.ports.vault import FieldSource
 from manager.secrets.core.names import get_original_name
 from manager.secrets.vault.core.groups import (
     SyncGroup,
-    compute_first_delay_s,
+    compute_first_read_s,
     compute_next_read_s,
     is_current_synced,
     parse_member,
@@ -141,9 +141,10 @@ class SyncLoop:
         self, group: SyncGroup, sources: dict[str, VaultSource], is_urgent: bool
     ) -> None:
         interval_s = min(source.interval_s for source in sources.values())
-        delay_s, failures = 0.0 if is_urgent else compute_first_delay_s(group, interval_s), 0
+        now_s, failures = self._clock.now_s(), 0
+        due_s = now_s if is_urgent else compute_first_read_s(group, now_s, interval_s)
         while True:
-            await self._clock.sleep(delay_s)
+            await self._clock.sleep(due_s - self._clock.now_s())
             async with self._reads:
                 started_s, is_done = self._clock.now_s(), False
                 members = load_members(self._store.view(), sources)
@@ -151,7 +152,7 @@ class SyncLoop:
                 with suppress(Unavailable), isolate("secret", min(sources)):
                     is_done = await self._sync(group, members, is_retry=failures > 0)
             failures = 0 if is_done else failures + 1
-            delay_s = compute_next_read_s(started_s, interval_s, failures) - self._clock.now_s()
+            due_s = compute_next_read_s(started_s, interval_s, failures)
 
     async def _sync(
         self, group: SyncGroup, members: Sequence[SyncMember], *, is_retry: bool

@@ -68,6 +68,7 @@ class VaultReader:
         self._store = store
         self._clock = clock
         self._connection: _Connection | None = None
+        self._checked_version = 0
         self._connect_lock = asyncio.Lock()
 
     async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> dict[str, Any]:
@@ -97,6 +98,8 @@ class VaultReader:
             await connection.client.close()
 
     async def _connect(self) -> _Connection:
+        if self._connection is not None and self._checked_version == self._store.view().version:
+            return self._connection
         async with self._connect_lock:
             view = self._store.view()
             inputs = get_settings_inputs(view)
@@ -104,6 +107,7 @@ class VaultReader:
                 await self.close()
                 settings = load_settings(view)
                 self._connection = _Connection(inputs, settings, await create_client(settings))
+            self._checked_version = view.version
             return self._connection
 
     async def _request(

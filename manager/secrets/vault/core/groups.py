@@ -17,7 +17,7 @@ from vault.core.sources import PATH, VaultSource, collect_labels, is_synced, par
 _PERIOD_SHARE: Final = 0.9
 _MAX_FIRST_DELAY_S: Final = 60.0
 _MAX_RETRY_DELAY_S: Final = 60.0
-_MAX_TICK_S: Final = 1.0
+_MAX_TICK_S: Final = 3.0
 _TICKS_PER_INTERVAL: Final = 20
 
 
@@ -52,19 +52,25 @@ def has_same_value(stored: SecretSpec, new: SecretSpec) -> bool:
     return _select_value(stored) == _select_value(new)
 
 
-def compute_first_delay_s(group: SyncGroup, interval_s: float) -> float:
-    """Return the delay of a group's first read. The groups' delays are spread evenly."""
+def compute_first_read_s(group: SyncGroup, now_s: float, interval_s: float) -> float:
+    """Return when to read a group first. The groups are spread evenly."""
     share = zlib.crc32("\0".join(group).encode()) / 2**32
-    return share * min(interval_s * _PERIOD_SHARE, _MAX_FIRST_DELAY_S)
+    delay_s = share * min(interval_s * _PERIOD_SHARE, _MAX_FIRST_DELAY_S)
+    return _round_down(now_s + delay_s, interval_s)
 
 
 def compute_next_read_s(started_s: float, interval_s: float, failures: int) -> float:
-    """Return when to read again. Times are rounded down, so that several reads share a wake-up."""
+    """Return when to read again, after this many failures in a row."""
     period_s = interval_s * _PERIOD_SHARE
     if failures:
-        return started_s + min(period_s, 2 ** min(failures - 1, 10), _MAX_RETRY_DELAY_S)
+        return started_s + min(period_s, 2.0 ** min(failures - 1, 10), _MAX_RETRY_DELAY_S)
+    return _round_down(started_s + period_s, interval_s)
+
+
+def _round_down(time_s: float, interval_s: float) -> float:
+    """Let reads share a wake-up, which halves their CPU time."""
     tick_s = min(interval_s / _TICKS_PER_INTERVAL, _MAX_TICK_S)
-    return (started_s + period_s) // tick_s * tick_s
+    return time_s // tick_s * tick_s
 
 
 def _select_value(spec: SecretSpec) -> tuple[str, ...]:

@@ -155,7 +155,7 @@ def test_reads_are_spread_over_the_interval_after_an_election(cluster: Cluster) 
     cluster.wait(120)
 
     assert len({path for _, _, path in vault.reads}) == 201
-    assert max(Counter(int(time_s) for time_s, _, _ in vault.reads).values()) <= 12
+    assert max(Counter(int(time_s) for time_s, _, _ in vault.reads).values()) <= 25
 
 
 def test_removed_secret_is_no_longer_read_and_leaves_no_problem(cluster: Cluster) -> None:
