@@ -17,7 +17,7 @@ from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.generate.core import settings as generate_settings
 from manager.secrets.generate.core.values import generate_value
 from manager.secrets.vault.core import groups as sync_groups
-from vault.core.sources import is_leased, is_synced, validate_labels
+from vault.core.sources import has_same_lease, is_leased, is_synced, validate_labels
 
 Rotation: TypeAlias = Callable[[Transaction], RotateResponse]
 
@@ -76,6 +76,8 @@ SOURCES: Final[tuple[Source, ...]] = (
         fetch=fetch_no_data,
         cause=Cause.RENEWED,
         refusal="each task gets its own value from Vault",
+        has_same_value=has_same_lease,
+        collect_labels=validate_labels,
     ),
     Source(
         matches=is_synced,

@@ -98,6 +98,12 @@ def validate_labels(spec: SecretSpec) -> dict[str, str]:
     return collect_labels(spec)
 
 
+def has_same_lease(stored: SecretSpec, new: SecretSpec) -> bool:
+    """Return whether two leased secrets ask Vault for the same value. Errors: InvalidSpec."""
+    first, second = (parse_source_labels(collect_labels(spec)) for spec in (stored, new))
+    return first == msgspec.structs.replace(second, grace_s=first.grace_s)
+
+
 def parse_source(spec: SecretSpec) -> VaultSource | None:
     """Parse a secret's labels; return None if its driver is not Vault. Errors: InvalidSpec."""
     if not _has_driver(spec):

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from api.types.tasks import TaskSpec
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
-from manager.secrets.core.names import VERSION_OF_LABEL
+from manager.secrets.core.names import VERSION_OF_LABEL, get_kind_name
 
 if TYPE_CHECKING:  # the store's tables import this module
     from manager.core.store.query import View
@@ -62,7 +62,6 @@ def find_newest_versions(view: View | Transaction, spec: TaskSpec) -> dict[str, 
 def describe_older_versions(view: View | Transaction, spec: TaskSpec) -> list[str]:
     """Return a warning for each older version of a secret or config that a spec uses."""
     return [
-        f"the service uses an older version of {'secret' if isinstance(new, Secret) else 'config'} "
-        f"{new.spec.Name}"
+        f"the service uses an older version of {get_kind_name(new)} {new.spec.Name}"
         for new in find_newest_versions(view, spec).values()
     ]

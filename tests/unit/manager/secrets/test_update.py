@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
 from api.cluster_errors import InvalidSpec, StaleVersion
+from api.types.objects import Driver
 from api.types.secrets import SecretSpec
 from api.types.stacks import DeployState, StackSpec
 from manager.cluster.secrets import SECRET
@@ -79,6 +80,19 @@ def test_change_between_a_file_and_the_driver_needs_the_rotate_label(shop, is_to
     stored = deploy(shop, replace(new, Labels=_AUTO)).spec
 
     assert (stored.Driver, stored.Data == b"from a file") == (new.Driver, is_to_file)
+
+
+@pytest.mark.parametrize(
+    ("label", "value", "is_new"),
+    [("skep.vault.path", "database/creds/b", True), ("skep.vault.grace", "1m", False)],
+)
+def test_leased_secret_gets_a_version_if_it_asks_for_other_leases(shop, label, value, is_new):
+    labels = {"skep.vault.mode": "leased", "skep.vault.path": "database/creds/a"}
+    first = deploy(shop, SecretSpec(Name="db", Driver=Driver("vault"), Labels=labels))
+
+    second = deploy(shop, replace(first.spec, Labels={**labels, label: value}))
+
+    assert (second.id != first.id, second.spec.Labels[label]) == (is_new, value)
 
 
 def test_data_beside_the_driver_is_refused(shop: Shop) -> None:
