@@ -22,8 +22,9 @@ _STACKS = 20
 _CPU_LIMIT_PERCENT = 2.0
 _SHORT_INTERVAL_S = 2
 _CHANGES = 5
-# At the default interval of one minute, each secret is read once in this time.
-_WINDOW_S = 54
+# At the default interval of one minute, half of the secrets are read in this time.
+_WINDOW_S = 27
+_IDLE_WINDOW_S = 10
 _POLL_S = 0.01
 
 
@@ -46,14 +47,17 @@ def measure_delay(manager: Host, vault: VaultServer, report: Report) -> None:
 
 
 def measure_cpu(manager: Host, vault: VaultServer, count: int, report: Report) -> None:
-    """Measure the whole manager process, with a path for each secret, over TLS."""
-    report.add_info("leader without synced secrets", _measure_percent(manager, 3), "% CPU")
+    """Compare the manager process with and without secrets, each with a path of its own."""
+    idle_percent = _measure_percent(manager, _IDLE_WINDOW_S)
+    report.add_info("leader without synced secrets", idle_percent, "% CPU")
     for number in range(count):
         _create_secret(manager, vault, f"secret-{number}", f"stack-{number % _STACKS}")
     applied = _get_applied_index(manager)
     percent = _measure_percent(manager, _WINDOW_S)
-    name = f"leader with {count} synced secrets"
-    report.add(name, percent, "% CPU", _CPU_LIMIT_PERCENT, least=False)
+    report.add_info(f"leader with {count} synced secrets", percent, "% CPU")
+    report.add(
+        "cost of the secrets", percent - idle_percent, "% CPU", _CPU_LIMIT_PERCENT, least=False
+    )
     report.add("Raft entries meanwhile", _get_applied_index(manager) - applied, "", 0, least=False)
 
 

@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
 
 from api.cluster_errors import InvalidSpec
 from api.types.configs import ConfigSpec
@@ -161,3 +163,21 @@ async def test_faults_name_their_cause(vault: VaultServer, leader: Leader) -> No
         await leader.cluster.set_labels({f"skep.vault.{label}": value})
         with pytest.raises(error, match=reason):
             await leader.read("kv/shop/db")
+
+
+async def test_login_and_read_name_the_namespace(leader: Leader) -> None:
+    """The real Vault of the tests has no namespaces, so a small server records the header."""
+    requests = []
+
+    async def respond(request: web.Request) -> web.Response:
+        requests.append((request.path, request.headers.get("X-Vault-Namespace")))
+        return web.json_response({"auth": {"client_token": "t"}, "data": {"a": "b"}})
+
+    async with RawTestServer(respond) as server:
+        address = f"http://{server.host}:{server.port}"
+        await leader.cluster.set_labels(
+            {"skep.vault.address": address, "skep.vault.namespace": "admin/shop"}
+        )
+        await leader.read("kv/db")
+
+    assert requests == [("/v1/auth/jwt/login", "admin/shop"), ("/v1/kv/db", "admin/shop")]

@@ -101,16 +101,17 @@ class SyncLoop:
         for group in sorted(changed_groups):
             self._restart(view, group)
         ended = [format_problem_id(name) for name in names if name not in self._groups]
+        ended += [] if self._groups else [SERVER_PROBLEM_ID]
         with suppress(Unavailable):  # the next leader removes them
-            await self._record(
-                dict.fromkeys(ended if self._groups else [*ended, SERVER_PROBLEM_ID])
-            )
+            await self._record(dict.fromkeys(ended))
         return NEVER
 
     def _update_member(self, view: View, name: str) -> list[SyncGroup]:
         """Move a secret into its present group; return the groups that have changed."""
-        secret = view.secrets.find(name=name)
-        new = parse_member(secret.spec) if secret and is_current_synced(secret) else None
+        secret = view.secrets.find(name=name)  # this ignores case
+        new = None
+        if secret is not None and secret.spec.Name == name and is_current_synced(secret):
+            new = parse_member(secret.spec)
         changed = []
         if old_group := self._groups.get(name):
             if new == (old_group, self._pollers[old_group].sources[name]):

@@ -22,7 +22,7 @@ from manager.secrets.rotate import distribute_version
 from manager.secrets.vault.core.groups import find_members, is_current_synced, parse_member
 from manager.secrets.vault.core.plan import SyncMember, SyncPlan, build_data, plan_sync
 from manager.secrets.vault.core.problems import describe_problems, store_problems
-from vault.core.sources import VaultSource
+from vault.core.sources import VaultSource, parse_source
 from vault.core.values import UnusableValue
 
 
@@ -56,16 +56,7 @@ async def prepare_sync(
     plan = plan_sync(view, members, fields, keeps_rollbacks=False)
     if plan.failures:
         raise UnusableValue(plan.failures.get(name) or min(plan.failures.values()))
-
-    def change(tx: Transaction) -> RotateResponse:
-        response = apply_plan(tx, members, plan, author, requested=name)[name]
-        others = [
-            f"secret {other} reads the same path, and got a new version too"
-            for other in sorted(plan.values.keys() - {name})
-        ]
-        return replace(response, Warnings=[*response.Warnings, *others])
-
-    return change
+    return lambda tx: apply_plan(tx, members, plan, author, requested=name)
 
 
 def load_members(view: View, sources: Mapping[str, VaultSource]) -> list[SyncMember]:
@@ -76,16 +67,16 @@ def load_members(view: View, sources: Mapping[str, VaultSource]) -> list[SyncMem
 
 def apply_plan(
     tx: Transaction, members: Sequence[SyncMember], plan: SyncPlan, author: str, requested: str = ""
-) -> dict[str, RotateResponse]:
+) -> RotateResponse:
     """Store a plan's versions and problems, and update each service once.
 
-    requested: a secret whose services are updated even if it has no new version.
+    requested: the secret of the response. Its services are updated even without a new version.
     Errors:  SyncOutdated, and those of a service update.
     """
     currents = []
-    for secret, _ in members:
+    for secret, source in members:
         name = secret.spec.Name
-        if tx.secrets.get(secret.id) != secret:
+        if tx.secrets.get(secret.id) != secret or parse_source(secret.spec) != source:
             raise SyncOutdated(name)
         if name in plan.values:
             new = SECRET.factory(new_object_id(), replace(secret.spec, Data=plan.values[name]))
@@ -94,14 +85,17 @@ def apply_plan(
         elif name == requested:
             currents.append(secret)
     store_problems(tx, describe_problems((secret for secret, _ in members), plan))
-    # The first call updates all services, so only its response lists them.
-    currents.sort(key=lambda current: current.spec.Name != requested)
-    return {
-        current.spec.Name: distribute_version(
-            tx, SECRET, current, author, is_new=current.spec.Name in plan.values, siblings=currents
-        )
-        for current in currents
-    }
+    # The first call updates all services; the others only check their values.
+    first, *others = sorted(currents, key=lambda current: current.spec.Name != requested)
+    is_new = first.spec.Name in plan.values
+    response = distribute_version(tx, SECRET, first, author, is_new=is_new, siblings=others)
+    for other in others:
+        distribute_version(tx, SECRET, other, author, is_new=True)
+    notes = [
+        f"secret {other.spec.Name} reads the same path, and got a new version too"
+        for other in others
+    ]
+    return replace(response, Warnings=[*response.Warnings, *notes])
 
 
 def _get_vault(env: ClusterEnv) -> FieldSource:

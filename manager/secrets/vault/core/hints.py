@@ -36,6 +36,6 @@ def explain_read_error(error: VaultRefused, path: str, stack: str, role: str) ->
         message = f"Vault has no value at {path}"
     else:
         return error
-    if "/data/" not in path:
+    if "/data/" not in path and "creds/" not in path:
         message += f"; with KV version 2, write {path.replace('/', '/data/', 1)}"
     return type(error)(message)

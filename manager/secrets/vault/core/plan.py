@@ -27,7 +27,7 @@ class SyncMember(NamedTuple):
 
 
 class SyncPlan(Struct, frozen=True, kw_only=True):
-    """The result of one read. All maps are by the secret's name, and the first is exclusive.
+    """The result of one read. The maps are by name; with `values`, the others are empty.
 
     values:     the data of the new versions.
     failures:   why a secret does not get Vault's value.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 import pytest
+from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
 from api.types.tasks import TaskSpec, TaskState
@@ -231,3 +232,17 @@ def test_sync_does_not_undo_the_rollback_of_a_service(cluster: Cluster) -> None:
     cluster.wait(60)
 
     assert [values for _, values, _ in list_running(cluster)] == [{"cert": 1, "key": 1}] * 2
+
+
+def test_secret_that_returns_in_another_case_is_synced(cluster: Cluster) -> None:
+    deploy(cluster, build_spec("Copy", field="key"))
+    old = cluster.view.secrets.find(name="Copy")
+    new = replace(old, id="new", spec=replace(old.spec, Name="copy"))
+    cluster.call(
+        cluster.env.store.update(lambda tx: (tx.secrets.remove(old.id), tx.secrets.create(new)))
+    )
+    put_pair(cluster, 2)
+
+    cluster.wait(INTERVAL_S)
+
+    assert cluster.view.secrets.find(name="copy").spec.Data == b"2"
