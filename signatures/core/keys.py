@@ -71,8 +71,8 @@ def is_signed_by(key: CosignKey, signature: bytes, message: bytes) -> bool:
         return _is_valid(key, signature, message, padding.PKCS1v15(), hashes.SHA256())
     if isinstance(key, ed25519.Ed25519PublicKey):
         return _is_valid(key, signature, message) or _is_valid_ed25519ph(key, signature, message)
-    algorithms = {type(CURVE_HASHES[key.curve.name]), hashes.SHA256}
-    return any(_is_valid(key, signature, message, ec.ECDSA(kind())) for kind in algorithms)
+    algorithms = (CURVE_HASHES[key.curve.name], hashes.SHA256())
+    return any(_is_valid(key, signature, message, ec.ECDSA(hash_)) for hash_ in algorithms)
 
 
 def _is_valid(key: CosignKey, signature: bytes, message: bytes, *algorithm: Any) -> bool:

@@ -26,8 +26,8 @@ log = structlog.get_logger(__name__)
 _TIMEOUT_S = 60
 _MAX_PROCESSES = 2
 _NOT_INSTALLED = (
-    "keyless signatures need the library sigstore, which this node lacks: install it with "
-    f"`{sys.executable} -m pip install 'skep-engine[sigstore]'`"
+    "keyless signatures need the extra skep-engine[sigstore], which this node lacks: run "
+    f"`pip --python {sys.executable} install 'sigstore==4.6.*'` on every node"
 )
 
 

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from sigstore._internal.tuf import DEFAULT_TUF_URL
 from sigstore._utils import read_embedded
 from tuf.api.exceptions import DownloadError, RepositoryError
-from tuf.api.metadata import TOP_LEVEL_ROLE_NAMES, Metadata
+from tuf.api.metadata import Metadata
 from tuf.ngclient.updater import Updater
 from tuf.ngclient.urllib3_fetcher import Urllib3Fetcher
 
@@ -87,6 +87,6 @@ def _refresh(mirror: str, first_root: bytes, directory: Path, now_s: float) -> _
         updater.download_target(target, str(path))
     expiries = [
         Metadata.from_file(str(directory / f"{role}.json")).signed.expires.timestamp()
-        for role in TOP_LEVEL_ROLE_NAMES
+        for role in ("root", "timestamp", "snapshot", "targets")
     ]
     return _CachedRoot(text=path.read_text("utf-8"), asked_s=now_s, expires_s=min(expiries))

@@ -2,6 +2,7 @@
 
 import json
 import sys
+from importlib.metadata import version
 
 import pytest
 from msgspec.structs import replace
@@ -133,12 +134,13 @@ async def test_unusable_trusted_root_is_no_verdict(verify):
 
 
 async def test_missing_extra_is_explained_and_does_not_stop_other_signers(verify, monkeypatch):
+    minor_version = version("sigstore").rpartition(".")[0]
     monkeypatch.setitem(sys.modules, "sigstore", None)
     key, keyless = new_key(), SIGSTORE.sign(BUNDLE)
 
-    with pytest.raises(Unsupported, match=r"pip install 'skep-engine\[sigstore\]'"):
+    with pytest.raises(Unsupported, match=f"pip --python .* install 'sigstore=={minor_version}"):
         check_installed()
-    with pytest.raises(VerificationUnavailable, match="need the library sigstore"):
+    with pytest.raises(VerificationUnavailable, match="need the extra"):
         await verify(keyless)
     verified = await verify(keyless, sign_bundle(key), signers=[SIGNER, key_signer(key)])
     assert verified.signer == "release"
