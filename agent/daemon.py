@@ -109,6 +109,8 @@ async def _serve(
     engine.install(app)
     swarm_env = swarm_wiring.install(swarm, app, engine)
     await resume(swarm_env)
+    if not swarm.membership.status.in_swarm:  # an operator may have removed the swarm's directory
+        await engine.containers.trust.set_swarm_policy(b"")
     app.prepare()
     headers = build_default_headers(installed_version())
     server = ApiServer(app, listeners, headers, swarm_wiring.create_shortcut(swarm))

@@ -17,10 +17,10 @@ from engine.images.record import ImageRecord
 from engine.trust.core.local_rules import ImageNames, list_sources
 from engine.trust.core.proofs import StoredProof, decode_proofs, encode_proofs
 from registry.core.manifest import MAX_MANIFEST_BYTES, ImageIndex, Manifest, parse_manifest
-from signatures.core.proof import Proof
+from signatures.core.proof import Proof, Verified
 from signatures.core.rules import RuleMatch
 from signatures.registry_repository import RegistryRepository
-from signatures.verifier import Verified, Verifier
+from signatures.verifier import Verifier
 
 _TIMEOUT_S: Final = 30.0
 

@@ -38,10 +38,6 @@ def push(registry, name, tag):
     return registry.local.push(name, tag, layers, config=SLEEP).manifest
 
 
-def get_example(name, registry):
-    return example("signed-images.md", name, {"registry.example.com": registry.host})
-
-
 def apply(manager, text):
     (shell.home(manager) / "trust.yaml").write_text(text)
     return shell.run(manager, "skep trust apply trust.yaml")
@@ -60,16 +56,24 @@ def test_first_policy_pins_a_signed_image_and_refuses_an_unsigned_one(swarm, reg
     manager, digest = swarm[0], push(registry, "shop/web", "1")
     push(registry, "shop/web", "2")
     setup = f"export COSIGN_PASSWORD= HOME=$PWD PATH={require_program('cosign').parent}:$PATH\n"
-    sign = get_example("sign", registry).replace("cosign sign", f"cosign sign {' '.join(OFFLINE)}")
+    sign = example("signed-images.md", "sign", registry.names).replace(
+        "cosign sign", f"cosign sign {' '.join(OFFLINE)}"
+    )
     shell.run(manager, setup + sign)
-    (shell.home(manager) / "trust.yaml").write_text(get_example("trust.yaml", registry))
+    (shell.home(manager) / "trust.yaml").write_text(
+        example("signed-images.md", "trust.yaml", registry.names)
+    )
 
-    output = shell.run(manager, get_example("apply", registry).replace("create", "create -d"))
+    output = shell.run(
+        manager, example("signed-images.md", "apply", registry.names).replace("create", "create -d")
+    )
 
     assert ["Signed", "by:", "release"] in map(str.split, output.splitlines())
     assert get_image(manager, "web") == f"{registry.host}/shop/web:1@{digest}"
     wait_for_tasks(manager, "web", 1)
-    refusal = shell.run(manager, get_example("refused", registry), exit_code=1)
+    refusal = shell.run(
+        manager, example("signed-images.md", "refused", registry.names), exit_code=1
+    )
     assert "the trust policy refuses image" in refusal
     assert "no signature was found" in refusal
 
@@ -110,7 +114,10 @@ def test_stack_is_refused_whole_until_notation_has_signed_its_image(swarm, regis
     signer = f'  vendor: {{notation: {{certificates-file: vendor.crt, identities: "{SUBJECT}"}}}}\n'
     rule = f"  - {{repositories: {registry.host}/vendor/*, signers: vendor}}\n"
     apply(
-        manager, get_example("trust.yaml", registry).replace("rules:\n", f"{signer}rules:\n{rule}")
+        manager,
+        example("signed-images.md", "trust.yaml", registry.names).replace(
+            "rules:\n", f"{signer}rules:\n{rule}"
+        ),
     )
     (home / "db.yml").write_text(f"services: {{db: {{image: '{registry.host}/vendor/db:1'}}}}")
     deploy = "skep stack deploy --resolve-image never -c db.yml data"
@@ -125,7 +132,7 @@ def test_stack_is_refused_whole_until_notation_has_signed_its_image(swarm, regis
 
 
 def test_warn_mode_reaches_docker_events_and_status(swarm, registry):
-    manager, strict = swarm[0], get_example("trust.yaml", registry)
+    manager, strict = swarm[0], example("signed-images.md", "trust.yaml", registry.names)
     apply(manager, strict.replace("mode: refuse", "mode: warn"))
 
     result = manager.docker("service", "create", "-d", "--name=beta", f"{registry.host}/shop/web:2")
@@ -148,7 +155,7 @@ def test_warn_mode_reaches_docker_events_and_status(swarm, registry):
 def test_catch_all_refuses_local_images_even_under_an_allowed_name(swarm, registry):
     manager, tool = swarm[0], f"{registry.host}/tools/sh"
     push(registry, "tools/sh", "1")
-    apply(manager, get_example("strict.yaml", registry))
+    apply(manager, example("signed-images.md", "strict.yaml", registry.names))
     wait_until(lambda: "policy refuses" in try_create(manager, "busybox"), "the new policy")
     manager.docker("tag", "busybox", f"{tool}:2")
     assert "was not pulled from" in try_create(manager, f"{tool}:2")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence, Set
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -20,7 +20,7 @@ from registry.core.digest import algorithm_of, digest_of
 from registry.core.manifest import MAX_MANIFEST_BYTES, Descriptor
 from registry.core.search import SearchResult
 from registry.download import BlobFile
-from registry.port import BlobSource, FetchedManifest
+from registry.port import BlobSource, FetchedManifest, FetchedPage
 
 _SERVICE = "/containerd.services.content.v1.Content"
 _INFO, _READ, _WRITE, _ABORT = (f"{_SERVICE}/{name}" for name in ("Info", "Read", "Write", "Abort"))
@@ -69,6 +69,19 @@ class SessionContentStore:
                 await file.append(self._read(blob.digest, file.size))
             if not file.is_complete:
                 raise InvalidArgument(f"{blob.digest} has {file.size} bytes, not {blob.size}")
+
+    async def read_page(
+        self,
+        reference: Reference,
+        path: str,
+        auth: AuthConfig | None,
+        *,
+        accept: str,
+        max_bytes: int,
+        absent: Set[int],
+    ) -> FetchedPage | None:
+        """Implement `Registry.read_page`."""
+        raise Unsupported(_BLOBS_ONLY_MESSAGE)
 
     async def tags(self, reference: Reference, auth: AuthConfig | None) -> list[str]:
         """Implement `Registry.tags`."""

@@ -16,6 +16,8 @@ class LanRegistry:
         self.local = local
         address, self._enter = lan.add_server_address()
         self.host = f"{address}:5000"
+        self.names = {"registry.example.com": self.host}
+        """The replacements for the manual's examples."""
         self._config = local.root / "lan.yml"
         config = (local.root / "config.yml").read_text()
         self._config.write_text(config.replace(local.host, self.host))
