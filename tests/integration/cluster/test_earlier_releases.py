@@ -115,6 +115,8 @@ def test_data_of_the_second_release_opens_with_histories_caches_and_journal() ->
             assert [now[route][key] for key in keys] == [before[route][key] for key in keys]
 
         assert read_in_task(first, "rotated", "/run/secrets/token") == "second"
+        versions = [(v["Version"], v["UsedBy"]) for v in first.get("/secrets/token/versions")]
+        assert versions == [(2, ["rotated"]), (1, [])]
         wait_for_tasks(first, "dependent", 1)
 
         assert "Completed" in second_release.buildx(first, "history", "ls")
