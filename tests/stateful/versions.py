@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 
 from api.types.tasks import TaskSpec, TaskState
@@ -30,9 +31,10 @@ class VersionModel:
     def check(self) -> None:
         """Check that no number is given twice, and that the policy removes nothing needed."""
         view = self._cluster.view
+        needed = _collect_needed_ids(view)
         for name, kind in CONTENTS.items():
             ids = self._list_ids(name)
-            assert _list_needed_ids(view, name) - self._removed_ids <= ids, f"{name} lost a version"
+            assert needed[name] - self._removed_ids <= ids, f"{name} lost a version"
             known = self._ids[name]
             for entry in list_history(self._cluster.env, kind, name) if ids else ():
                 assert known.setdefault(entry.Version, entry.ID) == entry.ID, "a number repeats"
@@ -41,8 +43,9 @@ class VersionModel:
 
     def check_at_rest(self) -> None:
         """Check that each name keeps no more unneeded versions than its label asks for."""
+        needed = _collect_needed_ids(self._cluster.view)
         for name, count in KEEP_COUNTS.items():
-            unneeded = self._list_ids(name) - _list_needed_ids(self._cluster.view, name)
+            unneeded = self._list_ids(name) - needed[name]
             assert len(unneeded) <= count, f"{name} keeps too many versions"
 
     def _list_ids(self, name: str) -> set[str]:
@@ -50,8 +53,12 @@ class VersionModel:
         return {version.id for version in rows if version.spec.Name.startswith(name)}
 
 
-def _list_needed_ids(view: View, name: str) -> set[str]:
-    return {content_ids(template).get(name) for template in _iter_templates(view)} - {None}
+def _collect_needed_ids(view: View) -> dict[str, set[str]]:
+    needed: dict[str, set[str]] = defaultdict(set)
+    for template in _iter_templates(view):
+        for name, version_id in content_ids(template).items():
+            needed[name].add(version_id)
+    return needed
 
 
 def _iter_templates(view: View) -> Iterator[TaskSpec]:
