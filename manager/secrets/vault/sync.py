@@ -92,7 +92,7 @@ def apply_plan(
     for other in others:
         distribute_version(tx, SECRET, other, author, is_new=True)
     notes = [
-        f"secret {other.spec.Name} reads the same path, and got a new version too"
+        f"secret {other.spec.Name} reads the same path, and gets a new version too"
         for other in others
     ]
     return replace(response, Warnings=[*response.Warnings, *notes])

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from collections import Counter
 
 import pytest
@@ -246,3 +248,10 @@ def test_secret_that_returns_in_another_case_is_synced(cluster: Cluster) -> None
     cluster.wait(INTERVAL_S)
 
     assert cluster.view.secrets.find(name="copy").spec.Data == b"2"
+
+
+def test_manager_starts_without_the_loop_the_client_and_the_signing_library() -> None:
+    lazy = {"manager.secrets.vault.loop", "vault.client", "joserfc"}
+    code = f"import sys, manager.wiring; sys.exit(any(name in sys.modules for name in {lazy}))"
+
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -73,7 +73,7 @@ def test_rotate_syncs_the_pair_now_even_after_a_rollback(cluster: Cluster) -> No
         response = cluster.call(rotate_secret_or_config(cluster.env, SECRET, "key", None, SYSTEM))
 
         assert (response.Version, response.Services) == (number, ["web"])
-        assert response.Warnings == ["secret cert reads the same path, and got a new version too"]
+        assert response.Warnings == ["secret cert reads the same path, and gets a new version too"]
         assert get_values(cluster) == [2, 2]
         synced.check_pairs_match(cluster)
         cluster.call(roll_back_secret_or_config(cluster.env, SECRET, "cert", 0, SYSTEM))
