@@ -29,9 +29,9 @@ class PostgresServer:
     ip: str
     port: int
 
-    def query(self, sql: str, *, check: bool = True) -> str:
+    def query(self, sql: str, database: str = "postgres", *, check: bool = True) -> str:
         """Run SQL as the administrator; return the rows, a line each."""
-        target = ("-h", str(self.work_dir), "-p", str(self.port), "-U", "postgres")
+        target = ("-h", str(self.work_dir), "-p", str(self.port), "-U", "postgres", database)
         psql = str(require_program("psql", "postgresql"))
         return run(psql, "-XAtq", *target, "-c", sql, check=check).strip()
 
