@@ -134,6 +134,7 @@ def test_generated_secrets_reach_a_task_and_are_renewed(manager: Host) -> None:
         60,
     )
     wait_until(lambda: "generated" in _list_causes(manager, "brief"), "a renewal", 60)
+    manager.docker("secret", "rm", "brief")
     assert _list_causes(manager, "session-key") == ["generated", "created"]
 
 

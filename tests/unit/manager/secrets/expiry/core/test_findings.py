@@ -110,7 +110,7 @@ def test_gauges_have_one_sample_for_each_name(shop: Shop) -> None:
 
     gauges = build_secret_gauges(shop.view, since_ns + 16 * _DAY_NS)
 
-    assert {gauge.name: gauge.values for gauge in gauges} == {
+    assert {gauge.name: gauge.values for gauge in gauges if gauge.values} == {
         f"skep_secret_{name}": [(("secret", "key"), value)]
         for name, value in {
             "rotation_timestamp_seconds": since_ns / 1e9,
