@@ -12,7 +12,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from socketserver import ThreadingUnixStreamServer
@@ -54,7 +54,8 @@ class SecretPlugin:
 
 @contextmanager
 def run_plugin(socket_path: Path, journal: Path) -> Iterator[SecretPlugin]:
-    """Run the plugin during the block."""
+    """Run the plugin during the block, and leave no socket or new directory behind."""
+    new_directories = [parent for parent in socket_path.parents if not parent.exists()]
     plugin = SecretPlugin(socket_path, journal)
     try:
         plugin.start()
@@ -62,6 +63,9 @@ def run_plugin(socket_path: Path, journal: Path) -> Iterator[SecretPlugin]:
     finally:
         plugin.kill()
         socket_path.unlink(missing_ok=True)
+        for directory in new_directories:
+            with suppress(OSError):  # another test's plugin may be there
+                directory.rmdir()
 
 
 def _answer(request: dict[str, Any], number: int) -> tuple[int, object]:
