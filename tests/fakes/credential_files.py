@@ -4,14 +4,16 @@ from __future__ import annotations
 
 
 class FakeCredentialFiles:
-    """Implements `CredentialFiles`."""
+    """Implements `CredentialFiles`. `history` has the content of each write."""
 
     def __init__(self) -> None:
         self.contents: dict[str, bytes] = {}
+        self.history: list[bytes] = []
 
     async def write(self, path: str, content: bytes) -> None:
         """Record the file."""
         self.contents[path] = content
+        self.history.append(content)
 
     async def read(self, path: str) -> bytes | None:
         """Return the file's content."""

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from agent.core.assignments import AssignmentsMessage
 from agent.ports.dispatcher import (
     DispatcherClient,
     HeartbeatReply,
+    IdentityToken,
     LeaderRedirect,
     LogSubscriptionMessage,
     PublishLogsMessage,
@@ -81,6 +82,7 @@ class FakeManager:
     report_error: SkepError | None = None
     subscriptions: asyncio.Queue[LogSubscriptionMessage] = field(default_factory=asyncio.Queue)
     published: dict[str, list[PublishLogsMessage | None]] = field(default_factory=dict)
+    token_source: Callable[[str, str, int], IdentityToken] | None = None
     may_report: asyncio.Event = field(default_factory=_set_event)
 
     async def session(
@@ -190,6 +192,11 @@ class FakeManager:
         if self.report_error is not None:
             raise self.report_error
         self.reports.append(dict(updates))
+
+    async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
+        """Return a token from `token_source`."""
+        assert self.token_source is not None
+        return self.token_source(task_id, audience, lifetime_s)
 
     async def listen_orders(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage]:
         """Yield the queued subscriptions."""

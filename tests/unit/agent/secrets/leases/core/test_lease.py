@@ -1,0 +1,143 @@
+"""The state machine of a lease."""
+
+from __future__ import annotations
+
+import math
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from agent.secrets.leases.core.lease import (
+    Lease,
+    LeaseAction,
+    activate,
+    describe_problem,
+    plan_action,
+    record_failure,
+    record_refusal,
+    record_renewal,
+    record_revocation,
+    retire,
+    start_term,
+)
+from agent.secrets.leases.core.requests import LeasedSecret, LeaseRequest
+from vault.core.responses import VaultResponse
+from vault.core.settings import VaultSettings
+from vault.core.values import UnusableValue
+
+REQUEST = LeaseRequest(path="a/b", secrets=(LeasedSecret("s", "db", "", ""),))
+EPOCH_S = 1_700_000_000
+randoms = st.floats(0, 1, exclude_max=True)
+
+
+def log_in(ttl_s: float = 1000, random: float = 0) -> Lease:
+    term = start_term(ttl_s, 0, random, is_renewable=True)
+    vault = VaultSettings(address="https://vault")
+    return Lease(number=1, request=REQUEST, vault=vault, token="t0ken", token_term=term)
+
+
+def take(ttl_s: int = 100, token_ttl_s: int = 1000, random: float = 0) -> Lease:
+    response = VaultResponse(data={"key": "v4lue"}, lease_id="l", ttl_s=ttl_s, is_renewable=True)
+    return activate(log_in(token_ttl_s, random), response, 0, EPOCH_S, random)
+
+
+def issue(lifetime_s: int) -> Lease:
+    response = VaultResponse(data={"certificate": "PEM", "expiration": EPOCH_S + lifetime_s})
+    return activate(log_in(), response, 0, EPOCH_S, 0)
+
+
+@given(randoms)
+def test_renewal_is_due_near_two_thirds(random: float) -> None:
+    time_s, action = plan_action(take(random=random), 0)
+
+    assert action is LeaseAction.RENEW_LEASE
+    assert 60 <= time_s <= 70.001
+
+
+@given(
+    ttl_s=st.integers(10, 1000),
+    token_ttl_s=st.integers(10, 1000),
+    extra_s=st.integers(0, 5000),
+    token_extra_s=st.integers(0, 5000),
+    random=randoms,
+)
+def test_successor_is_due_well_before_either_maximum_age(
+    ttl_s: int, token_ttl_s: int, extra_s: int, token_extra_s: int, random: float
+) -> None:
+    limits = {
+        LeaseAction.RENEW_LEASE: (ttl_s, ttl_s + extra_s),
+        LeaseAction.RENEW_TOKEN: (token_ttl_s, token_ttl_s + token_extra_s),
+    }
+    lease, now_s = take(ttl_s, token_ttl_s, random), 0.0
+    while lease.ending_s > now_s:
+        now_s, action = plan_action(lease, now_s)
+        assert now_s < lease.expires_s
+        full_s, max_age_s = limits[action]
+        lease = record_renewal(lease, action, min(full_s, max_age_s - now_s), now_s, random)
+
+    assert min(max_s for _, max_s in limits.values()) - now_s >= 0.29 * min(ttl_s, token_ttl_s)
+
+
+def test_pending_lease_is_left_to_its_read() -> None:
+    assert plan_action(log_in(), 5000)[0] == math.inf
+
+
+def test_certificate_needs_no_token_and_ends_by_its_expiration() -> None:
+    lease = issue(10_000)
+
+    assert plan_action(lease, 0) == (0, LeaseAction.REVOKE)
+    assert (lease.ending_s, lease.expires_s) == (6000, 10_000)
+    assert plan_action(record_revocation(lease), 0)[0] == math.inf
+
+
+def test_certificate_that_has_expired_by_the_nodes_clock_is_refused() -> None:
+    with pytest.raises(UnusableValue, match="has expired by this node's clock"):
+        issue(-1)
+
+
+def test_stored_value_never_ends() -> None:
+    response = VaultResponse(data={"key": "value", "expiration": 5}, ttl_s=3600)
+
+    assert activate(log_in(), response, 0, EPOCH_S, 0).ending_s == math.inf
+
+
+def test_retired_lease_is_renewed_during_its_grace_period() -> None:
+    lease = retire(take(), 90)
+
+    assert plan_action(lease, 0) == (60, LeaseAction.RENEW_LEASE)
+    assert plan_action(lease, 95) == (90, LeaseAction.REVOKE)
+    assert plan_action(record_revocation(lease), 95) == (90, LeaseAction.FORGET)
+
+
+def test_end_of_the_task_cuts_the_grace_period_short() -> None:
+    assert plan_action(retire(retire(take(), 50), 10), 10) == (10, LeaseAction.REVOKE)
+
+
+def test_failures_back_off_and_are_shown_from_the_second() -> None:
+    once = record_failure(take(), LeaseAction.RENEW_LEASE, "down", 60, 0)
+    twice = record_failure(once, LeaseAction.RENEW_LEASE, "down", 61, 0)
+
+    assert (plan_action(once, 60)[0], describe_problem([once], 60)) == (60.5, "")
+    assert plan_action(twice, 61)[0] == 62
+    assert describe_problem([twice], 61) == "secret db: cannot renew the lease: down"
+    assert twice.ending_s == math.inf
+
+
+def test_refused_renewal_needs_a_successor_at_once() -> None:
+    assert record_refusal(take(), LeaseAction.RENEW_LEASE, "not found", 60).ending_s == 60
+
+
+def test_revocation_is_given_up_once_the_token_has_expired() -> None:
+    lease = retire(take(), 0)
+
+    assert record_failure(lease, LeaseAction.REVOKE, "down", 999, 0).token
+    assert not record_failure(lease, LeaseAction.REVOKE, "down", 1000, 0).token
+
+
+def test_lease_survives_encoding_and_shows_no_credentials() -> None:
+    lease = take()
+
+    assert msgspec.msgpack.decode(msgspec.msgpack.encode(lease), type=Lease) == lease
+    assert repr(lease) == "Lease(number=1, phase=active)"

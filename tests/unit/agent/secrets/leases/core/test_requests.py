@@ -1,0 +1,35 @@
+"""Secrets share a lease if they make the same request."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.secrets.leases.core.requests import list_requests
+from api.types.assignments import AssignedSecret
+
+
+def secret(name: str, **labels: str) -> AssignedSecret:
+    labels = {"mode": "leased", "path": "pki/issue/web", "field": name, **labels}
+    return AssignedSecret(
+        ID=name, Name=name, LeaseLabels={f"skep.vault.{k}": v for k, v in labels.items()}
+    )
+
+
+def test_secrets_of_one_path_share_a_request_with_the_longest_grace_period() -> None:
+    secrets = [secret("key", grace="1s"), secret("crt", grace="1m")]
+
+    (request,) = list_requests(secrets, str)
+
+    assert (request.subject, request.grace_s) == ("secrets crt, key", 60)
+    assert list_requests(reversed(secrets), str) == [request]
+
+
+@pytest.mark.parametrize("labels", [{"path": "pki/issue/db"}, {"role": "b"}, {"param.ttl": "1h"}])
+def test_another_path_role_or_parameter_is_another_request(labels: dict[str, str]) -> None:
+    assert len(list_requests([secret("a"), secret("b", **labels)], str)) == 2
+
+
+def test_parameters_are_expanded() -> None:
+    (request,) = list_requests([secret("a", **{"param.common_name": "web"})], str.upper)
+
+    assert request.params == (("common_name", "WEB"),)
