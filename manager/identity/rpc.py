@@ -8,6 +8,8 @@ from typing import Any
 import grpc.aio
 import msgspec
 
+from api.cluster_errors import InvalidSpec
+from api.errors import InvalidArgument
 from api.identity_labels import VAULT_AUDIENCE
 from manager.identity.core.audiences import authorize_token, has_leased_secret
 from manager.identity.tokens import issue_token
@@ -40,7 +42,10 @@ class IdentityService(IdentityServicer):
         )
         task = view.tasks.require(request.task_id)
         is_for_leases = request.audience == VAULT_AUDIENCE and has_leased_secret(view, task)
-        settings = msgspec.msgpack.encode(load_settings(view)) if is_for_leases else b""
+        try:
+            settings = msgspec.msgpack.encode(load_settings(view)) if is_for_leases else b""
+        except InvalidSpec as error:  # the task's error needs no prefix for the Docker CLI
+            raise InvalidArgument(error.reason) from error
         return IssueTokenResponse(
             token=await issue_token(self._store, granted),
             lifetime_s=granted.lifetime_s,

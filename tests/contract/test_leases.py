@@ -290,7 +290,7 @@ async def test_failed_revocation_is_repeated_by_the_next_daemon(node: Node) -> N
 async def test_task_that_is_removed_during_its_read_leaves_no_lease(node: Node) -> None:
     async with node.harness.running():
         node.assign()
-        while not node.leases:
+        while not node.leases:  # noqa: ASYNC110 - stops between two iterations of the loop
             await asyncio.sleep(0)
 
         node.send()

@@ -12,7 +12,7 @@ from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import EngineDescription, NodeDescription
 from api.types.resources import ResourceObject
-from api.types.tasks import ContainerStatus, ReloadStatus, TaskState, TaskStatus
+from api.types.tasks import LEASE_ENDING, ContainerStatus, ReloadStatus, TaskState, TaskStatus
 from api.wire_version import version_plugins
 from manager.core.dispatcher.assign import AssignedObject, AssignmentKey
 from manager.core.dispatcher.node_status import Registration
@@ -36,10 +36,14 @@ class Container:
     status: ContainerStatus | None = None
     files: dict[str, bytes] = field(default_factory=dict)
     reload: ReloadStatus | None = None
+    is_lease_ending: bool = False
     timer: asyncio.TimerHandle | None = None
 
     def to_status(self) -> TaskStatus:
-        return TaskStatus(State=self.state, ContainerStatus=self.status, Reload=self.reload)
+        message = LEASE_ENDING if self.is_lease_ending and self.state is S.RUNNING else ""
+        return TaskStatus(
+            State=self.state, Message=message, ContainerStatus=self.status, Reload=self.reload
+        )
 
 
 class Agent:
@@ -80,6 +84,13 @@ class Agent:
         for task_id, container in self.containers.items():
             if container.state is state:
                 self._enter(task_id, S.FAILED)
+
+    def end_leases(self) -> None:
+        """Ask for a successor for each running container, as before a lease's maximum age."""
+        for task_id, container in self.containers.items():
+            if container.state is S.RUNNING:
+                container.is_lease_ending = True
+                self._enqueue_report(task_id)
 
     def check(self) -> None:
         """Raise the error of a session that has failed."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import ceil
 
 from api.secret_variables import parse_variables
-from api.types.tasks import TaskSpec, TaskState
+from api.types.tasks import LEASE_ENDING, TaskSpec, TaskState
 from manager.cluster.secrets import SECRET
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
@@ -71,6 +71,11 @@ def check_variables_follow_templates(cluster: Cluster) -> None:
         pairs = [(task.spec, task.service_labels) for task in live_tasks(cluster.view, service)]
         for template, labels in (*pairs, (service.spec.TaskTemplate, service.spec.Labels)):
             assert parse_variables(labels).keys() <= {to_variable_name(image_of(template))}
+
+
+def check_ending_leases_are_replaced(cluster: Cluster) -> None:
+    """At rest, no task waits for a successor because of its lease."""
+    assert [task.name for task in cluster.view.tasks if task.status.Message == LEASE_ENDING] == []
 
 
 def check_drains(cluster: Cluster) -> None:

@@ -497,6 +497,12 @@ class ClusterMachine(RuleBasedStateMachine):
         self.cluster.agents[node_id].kill_all()
         self.cluster.wait(pause_s)
 
+    @rule(node_ids=st.lists(nodes, min_size=1, max_size=3), pause_s=pauses)
+    def end_leases(self, node_ids: list[str], pause_s: float) -> None:
+        for node_id in node_ids:
+            self.cluster.agents[node_id].end_leases()
+        self.cluster.wait(pause_s)
+
     @rule(is_restart=st.booleans(), pause_s=pauses)
     def replace_leader(self, is_restart: bool, pause_s: float) -> None:
         self.cluster.replace_leader(20 if is_restart else 1, from_snapshot=is_restart)
@@ -526,6 +532,7 @@ class ClusterMachine(RuleBasedStateMachine):
         gateway.check_hosts_served(cluster)
         autoscale.check_load_is_met(cluster)
         synced.check_follows_vault(cluster)
+        invariants.check_ending_leases_are_replaced(cluster)
         self.stack.check_at_rest()
         self.versions.check_at_rest()
         for service in cluster.services:

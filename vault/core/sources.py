@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from enum import StrEnum
 from typing import Final
 
@@ -143,6 +143,14 @@ def parse_source_labels(labels: Mapping[str, str]) -> VaultSource:
         label = f"{PARAM_PREFIX}{min(source.params)}" if source.params else GRACE
         raise label_error(label, f"it needs {MODE}=leased")
     return source
+
+
+def expand_placeholders(labels: Mapping[str, str], expand: Callable[[str], str]) -> dict[str, str]:
+    """Return a leased secret's labels with a task's placeholders in its path and parameters."""
+    return {
+        label: expand(value) if label == PATH or label.startswith(PARAM_PREFIX) else value
+        for label, value in labels.items()
+    }
 
 
 def _has_driver(spec: SecretSpec) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from api.cluster_errors import InvalidSpec
-from api.container_templates import TEMPLATE_NAME
+from api.container_templates import TEMPLATE_NAME, build_expander
 from api.templates.errors import CallError, TemplateError
 from api.templates.execute import render
 from api.templates.limits import Budget
@@ -25,7 +25,7 @@ from manager.secrets.generate.core.settings import (
     check_has_driver,
     is_generated,
 )
-from vault.core.sources import Mode, parse_source
+from vault.core.sources import Mode, collect_labels, expand_placeholders, parse_source
 
 SECRET_LIMIT_BYTES = 500 * 1024
 CONFIG_LIMIT_BYTES = 1000 * 1024
@@ -44,6 +44,7 @@ def check_secret_spec(spec: SecretSpec) -> None:
                 raise InvalidSpec(
                     "a leased secret takes no data: each task gets its own from Vault"
                 )
+            _check_placeholders(spec)
             check_storable(spec)
             return
     elif is_plugin_secret(spec):
@@ -68,6 +69,13 @@ def check_changed_labels(spec: SecretSpec | ConfigSpec, stored: Mapping[str, str
     """Reject invalid labels, except those that an older release has stored. Errors: InvalidSpec."""
     check_expires(spec.Labels, stored)
     check_has_driver(spec, stored)
+
+
+def _check_placeholders(spec: SecretSpec) -> None:
+    try:
+        expand_placeholders(collect_labels(spec), build_expander(SAMPLE_CONTEXT, Budget()))
+    except TemplateError as error:
+        raise InvalidSpec(f"invalid placeholder in a path or parameter: {error.message}") from error
 
 
 def _check_size(noun: str, data: bytes, limit_bytes: int) -> None:

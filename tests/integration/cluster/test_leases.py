@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 from cryptography import x509
@@ -14,6 +15,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from joserfc import jwt
 from joserfc.jwk import KeySet
 
+from manager.core.objects.secret import NO_DATA_REASON
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.leftovers import find_swarm_leftovers
@@ -25,6 +27,8 @@ from tests.integration.cluster.services import (
     wait_for_tasks,
 )
 from tests.integration.node.node import wait_until
+from tests.manual import shell
+from tests.manual.pages import example
 from tests.postgres_server import PostgresServer, run_postgres
 from tests.vault_server import VaultServer, run_vault
 from tests.vault_setup import trust_cluster
@@ -34,17 +38,15 @@ POLICY = """
 path "database/creds/shop" { capabilities = ["read"] }
 path "pki/issue/shop" { capabilities = ["update"] }
 """
-SIGNAL = "--label=skep.secrets.change-mode=signal"
 SWITCH = "--label=skep.secrets.change-mode=none"
-IDLE = ("busybox", "sleep", "1000")
+IDLE = ("--no-resolve-image", "busybox", "sleep", "1000")
 
 
 @pytest.fixture(scope="module")
 def vault(swarm: Cluster) -> Iterator[VaultServer]:
     with run_vault(swarm[0].network) as vault:
         swarm[0].skep("cluster", "label", f"skep.vault.address={vault.address}")
-        keys = swarm[0].skep("identity", "keys", "--format", "pem")
-        trust_cluster(vault, keys, task_policy=POLICY)
+        trust(swarm[0], vault)
         vault.mount("pki")
         vault.write("pki/root/generate/internal", common_name="Shop", key_type="ec")
         vault.write("pki/roles/shop", allow_any_name=True, key_type="ec")
@@ -67,6 +69,10 @@ def manager(swarm: Cluster, vault: VaultServer, postgres: PostgresServer) -> Ite
         swarm[0].docker("secret", "rm", *ids, check=False)  # the leader may remove older versions
     wait_until(lambda: not postgres.list_vault_users(), "the users to be dropped", 60)
     wait_until(lambda: not vault.list_leases("auth/jwt/login"), "the tokens to be revoked", 60)
+
+
+def trust(manager: Host, vault: VaultServer) -> None:
+    trust_cluster(vault, manager.skep("identity", "keys", "--format", "pem"), task_policy=POLICY)
 
 
 def create_leased(manager: Host, name: str, path: str, field: str, *labels: str) -> None:
@@ -129,23 +135,47 @@ def run_in_when_back(manager: Host, task: dict, script: str) -> str:
     return run_in(manager, task, script)
 
 
-def test_rotation_gives_each_task_a_new_lease_and_then_revokes_the_old_one(
-    manager: Host, postgres: PostgresServer
+def test_manuals_stack_gets_new_leases_by_a_rotation_and_not_by_a_deploy(
+    manager: Host, vault: VaultServer, postgres: PostgresServer
 ) -> None:
-    create_leased(manager, "user", "database/creds/shop", "username", "grace=1s")
-    flags = ("--secret=user", SIGNAL, "--replicas=2", "--update-monitor=1ms")
-    script = "trap 'cat /run/secrets/user > /told' HUP; while :; do sleep 1000 & wait; done"
-    create_service(manager, "web", *flags, "busybox", "sh", "-c", script)
-    started = wait_for_tasks(manager, "web", 2)
-    old_users = set(postgres.list_vault_users())
+    changes = {"30s": "1s", "replicas: 2": "replicas: 2\n      update_config: {monitor: 1ms}"}
+    (shell.home(manager) / "leases.yml").write_text(example("vault.md", "leased-stack", changes))
+    offline = "deploy --resolve-image never"
+    deploy, rotate = example("vault.md", "new-leases", {"deploy": offline}).splitlines()
+    try:
+        shell.run(manager, vault.shell_setup + example("vault.md", "task-role") + deploy)
+        started = wait_for_tasks(manager, "shop_api", 2)
+        old_users = set(postgres.list_vault_users())
+        shell.run(manager, f"docker stack {offline} -d -c leases.yml shop")
+        shell.run(manager, f"skep stack {offline} -c leases.yml shop")
+        assert len(manager.get("/secrets/shop_db-user/versions")) == 1
 
-    manager.skep("secret", "rotate", "user")
+        shell.run(manager, rotate)
 
-    wait_until(lambda: not old_users & set(postgres.list_vault_users()), "the revocation", 60)
-    read = "until [ -s /told ]; do sleep 0.1; done; cat /told"
-    new_users = {run_in(manager, task, read) for task in started}
+        wait_until(lambda: not old_users & set(postgres.list_vault_users()), "the revocation", 60)
+    finally:
+        trust(manager, vault)
+    new_users = {run_in(manager, task, "cat /run/secrets/db-user") for task in started}
     assert set(postgres.list_vault_users()) == new_users
-    assert len(new_users) == len(tasks(manager, "web")) == 2
+    assert len(new_users) == len(tasks(manager, "shop_api")) == 2
+    logs = partial(manager.docker, "service", "logs", "--raw", "shop_api")
+    wait_until(lambda: set(logs().stdout.split()) == new_users, "the signals", 60)
+    assert "PRIVATE KEY" in run_in(manager, started[0], "cat /run/secrets/tls")
+
+
+def test_leased_secret_is_refused_where_it_cannot_work(manager: Host) -> None:
+    create_certificate(manager)
+    service = "docker service create -d --no-resolve-image --name web --label"
+    https = "skep.http.port=80 --label skep.http.host=a.test --label skep.http.certificate=crt,key"
+    secret = "docker secret create --driver vault --label skep.vault.mode=leased --label"
+    for command, reason in (
+        (f"{service} {https} busybox", NO_DATA_REASON),
+        (f"{service} skep.rollout.notify.secret=key busybox", NO_DATA_REASON),
+        ("skep cluster label skep.vault.ca=crt", NO_DATA_REASON),
+        ("echo new | skep secret rotate key -", "each task gets its own value"),
+        (f"{secret} skep.vault.path=pki/{{{{.Name}}}} other", "invalid placeholder"),
+    ):
+        assert reason in shell.run(manager, command, exit_code=1)
 
 
 def test_certificate_and_key_are_renewed_by_a_switch_or_by_a_new_task(manager: Host) -> None:
@@ -208,22 +238,21 @@ def test_denied_path_rejects_the_task(manager: Host) -> None:
 
 
 def test_token_file_logs_in_to_vault_and_is_refreshed(manager: Host, vault: VaultServer) -> None:
-    labels = ("--label=skep.identity.audience=vault", "--label=skep.identity.lifetime=10s")
-    create_service(manager, "web", *labels, "--user=1000", "--read-only", *IDLE)
-    (task,) = wait_for_tasks(manager, "web", 1)
-    first = run_in(manager, task, "cat /run/identity/token")
+    create, _, read = example("identity.md", "token", {"15m": "10s"}).partition("docker exec")
+    shell.run(manager, create.replace("create", "create -d --no-resolve-image"))
+    (task,) = wait_for_tasks(manager, "reports", 1)
+    first = shell.run(manager, f"docker exec {read}")
 
-    body = r"{\"role\": \"skep-task\", \"jwt\": \"$(cat /run/identity/token)\"}"
-    login = f'wget -qO- --post-data "{body}" {vault.address}/v1/auth/jwt/login'
-    auth = json.loads(run_in(manager, task, login))["auth"]
+    login = vault.shell_setup + example("identity.md", "login")
+    auth = json.loads(shell.run(manager, login))["auth"]
     vault.write("auth/token/revoke", token=auth["client_token"])
 
-    assert auth["metadata"]["service"] == "web"
+    assert auth["metadata"]["service"] == "reports"
     keys = KeySet.import_key_set(json.loads(manager.skep("identity", "keys", "--format", "jwks")))
     claims = jwt.decode(first, keys).claims
     assert (claims["task_id"], claims["exp"] - claims["iat"]) == (task["ID"], 10)
     wait_until(lambda: run_in(manager, task, "cat /run/identity/token") != first, "a token", 60)
-    assert len(tasks(manager, "web")) == 1
+    assert len(tasks(manager, "reports")) == 1
 
 
 def test_node_that_leaves_revokes_its_leases(

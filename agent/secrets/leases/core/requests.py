@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from msgspec import Struct
 
 from api.types.assignments import AssignedSecret
-from vault.core.sources import VaultSource, parse_source_labels
+from vault.core.sources import VaultSource, expand_placeholders, parse_source_labels
 
 
 class LeasedSecret(Struct, frozen=True, order=True):
@@ -48,8 +48,8 @@ def list_requests(
     """
     groups: dict[tuple[str, tuple[tuple[str, str], ...], str], dict[LeasedSecret, VaultSource]] = {}
     for secret in secrets:
-        source = parse_source_labels(secret.LeaseLabels)
-        params = tuple(sorted((name, expand(value)) for name, value in source.params.items()))
+        source = parse_source_labels(expand_placeholders(secret.LeaseLabels, expand))
+        params = tuple(sorted(source.params.items()))
         member = LeasedSecret(secret.ID, secret.Name, source.field, source.template)
         groups.setdefault((source.path, params, source.role), {})[member] = source
     return [

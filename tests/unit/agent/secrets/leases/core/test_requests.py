@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
 from agent.secrets.leases.core.requests import list_requests
+from api.cluster_errors import InvalidSpec
 from api.types.assignments import AssignedSecret
 
 
@@ -29,7 +32,18 @@ def test_another_path_role_or_parameter_is_another_request(labels: dict[str, str
     assert len(list_requests([secret("a"), secret("b", **labels)], str)) == 2
 
 
-def test_parameters_are_expanded() -> None:
-    (request,) = list_requests([secret("a", **{"param.common_name": "web"})], str.upper)
+def expand_to(value: str) -> Callable[[str], str]:
+    return lambda text: text.replace("{{.Service.Name}}", value)
 
-    assert request.params == (("common_name", "WEB"),)
+
+def test_path_and_parameters_are_expanded() -> None:
+    labels = {"path": "pki/issue/{{.Service.Name}}", "param.common_name": "{{.Service.Name}}"}
+
+    (request,) = list_requests([secret("a", **labels)], expand_to("db"))
+
+    assert (request.path, request.params) == ("pki/issue/db", (("common_name", "db"),))
+
+
+def test_expanded_path_is_validated_again() -> None:
+    with pytest.raises(InvalidSpec, match="write a path"):
+        list_requests([secret("a", path="pki/{{.Service.Name}}")], expand_to("../sys"))
