@@ -99,9 +99,11 @@ def validate_labels(spec: SecretSpec) -> dict[str, str]:
 
 
 def has_same_lease(stored: SecretSpec, new: SecretSpec) -> bool:
-    """Return whether two leased secrets ask Vault for the same value. Errors: InvalidSpec."""
-    first, second = (parse_source_labels(collect_labels(spec)) for spec in (stored, new))
-    return first == msgspec.structs.replace(second, grace_s=first.grace_s)
+    """Return whether two leased secrets have the same settings. Errors: InvalidSpec.
+
+    Any difference needs a new version, because a node gets the labels of a version only once.
+    """
+    return parse_source_labels(collect_labels(stored)) == parse_source_labels(collect_labels(new))
 
 
 def parse_source(spec: SecretSpec) -> VaultSource | None:

@@ -93,8 +93,8 @@ async def _switch_when_due(
             prefix = f"{lease.request.subject}: cannot get new credentials"
             await leases.notices.retry(prefix, partial(leases.take, lease.request))
         await leases.notices.retry("cannot switch to new credentials", switch_files)
-        replaced = [lease for lease in leases.in_use if lease.phase is Phase.REPLACED]
-        leases.retire(filter(may_switch, replaced), has_grace=True)
+        # Only these: a reload may have replaced others since, whose successors are not in place.
+        leases.retire(due, has_grace=True)
 
 
 async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], bool]) -> None:

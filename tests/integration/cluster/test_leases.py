@@ -214,7 +214,8 @@ def test_sealed_vault_delays_new_tasks_and_leaves_running_ones_alone(
         wait_until(lambda: "Vault is sealed" in list_errors(manager, "running"), "the reason", 60)
         reason = "waits for secrets crt, key: Vault is sealed"
         wait_until(lambda: reason in list_errors(manager, "waiting"), "the reason", 60)
-        assert "Vault is sealed" in manager.skep("status", check=False)
+        problems = manager.get("/cluster/overview")["Problems"]
+        assert ("running", "credentials") in [(p["Name"], p["Reason"]) for p in problems]
         assert "BEGIN CERTIFICATE" in run_in(manager, task, "cat /run/secrets/crt")
         assert len(tasks(manager, "waiting")) == 1
     finally:

@@ -84,7 +84,11 @@ def test_change_between_a_file_and_the_driver_needs_the_rotate_label(shop, is_to
 
 @pytest.mark.parametrize(
     ("label", "value", "is_new"),
-    [("skep.vault.path", "database/creds/b", True), ("skep.vault.grace", "1m", False)],
+    [
+        ("skep.vault.path", "database/creds/b", True),
+        ("skep.vault.grace", "1m", True),
+        ("team", "shop", False),
+    ],
 )
 def test_leased_secret_gets_a_version_if_it_asks_for_other_leases(shop, label, value, is_new):
     labels = {"skep.vault.mode": "leased", "skep.vault.path": "database/creds/a"}
