@@ -34,7 +34,7 @@ class TrustEnforcer:
         self._records = records
         self._swarm_document = b""
         self._stored_document = b""
-        self._checker: ImageChecker | None = None
+        self._checker: asyncio.Task[ImageChecker] | None = None
 
     @property
     def is_enabled(self) -> bool:
@@ -52,6 +52,8 @@ class TrustEnforcer:
         If the policy cannot be stored, it still applies, and the next call stores it.
         """
         self._swarm_document = document
+        if document:
+            self._load_checker()  # now, so that the first task does not wait for the import
         if document == self._stored_document:
             return
         try:
@@ -68,7 +70,8 @@ class TrustEnforcer:
         """Admit an image that a client calls `ref`; return warnings. Errors: UntrustedImage."""
         warnings = []
         for policy in self._list_policies():
-            warnings += await (await self._get_checker()).check(policy, ref, image, auth)
+            checker = await asyncio.shield(self._load_checker())
+            warnings += await checker.check(policy, ref, image, auth)
         return warnings
 
     async def verify_pulled(
@@ -80,7 +83,8 @@ class TrustEnforcer:
         """
         lines = []
         for policy, image in product(self._list_policies(), images):
-            lines += await (await self._get_checker()).describe(policy, ref, image, auth)
+            checker = await asyncio.shield(self._load_checker())
+            lines += await checker.describe(policy, ref, image, auth)
         return lines
 
     def _list_policies(self) -> list[TrustPolicy]:
@@ -90,10 +94,15 @@ class TrustEnforcer:
             [*policies, _decode_policy(self._swarm_document)] if self._swarm_document else policies
         )
 
-    async def _get_checker(self) -> ImageChecker:
-        if self._checker is None:
+    def _load_checker(self) -> asyncio.Task[ImageChecker]:
+        """Start the import of the checker, unless it has been started."""
+
+        async def load() -> ImageChecker:
             module = await asyncio.to_thread(importlib.import_module, "engine.trust.checker")
-            self._checker = self._checker or module.ImageChecker(self._images)
+            checker: ImageChecker = module.ImageChecker(self._images)
+            return checker
+
+        self._checker = self._checker or asyncio.create_task(load(), name="trust.import")
         return self._checker
 
 
