@@ -33,7 +33,7 @@ class TrustEnforcer:
         self._images = images
         self._records = records
         self._swarm_document = b""
-        self._stored_document = b""
+        self._stored_document: bytes | None = b""
         self._checker: asyncio.Task[ImageChecker] | None = None
 
     @property
@@ -56,6 +56,7 @@ class TrustEnforcer:
             self._load_checker()  # now, so that the first task does not wait for the import
         if document == self._stored_document:
             return
+        self._stored_document = None  # a cancelled write may still take effect
         try:
             await self._records.apply([RecordChange("trust policy", _SWARM_KEY, document or None)])
         except SkepError as error:
@@ -89,20 +90,19 @@ class TrustEnforcer:
 
     def _list_policies(self) -> list[TrustPolicy]:
         own = self._images.settings.current.trust_policy
-        policies = [] if own is None else [own]
-        return (
-            [*policies, _decode_policy(self._swarm_document)] if self._swarm_document else policies
-        )
+        swarm = _decode_policy(self._swarm_document) if self._swarm_document else None
+        return [policy for policy in (own, swarm) if policy is not None]
 
     def _load_checker(self) -> asyncio.Task[ImageChecker]:
-        """Start the import of the checker, unless it has been started."""
+        """Start the import of the checker, unless it is in progress or has succeeded."""
 
         async def load() -> ImageChecker:
             module = await asyncio.to_thread(importlib.import_module, "engine.trust.checker")
             checker: ImageChecker = module.ImageChecker(self._images)
             return checker
 
-        self._checker = self._checker or asyncio.create_task(load(), name="trust.import")
+        if self._checker is None or (self._checker.done() and self._checker.exception()):
+            self._checker = asyncio.create_task(load(), name="trust.import")
         return self._checker
 
 

@@ -51,6 +51,7 @@ class ImageChange(Struct, frozen=True):
 class ImageAdmission(Struct, frozen=True):
     """The policy's decision about the image of a spec.
 
+    policy:     the policy at the time of the decision.
     requested:  the image in the spec.
     check:      the result; its image is pinned if a signature was accepted.
     """
@@ -73,8 +74,9 @@ class ImageAdmission(Struct, frozen=True):
 
     def pin(self, spec: ServiceSpec) -> ServiceSpec:
         """Return a spec with the verified digest, if it has the requested image."""
-        is_requested = self.check is not None and get_image(spec) == self.requested
-        return with_image(spec, self.check.image) if self.check and is_requested else spec
+        if self.check is None or get_image(spec) != self.requested:
+            return spec
+        return with_image(spec, self.check.image)
 
     def record(self, tx: Transaction, service_id: str) -> list[str]:
         """Store the result with the changed service; return warnings. Errors: PolicyChanged."""

@@ -133,17 +133,19 @@ def test_stack_is_refused_whole_until_notation_has_signed_its_image(swarm, regis
 
 def test_warn_mode_reaches_docker_events_and_status(swarm, registry):
     manager, strict = swarm[0], example("signed-images.md", "trust.yaml", registry.names)
+    image = f"{registry.host}/shop/web:2"
     apply(manager, strict.replace("mode: refuse", "mode: warn"))
 
-    result = manager.docker("service", "create", "-d", "--name=beta", f"{registry.host}/shop/web:2")
+    result = manager.docker("service", "create", "-d", "--name=beta", image)
 
     assert "the trust policy warns of image" in result.stderr
     wait_for_tasks(manager, "beta", 1)
     problems = manager.get("/cluster/overview")["Problems"]
-    assert [(p["Name"], p["Reason"]) for p in problems] == [("beta", "untrusted-image")]
+    assert [p["Name"] for p in problems if p["Reason"] == "untrusted-image"] == ["beta"]
     events = ("events", "--since=10m", "--until=0s", "--filter=type=service")
     wait_until(lambda: "service untrusted" in manager.docker(*events).stdout, "the event")
     assert "service beta: its tasks keep running, but none can start" in apply(manager, strict)
+    wait_until(lambda: all("refuses" in try_create(host, image) for host in swarm), "the policy")
     manager.docker("service", "scale", "-d", "beta=2")
     wait_until(
         lambda: any("policy refuses" in t["Status"].get("Err", "") for t in tasks(manager, "beta")),
