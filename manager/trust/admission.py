@@ -19,6 +19,7 @@ from manager.ports.image_verifier import ImageVerifier, SignedImage
 from manager.ports.outcomes import NotDone
 from manager.trust.core.checks import (
     find_check,
+    find_failure,
     get_image,
     get_policy,
     parse_image,
@@ -54,12 +55,14 @@ class ImageAdmission(Struct, frozen=True):
     policy:     the policy at the time of the decision.
     requested:  the image in the spec.
     check:      the result; its image is pinned if a signature was accepted.
+    reminder:   the warning about a kept image that has failed an earlier check.
     """
 
     policy: TrustPolicy | None
     requested: str = ""
     rule: RuleMatch = RuleMatch()
     check: ImageCheck | None = None
+    reminder: str = ""
 
     @property
     def violation(self) -> str:
@@ -84,7 +87,7 @@ class ImageAdmission(Struct, frozen=True):
             raise PolicyChanged
         if self.check is not None:
             record_check(tx, service_id, self.check)
-        return [self.violation] if self.violation else []
+        return [*filter(None, (self.violation, self.reminder))]
 
 
 async def admit_image(env: ClusterEnv, change: ImageChange) -> ImageAdmission:
@@ -101,7 +104,7 @@ async def check_changes(env: ClusterEnv, changes: Sequence[ImageChange]) -> list
     new = {index: change for index, change in enumerate(changes) if _has_new_image(change)}
     admissions = await check_images(env, policy, [*new.values()]) if policy and new else []
     by_index = dict(zip(new, admissions, strict=False))
-    return [by_index.get(index, ImageAdmission(policy)) for index in range(len(changes))]
+    return [by_index.get(index) or _keep_image(policy, c) for index, c in enumerate(changes)]
 
 
 async def check_images(
@@ -151,6 +154,14 @@ async def try_verify(
 
 def _has_new_image(change: ImageChange) -> bool:
     return change.service is None or get_image(change.service.spec) != get_image(change.spec)
+
+
+def _keep_image(policy: TrustPolicy | None, change: ImageChange) -> ImageAdmission:
+    failure = find_failure(policy, change.service) if policy and change.service else None
+    if failure is None:
+        return ImageAdmission(policy)
+    rule, check = failure
+    return ImageAdmission(policy, reminder=rule.describe_violation(check.image, check.problem))
 
 
 def _to_check(

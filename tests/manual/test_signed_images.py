@@ -78,6 +78,24 @@ def test_first_policy_pins_a_signed_image_and_refuses_an_unsigned_one(swarm, reg
     assert "no signature was found" in refusal
 
 
+def test_shown_policy_can_be_applied_again_after_its_removal(swarm, registry):
+    commands = (
+        "show",
+        "show --format json > shown.json",
+        "apply - < shown.json",
+        "rm",
+        "apply shown.json",
+    )
+    output = shell.run(swarm[0], "\n".join(f"skep trust {command}" for command in commands))
+    assert [" ".join(line.split()) for line in output.splitlines()] == [
+        "REPOSITORIES MODE SIGNERS",
+        f"{registry.host}/shop/* refuse release (cosign)",
+        "the trust policy is unchanged",
+        "the trust policy is removed",
+        "the trust policy is applied",
+    ]
+
+
 def test_tag_that_moves_after_the_check_changes_nothing(swarm, registry):
     manager, image = swarm[0], f"{registry.host}/shop/web:1"
     flags = ("-d", "--no-resolve-image", "--replicas=0", "--replicas-max-per-node=1")

@@ -17,6 +17,7 @@ from manager.core.objects.service import ImageCheck, Service
 from manager.core.revisions import MAX_REVISIONS
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from signatures.core.rules import RuleMatch, find_rule
 
 _FIRST_ENFORCING_VERSION: Final = 2
 
@@ -52,6 +53,15 @@ def with_image(spec: ServiceSpec, image: str) -> ServiceSpec:
 def find_check(service: Service, image: str) -> ImageCheck | None:
     """Return the last result for one of a service's images."""
     return next((check for check in service.image_checks if check.image == image), None)
+
+
+def find_failure(policy: TrustPolicy, service: Service) -> tuple[RuleMatch, ImageCheck] | None:
+    """Return the rule that a service's image has failed, and that result."""
+    check = find_check(service, get_image(service.spec))
+    if check is None or not check.problem or (reference := parse_image(service.spec)) is None:
+        return None
+    rule = find_rule(policy, reference)
+    return (rule, check) if rule.mode.needs_signature else None
 
 
 def record_check(tx: Transaction, service_id: str, check: ImageCheck) -> None:

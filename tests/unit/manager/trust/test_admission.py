@@ -208,6 +208,15 @@ async def test_apply_warns_of_running_services_and_leaves_their_specs(web):
     assert (response.IsChanged, response.Warnings, web.findings, web.image) == (False, [], [], V1)
 
 
+async def test_update_that_keeps_a_refused_image_is_stored_with_a_warning(web):
+    await web.create(V1)
+    await web.apply()
+    web.images.requests.clear()
+    (warning,) = (await web.update(V1, Env=["A=1"])).Warnings
+    assert warning.startswith(f"the trust policy refuses image {V1}")
+    assert web.images.requests == []
+
+
 async def test_apply_verifies_a_shared_image_once(web):
     for name in "abc":
         await web.create(V1, name=name)
