@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 from cryptography import x509
 from sigstore._internal.trust import RekorKeyring
-from sigstore.errors import VerificationError
+from sigstore.errors import CertValidationError, VerificationError
 from sigstore.models import Bundle, TransparencyLogEntry, TrustedRoot
 from sigstore.verify import Verifier
 from sigstore_models.trustroot import v1 as trustroot_v1
@@ -64,6 +64,9 @@ def _find_problem(verifier: Verifier, check: BundleCheck) -> str | None:
             verifier.verify_artifact(check.payload, bundle, policy)
         elif verifier.verify_dsse(bundle, policy) != (IN_TOTO_PAYLOAD, check.payload):
             return "the bundle has more than one payload"
+    except CertValidationError as error:
+        detail = str(error).partition(": ")[2]
+        return f"its certificate is not valid under the trusted root ({detail})"
     except Exception as error:  # malformed bundles raise errors of many kinds
         return " ".join(str(error).split()) or type(error).__name__
     return None

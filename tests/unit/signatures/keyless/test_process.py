@@ -101,8 +101,8 @@ async def test_forged_certificates_times_and_payloads_are_rejected(verify):
     await check_rejections(
         verify,
         [
-            (PrivateSigstore().sign(TAG), "certificate chain"),
-            (PrivateSigstore().sign(BUNDLE), "certificate chain"),
+            (PrivateSigstore().sign(TAG), "not valid under the trusted root"),
+            (PrivateSigstore().sign(BUNDLE), "not valid under the trusted root"),
             (SIGSTORE.sign(TAG, days_ago=0, annotations={"case": "late"}), "not valid at"),
             (SIGSTORE.sign(BUNDLE, days_ago=0), "not valid at"),
             (with_entry(backdated, entry), "invalid inclusion promise"),
