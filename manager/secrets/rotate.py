@@ -14,6 +14,7 @@ from api.types.contents import Cause, RotateResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.secrets_and_configs import SecretOrConfigKind, check_gateway_tls_use
+from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.secret_labels import check_new_version, find_label_referrers
@@ -130,7 +131,7 @@ def distribute_version(
     author: str,
     *,
     is_new: bool,
-    siblings: Sequence[T] = (),
+    siblings: Sequence[Secret | Config] = (),
 ) -> RotateResponse:
     """Check the current version against its users, and update the services that lack it.
 
@@ -143,7 +144,7 @@ def distribute_version(
         names = set(find_label_referrers(tx, current))
     tls_services, warnings = check_gateway_tls_use(tx, current)
     names.update(tls_services)
-    versions: list[T] = [current, *siblings]
+    versions: list[Secret | Config] = [current, *siblings]
     new_ids = {
         older.id: version.id
         for version in versions
