@@ -23,7 +23,6 @@ from api.templates.execute import render
 from api.templates.limits import Budget
 from api.templates.swarm_functions import Lookup, build_payload_functions
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
-from api.types.objects import Driver
 from api.types.secrets import FileTarget
 
 _MODE_MASK = 0o7777
@@ -72,8 +71,8 @@ def build_task_files(
     spec = expand_container_spec(task, node)
     task_secrets: dict[str, bytes] = {}
     task_configs: dict[str, bytes] = {}
-    # For each file: its owner and mode, its path, its content, and its template driver.
-    unexpanded_files: list[tuple[FileTarget, str, bytes, Driver | None]] = []
+    # For each file: its owner and mode, its path, and its content.
+    unexpanded_files: list[tuple[FileTarget, str, AssignedSecret | AssignedConfig]] = []
     for secret_ref in spec.Secrets:
         secret = secrets.get(secret_ref.SecretID)
         if secret is None:
@@ -81,7 +80,7 @@ def build_task_files(
         if secret_ref.File is not None:
             task_secrets[secret_ref.File.Name] = secret.Data
             path = _resolve_path(SECRETS_DIR, secret_ref.File.Name or secret.Name)
-            unexpanded_files.append((secret_ref.File, path, secret.Data, secret.Templating))
+            unexpanded_files.append((secret_ref.File, path, secret))
     for config_ref in spec.Configs:
         config = configs.get(config_ref.ConfigID)
         if config is None:
@@ -89,20 +88,25 @@ def build_task_files(
         if config_ref.File is not None:
             task_configs[config_ref.File.Name] = config.Data
             path = _resolve_path("/", config_ref.File.Name or config.Name)
-            unexpanded_files.append((config_ref.File, path, config.Data, config.Templating))
-    functions = build_payload_functions(
-        secret=_make_lookup("secret", task_secrets),
-        config=_make_lookup("config", task_configs),
-        env=_make_lookup("env", _parse_env(spec.Env), b""),
-    )
+            unexpanded_files.append((config_ref.File, path, config))
+    env = _parse_env(spec.Env)
     context = build_template_context(task, node).to_record()
 
-    def expand(data: bytes, templating: Driver | None) -> bytes:
+    def expand(content: AssignedSecret | AssignedConfig) -> bytes:
+        data, templating = content.Data, content.Templating
         if templating is None or not templating.Name:
             return data
         if templating.Name != "golang":
             raise InvalidArgument(f'unknown template driver: "{templating.Name}"')
-        return render(TEMPLATE_NAME, data, context, functions, Budget(is_stored=True))
+        is_secret = isinstance(content, AssignedSecret)
+        public_text = b"" if is_secret else data
+        functions = build_payload_functions(
+            secret=_make_lookup("secret", task_secrets, public_text),
+            config=_make_lookup("config", task_configs, public_text),
+            env=lambda name: env.get(name, b""),
+        )
+        budget = Budget(is_stored=True)
+        return render(TEMPLATE_NAME, data, context, functions, budget, is_secret=is_secret)
 
     return [
         TaskFile(
@@ -110,9 +114,9 @@ def build_task_files(
             uid=_parse_id("UID", file_target.UID),
             gid=_parse_id("GID", file_target.GID),
             mode=file_target.Mode & _MODE_MASK,
-            content=expand(data, templating),
+            content=expand(content),
         )
-        for file_target, path, data, templating in unexpanded_files
+        for file_target, path, content in unexpanded_files
     ]
 
 
@@ -128,18 +132,22 @@ def _parse_id(kind: str, text: str) -> int:
     return int(text)
 
 
-def _parse_env(env: list[str]) -> dict[str, bytes]:
+def _parse_env(env: list[str]) -> dict[bytes, bytes]:
     pairs = (variable.partition("=") for variable in env)
-    return {name: value.encode() for name, _, value in pairs}
+    return {name.encode(): value.encode() for name, _, value in pairs}
 
 
-def _make_lookup(kind: str, values: Mapping[str, bytes], default: bytes | None = None) -> Lookup:
+def _make_lookup(kind: str, values: Mapping[str, bytes], public_text: bytes) -> Lookup:
+    """Return a lookup by target. Its error names a missing target only if `public_text` has it.
+
+    A template can compute the target from a secret's value.
+    """
     by_name = {name.encode(): value for name, value in values.items()}
 
     def lookup(name: bytes) -> bytes:
-        value = by_name.get(name, default)
-        if value is None:
-            raise CallError(f"{kind} target {excerpt(name)} not found")
-        return value
+        if name not in by_name:
+            target = f"target {excerpt(name)}" if name in public_text else "target"
+            raise CallError(f"{kind} {target} not found")
+        return by_name[name]
 
     return lookup

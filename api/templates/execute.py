@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from api.templates.errors import CallError, TemplateError, excerpt
+from api.templates.errors import CallError, LimitError, TemplateError, excerpt
 from api.templates.formatting import format_value
 from api.templates.functions import PREDEFINED
 from api.templates.lexer import Lexer
@@ -31,37 +31,44 @@ _SHORT_CIRCUIT_ON = {"and": False, "or": True}
 _NAME_BYTES_PER_STEP = 4096
 # The fixed cost per template, which matters when a spec has thousands of short templates.
 _TOKENS_PER_TEMPLATE = 5
+_HIDDEN_REASON = "not a valid template; the details are hidden, because they would quote the secret"
 
 
 def render(
-    name: str, source: bytes, data: Value, functions: Mapping[str, Function], budget: Budget
+    name: str,
+    source: bytes,
+    data: Value,
+    functions: Mapping[str, Function],
+    budget: Budget,
+    *,
+    is_secret: bool = False,
 ) -> bytes:
     """Return the output of a template for `data`. `name` appears in errors.
 
+    is_secret:  errors name the line, but quote nothing from the source.
     Errors:  TemplateError; its subclasses CallError and LimitError.
     """
     functions = {**PREDEFINED, **functions}
-    templates = _parse(name, source, functions, budget)
+    templates = _parse(name, source, functions, budget, is_secret=is_secret)
     execution = _Execution(templates, functions, budget)
     try:
         execution.run_template(name.encode(), data)
     except TemplateError as error:
         start, end = execution.span
         line = source.count(b"\n", 0, start) + 1
-        raise type(error)(
-            f'template: {name}:{line}: executing "{name}" at <{excerpt(source[start:end])}>: '
-            f"{error.message}"
-        ) from None
+        quoted = f'executing "{name}" at <{excerpt(source[start:end])}>: {error.message}'
+        reason = _describe_without_source(error) if is_secret else quoted
+        raise type(error)(f"template: {name}:{line}: {reason}") from None
     return b"".join(execution.output)
 
 
 def check_syntax(name: str, source: bytes, functions: Mapping[str, Function]) -> None:
     """Parse a template without executing it. Errors: TemplateError."""
-    _parse(name, source, functions, Budget())
+    _parse(name, source, functions, Budget(), is_secret=False)
 
 
 def _parse(
-    name: str, source: bytes, functions: Mapping[str, Function], budget: Budget
+    name: str, source: bytes, functions: Mapping[str, Function], budget: Budget, *, is_secret: bool
 ) -> dict[bytes, list[Node]]:
     lexer = Lexer(source, budget)
     try:
@@ -69,7 +76,13 @@ def _parse(
         return Parser(lexer, {*PREDEFINED, *functions, *_SHORT_CIRCUIT_ON}).parse(name.encode())
     except TemplateError as error:
         line = source.count(b"\n", 0, lexer.position) + 1
-        raise type(error)(f"template: {name}:{line}: {error.message}") from None
+        reason = _describe_without_source(error) if is_secret else error.message
+        raise type(error)(f"template: {name}:{line}: {reason}") from None
+
+
+def _describe_without_source(error: TemplateError) -> str:
+    """Return an error's reason. Only the errors of functions and limits never quote the source."""
+    return error.message if isinstance(error, CallError | LimitError) else _HIDDEN_REASON
 
 
 class _Scope:

@@ -7,8 +7,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.errors import Conflict, InvalidArgument
+from api.errors import Conflict
 from api.ids import new_object_id
 from api.labels import LabelScope, check_labels
 from api.types.contents import Cause
@@ -50,7 +49,7 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
     spec = replace(spec, Labels=changeset.with_namespace(spec.Labels))
     if isinstance(current, Secret) and isinstance(spec, SecretSpec) and keeps_value(current, spec):
         spec = replace(spec, Data=current.spec.Data)
-    _check_spec(kind, spec)
+    kind.check(spec)
     check_changed_labels(spec, {} if current is None else current.spec.Labels)
     stored_labels = [] if current is None else [current.spec.Labels]
     warnings = check_labels(spec.Labels, LabelScope.SECRET, stored_labels)
@@ -128,17 +127,6 @@ def _make_newest(
     else:
         return
     changeset.record(table.kind, name, "create" if current is None else "update", fields)
-
-
-def _check_spec(kind: SecretOrConfigKind[Any], spec: Spec) -> None:
-    if kind is not SECRET or spec.Templating is None:
-        kind.check(spec)
-        return
-    kind.check(replace(spec, Templating=None))
-    try:
-        kind.check(spec)
-    except InvalidSpec:  # the error may quote the data
-        raise InvalidArgument("it is not a valid template for the driver golang") from None
 
 
 def _has_same_content(stored: Secret | Config, spec: Spec) -> bool:

@@ -35,7 +35,7 @@ def check_secret_spec(spec: SecretSpec) -> None:
     """Reject an invalid secret. Errors: InvalidSpec."""
     check_file_name(spec.Name)
     parse_keep_count(spec.Labels)
-    _check_templating(spec.Templating, spec.Data)
+    _check_templating(spec.Templating, spec.Data, is_secret=True)
     if is_generated(spec):
         check_generated_secret(spec)
     if (source := parse_source(spec)) is not None:
@@ -59,7 +59,7 @@ def check_config_spec(spec: ConfigSpec) -> None:
     """Reject an invalid config. Errors: InvalidSpec."""
     check_file_name(spec.Name)
     parse_keep_count(spec.Labels)
-    _check_templating(spec.Templating, spec.Data)
+    _check_templating(spec.Templating, spec.Data, is_secret=False)
     parse_source(SecretSpec(Labels=spec.Labels))  # a config has no driver, so refuse Vault's labels
     _check_size("config", spec.Data, CONFIG_LIMIT_BYTES)
     check_storable(spec)
@@ -83,7 +83,7 @@ def _check_size(noun: str, data: bytes, limit_bytes: int) -> None:
         raise InvalidSpec(f"{noun} data must be larger than 0 and less than {limit_bytes} bytes")
 
 
-def _check_templating(driver: Driver | None, data: bytes) -> None:
+def _check_templating(driver: Driver | None, data: bytes, *, is_secret: bool) -> None:
     """Reject an invalid template before a task would fail on it. Errors: InvalidSpec."""
     if driver is None or not driver.Name:
         return
@@ -95,8 +95,9 @@ def _check_templating(driver: Driver | None, data: bytes) -> None:
     try:
         data.decode()
         with suppress(CallError):  # the call may succeed with a real task's values
-            render(TEMPLATE_NAME, data, SAMPLE_CONTEXT.to_record(), functions, Budget())
-    except UnicodeDecodeError as error:
-        raise InvalidSpec("a payload that is not text cannot be a template") from error
+            context = SAMPLE_CONTEXT.to_record()
+            render(TEMPLATE_NAME, data, context, functions, Budget(), is_secret=is_secret)
+    except UnicodeDecodeError:  # it holds the data
+        raise InvalidSpec("a payload that is not text cannot be a template") from None
     except TemplateError as error:
         raise InvalidSpec(error.message) from error

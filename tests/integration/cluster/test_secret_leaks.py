@@ -33,7 +33,8 @@ from tests.signing import OFFLINE
 from tests.vault_server import run_vault
 from tests.vault_setup import trust_cluster
 
-PLANTED = f"planted-{secrets.token_hex(12)}"
+# A valid identifier, so that the error of a template would quote all of it.
+PLANTED = f"planted{secrets.token_hex(12)}"
 DRIVER = f"skep-test-{secrets.token_hex(4)}"
 METRICS = "127.0.0.1:9323"
 # These ask a registry, or exist to show the unlock key.
@@ -263,6 +264,14 @@ def test_no_value_reaches_a_disk_log_event_answer_or_error(servers):
     case.run("skep secret rotate shop_synced plain", exit_code=1)
     case.run("skep secret rotate shop_template broken", exit_code=1)
     case.run("docker secret create shop_plain plain", exit_code=1)
+    case.write("incomplete", f'{{{{secret "{PLANTED}"}}}}')  # only a node can find this error
+    case.run(
+        "docker secret create --template-driver golang incomplete incomplete\n"
+        "docker service create -d --name rejected --restart-condition none "
+        f"--secret incomplete {image}"
+    )
+    ps = ("service", "ps", "--no-trunc", "rejected")
+    wait_until(lambda: "not found" in output_or_error(manager, *ps), "the task's rejection", 60)
     case.run("docker service update -d --label-add skep.http.host=a.test "
              "--label-add skep.http.certificate=shop_plain shop_reloaded", exit_code=1)  # fmt: skip
     vault.write("secret/data/shop/db", data={"renamed": PLANTED})
@@ -290,6 +299,6 @@ def test_no_value_reaches_a_disk_log_event_answer_or_error(servers):
     in_memory = case.find_leaks(with_tmpfs=True)
     assert all(any(Path(p).is_relative_to(host.root) for p in in_memory) for host in hosts)
 
-    case.run("docker stack rm shop")
+    case.run("docker stack rm shop; docker service rm rejected")
     wait_until_empty(hosts)
     wait_until(lambda: case.find_leaks(with_tmpfs=True) == [], "the nodes to forget", 60)

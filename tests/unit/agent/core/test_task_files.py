@@ -99,3 +99,31 @@ def test_repr_hides_secret_data() -> None:
     (file,) = build_task_files(task((secret(),)), NODE, SECRETS, {})
 
     assert "hunter2" not in repr(file) + repr(SECRETS)
+
+
+@pytest.mark.parametrize(
+    ("action", "reason"),
+    [
+        ("{{hunter2}}", "not a valid template"),
+        ("{{.hunter2}}", "not a valid template"),
+        ('{{template "hunter2"}}', "not a valid template"),
+        ('{{secret "hunter2"}}', "secret target not found"),
+        ('{{slice "hunter2" 99}}', "index out of range"),
+    ],
+)
+def test_error_of_a_templated_secret_quotes_nothing(action: str, reason: str) -> None:
+    secrets = {"s": replace(SECRETS["s"], Data=action.encode(), Templating=Driver("golang"))}
+
+    with pytest.raises(TemplateError, match=f"expansion:1: .*{reason}") as raised:
+        build_task_files(task((secret(),)), NODE, secrets, {})
+
+    assert "hunter2" not in raised.value.message
+
+
+def test_error_of_a_config_does_not_quote_a_target_that_came_from_a_secret() -> None:
+    text = b'{{config (secret "password")}}'
+    configs = {"c": AssignedConfig(ID="c", Name="x", Data=text, Templating=Driver("golang"))}
+    reference = ConfigReference(File=FileTarget(Name="x"), ConfigID="c", ConfigName="x")
+
+    with pytest.raises(TemplateError, match="config target not found"):
+        build_task_files(task((secret(),), (reference,)), NODE, SECRETS, configs)

@@ -106,3 +106,16 @@ def test_template_that_needs_the_values_of_a_task_is_accepted() -> None:
 def test_template_may_use_all_task_fields_and_functions() -> None:
     data = b'{{.Node.Hostname}} {{secret "a"}} {{env "B"}} {{index .Service.Labels "x"}}'
     check_config_spec(ConfigSpec(Name="c", Data=data, Templating=Driver(Name="golang")))
+
+
+@pytest.mark.parametrize(
+    "action",
+    ["{{hunter2}}", "{{.hunter2}}", "{{$hunter2}}", '{{"hunter2" 1}}'],
+)
+def test_error_of_a_templated_secret_names_only_the_line(action: str) -> None:
+    spec = SecretSpec(Name="s", Data=f"a\n{action}".encode(), Templating=Driver(Name="golang"))
+
+    with pytest.raises(InvalidSpec, match="expansion:2: not a valid template") as raised:
+        check_secret_spec(spec)
+
+    assert "hunter2" not in raised.value.message
