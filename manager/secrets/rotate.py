@@ -60,7 +60,8 @@ async def prepare_rotation(
     expires: str = "",
 ) -> Rotation:
     """Get the value of a rotation, and return the change that stores it."""
-    newest = resolve_newest(kind, env.store.view().rows(kind.table), ref)
+    view = await env.store.read_current()
+    newest = resolve_newest(kind, view.rows(kind.table), ref)
     source = find_source(newest)
     if data is None and source and source.prepare_rotation and isinstance(newest, Secret):
         if expires:

@@ -36,7 +36,8 @@ async def update_secret_or_config(
 
     Errors:  those of `update_object`, of a rotation, and of the secret's source.
     """
-    stored = resolve(kind.table, env.store.view().rows(kind.table), ref)
+    view = await env.store.read_current()
+    stored = resolve(kind.table, view.rows(kind.table), ref)
     if isinstance(spec, SecretSpec) and spec.Driver is None and not spec.Data:
         # The client sends only the name and the labels.
         spec = replace(spec, Driver=stored.spec.Driver, Templating=stored.spec.Templating)

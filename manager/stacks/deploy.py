@@ -75,14 +75,12 @@ async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> Stac
     check_deadline(request.Deadline)
     if not any(secret.Driver for secret in stack.Secrets):
         return request
-    await env.store.update(lambda _: None)  # the state must be current
+    view = await env.store.read_current()
     secrets, faults = [], []
     for secret in stack.Secrets:
         spec = replace(secret, Labels={**secret.Labels, NAMESPACE_LABEL: stack.Name})
         try:
-            secrets.append(
-                await complete_spec(env, spec, env.store.view().secrets.find(name=spec.Name))
-            )
+            secrets.append(await complete_spec(env, spec, view.secrets.find(name=spec.Name)))
         except Unavailable:
             raise
         except SkepError as error:

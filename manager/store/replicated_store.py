@@ -87,6 +87,14 @@ class ReplicatedStore:
         """Return the current state; later commits do not change it."""
         return View(self._state)
 
+    async def read_current(self) -> View:
+        """Return a state with all acknowledged changes, which a new leader's `view` may still lack.
+
+        For the reads of a write before its transaction. Errors: as `update`.
+        """
+        await self.update(lambda _: None)
+        return self.view()
+
     def watch(
         self, *filters: WatchFilter[Any], since: int | None = None, limit: int = MAX_PENDING_EVENTS
     ) -> StoreWatch:
@@ -114,7 +122,7 @@ class ReplicatedStore:
 
     async def dry_run(self, change: Callable[[Transaction], R]) -> R:
         """Run a change in a thread, on a draft of the current state, and commit nothing."""
-        await self.update(lambda _: None)  # the state must be current
+        await self.read_current()
         return await asyncio.to_thread(self.create_draft().run, change)
 
     def create_draft(self) -> EntryBuilder:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 
@@ -38,6 +40,7 @@ from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.traffic import compute_target_weights
 from manager.core.store.transaction import Transaction
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.update import update_secret_or_config
 from tests.fakes.access import user
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
@@ -323,3 +326,25 @@ async def test_new_stable_task_gets_the_registry_credentials_of_its_revision() -
         tasks = cluster.agents["w1"].tasks()
         credentials = {(task.Spec.ContainerSpec.Image, task.RegistryAuth) for task in tasks}
         assert credentials == {("a", "old"), ("b", "new")}
+
+
+async def test_rotation_finds_a_secret_that_the_leader_has_not_applied_yet() -> None:
+    async with service_cluster() as cluster:
+        creation = create_object(cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"one"))
+
+        await asyncio.gather(creation, rotate(cluster, b"two"))
+
+        assert cluster.store.view().secrets.find(name="key").spec.Data == b"two"
+
+
+async def test_update_finds_a_secret_that_the_leader_has_not_applied_yet() -> None:
+    async with service_cluster() as cluster:
+        env = cluster.cluster.env
+        first = SecretSpec(Name="key", Data=b"one", Labels={"skep.rotate": "auto"})
+
+        await asyncio.gather(
+            create_object(env, SECRET, first),
+            update_secret_or_config(env, SECRET, "key", 0, replace(first, Data=b"two"), SYSTEM),
+        )
+
+        assert cluster.store.view().secrets.find(name="key").spec.Data == b"two"
