@@ -12,10 +12,11 @@ from typing import Protocol
 import structlog
 
 from api.errors import Internal, SkepError, Unavailable
+from api.swarm_errors import InvalidUnlockKey
 from manager.adapters.keys import Keys
 from manager.unlock.core.unlock_file import decode_ciphertexts, encode_ciphertexts
 from pki.keyring import UNLOCK_FILE, kek_digest
-from pki.tokens import format_unlock_key
+from pki.tokens import format_unlock_key, parse_unlock_key
 from process.atomic_files import replace_file
 from process.backoff import Backoff
 from process.clock import Clock
@@ -29,6 +30,7 @@ _BACKOFF = Backoff(initial_s=1.0, max_s=30.0)
 # Encrypting again follows a rotation of the service's key, and finds an expired token before a
 # reboot does.
 _REFRESH_INTERVAL_S = 3600.0
+_WRONG_PLAINTEXT = "decrypting the encrypted unlock key gives another value"
 
 
 class UnlockKeyCipher(Protocol):
@@ -113,7 +115,12 @@ class AutoUnlock:
                 "this manager has not stored its unlock key yet; run docker swarm unlock once"
             )
         plaintext = await _within_timeout(self._cipher.decrypt(ciphertext))
-        return plaintext.decode(errors="replace").strip()
+        text = plaintext.decode(errors="replace").strip()
+        # Trying a wrong key would start the back-off that also refuses the operator's key.
+        with suppress(InvalidUnlockKey):
+            if kek_digest(parse_unlock_key(text)) == digest:
+                return text
+        raise Unavailable(_WRONG_PLAINTEXT)
 
     async def _store(self, key: bytes, *, keep_current: bool) -> None:
         """Store a key, or delete the file if autolock is off; record a failure in `error`."""
@@ -139,7 +146,7 @@ class AutoUnlock:
         if plaintext in ciphertext:
             raise Unavailable("the unlock key is still readable after its encryption")
         if not hmac.compare_digest((await self._cipher.decrypt(ciphertext)).strip(), plaintext):
-            raise Unavailable("decrypting the encrypted unlock key gives another value")
+            raise Unavailable(_WRONG_PLAINTEXT)
         return ciphertext
 
     def _read(self) -> dict[str, bytes]:

@@ -79,7 +79,7 @@ async def _read_output(process: Process, stream: asyncio.StreamReader | None) ->
 
 
 def _kill(process: Process) -> None:
-    with suppress(ProcessLookupError):
+    with suppress(ProcessLookupError, PermissionError):  # the latter if it runs through sudo
         os.killpg(process.pid, signal.SIGKILL)
 
 

@@ -10,7 +10,7 @@ from api.auto_unlock import UnlockCommands
 from manager.adapters.keys import Keys
 from manager.unlock.auto_unlock import AutoUnlock
 from manager.unlock.command import CommandCipher
-from pki.tokens import parse_unlock_key
+from pki.tokens import format_unlock_key, parse_unlock_key
 from process.tasks import cancel
 from tests.fakes.clock import FakeClock
 
@@ -29,9 +29,9 @@ async def set_key(keys, auto_unlock, key):
         keys.set_unlock_key(key)
 
 
-async def restart(directory):
+async def restart(directory, decrypt="base64 -d"):
     """Return the key that a restarted manager unlocks with, or the reason for its failure."""
-    keys, auto_unlock = create(directory)
+    keys, auto_unlock = create(directory, decrypt=decrypt)
     failure = asyncio.get_running_loop().create_future()
 
     async def use_key(text):
@@ -82,3 +82,15 @@ async def test_damaged_file_is_reported_and_then_replaced(tmp_path):
     await set_key(keys, auto_unlock, NEW_KEY)
 
     assert await restart(tmp_path) == NEW_KEY
+
+
+@pytest.mark.parametrize("output", [format_unlock_key(NEW_KEY), "junk"])
+async def test_wrong_output_is_not_tried_so_it_cannot_lock_the_operator_out(tmp_path, output):
+    """Wrong keys count towards a back-off, which also applies to `docker swarm unlock`."""
+    keys, auto_unlock = create(tmp_path)
+    keys.create(None)
+    await set_key(keys, auto_unlock, OLD_KEY)
+
+    assert await restart(tmp_path, decrypt=f"echo {output}") == (
+        "automatic unlocking failed: decrypting the encrypted unlock key gives another value"
+    )
