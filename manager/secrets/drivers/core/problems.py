@@ -1,4 +1,4 @@
-"""Show a driver's error in the status of a task that waits for it."""
+"""Show a driver's error in the status of a task whose start or reload waits for it."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from api.types.tasks import TaskState
 from manager.core.objects.secret import Secret
 from manager.core.objects.task import Task
 from manager.secrets.core.names import get_original_name
+from manager.secrets.reload.core.progress import is_reloading
 
 _WORD_WITH_DIGIT: Final = re.compile(r"\S*[0-9]\S*")
 
@@ -24,7 +25,8 @@ def with_driver_error(task: Task, secret: Secret, reason: str) -> Task:
     driver = "" if secret.spec.Driver is None else secret.spec.Driver.Name
     prefix = f"secret {get_original_name(secret)}: driver {driver}: "
     old, new = task.status.Err, reason and prefix + reason
-    if task.status.State is not TaskState.ASSIGNED or (old and not old.startswith(prefix)):
+    is_waiting = task.status.State is TaskState.ASSIGNED or is_reloading(task)
+    if not is_waiting or (old and not old.startswith(prefix)):
         return task
     if is_same_error(old, new):
         return task

@@ -234,3 +234,22 @@ async def test_new_leader_sends_running_tasks_without_asking_again(idle: Harness
         await idle.wait_running(await idle.create("other", 1), 1)
 
     assert [request["ServiceName"] for request in idle.plugin.requests] == ["web", "web", "other"]
+
+
+async def test_reload_that_waits_for_the_plugin_shows_the_reason(harness: Harness) -> None:
+    cluster, web = harness.cluster, await harness.build_spec("web", 1)
+    service_id = await cluster.create(replace(web, Labels={"skep.secrets.change-mode": "none"}))
+    await harness.wait_running(service_id, 1)
+    (task,) = cluster.running(service_id)
+    harness.plugin.kill()
+
+    await rotate_secret_or_config(cluster.cluster.env, SECRET, "web", None, SYSTEM)
+    await cluster.settle(lambda: bool(harness.list_errors(service_id)))
+
+    assert harness.list_errors(service_id) == [
+        "secret web: driver k: cannot reach the plugin: connection refused"
+    ]
+    harness.plugin.start()
+    await cluster.settle(lambda: harness.list_values(service_id) == [f"{VALUE_PREFIX}-2".encode()])
+    assert harness.list_errors(service_id) == []
+    assert [running.id for running in cluster.running(service_id)] == [task.id]
