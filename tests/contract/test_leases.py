@@ -157,7 +157,7 @@ async def test_new_daemon_renews_token_and_lease_without_a_manager(node: Node) -
     node.restart()
     async with node.harness.running(session=False):
         node.harness.clock.advance(DUE_S)
-        await node.until(lambda: node.leases[0].expires_s > lease.expires_s)
+        await node.until(lambda: node.leases[0].expires_s > lease.expires_s + TTL_S / 2)
 
     assert node.vault.write("sys/leases/lookup", lease_id=lease.lease_id)["data"]["last_renewal"]
     assert node.vault.write("auth/token/lookup", token=lease.token)["data"]["last_renewal"]
