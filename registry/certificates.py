@@ -69,7 +69,8 @@ class RegistryCertificates:
 
 
 def _create_context(files: Sequence[Path], *, verify: bool) -> ssl.SSLContext:
-    context = ssl.create_default_context()
+    # Loading the system's CAs takes 30 ms.
+    context = ssl.create_default_context() if verify else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     allow_partial_chain(context)
     if not verify:
         context.check_hostname = False

@@ -68,7 +68,9 @@ class RegistrySession:
         mapping as `content` is sent form-encoded.
         Errors:  RegistryUnreachable.
         """
-        skip_verify = not endpoint.verify and endpoint.is_same_host(url)
+        proxy = self._select_proxy(url)
+        has_no_tls = url.startswith("http:") and proxy is None
+        skip_verify = has_no_tls or (not endpoint.verify and endpoint.is_same_host(url))
         tls_context = await self._certificates.context_for(
             urlsplit(url).netloc, verify=not skip_verify
         )
@@ -80,7 +82,7 @@ class RegistrySession:
                 data=content,
                 allow_redirects=False,
                 ssl=tls_context,
-                proxy=self._select_proxy(url),
+                proxy=proxy,
                 timeout=aiohttp.ClientTimeout(
                     total=None, sock_connect=_CONNECT_TIMEOUT_S, sock_read=read_timeout_s
                 ),
