@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-gateway bench-operations bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
+.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -133,6 +133,11 @@ bench-gateway: test-environment ## measure the HTTP gateway: rollouts on three n
 
 bench-operations: test-environment ## measure the client, remote tasks, stack plans, statistics, drains and autoscaling
 	@$(WITH_DOCKER) missed=0; for name in client tunnel compose stacks stats drain autoscaling; do \
+		$(BIN)/python -m bench.$$name || missed=1; \
+	done; exit $$missed
+
+bench-secrets: test-environment ## measure reloads, synced and leased secrets, and the verification of signatures
+	@$(WITH_DOCKER) missed=0; for name in secret_reload vault_sync vault_leases signed_images; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 

@@ -1,4 +1,4 @@
-"""`make bench-vault`: how fast synced secrets follow Vault, and their cost to the leader."""
+"""Measure how fast synced secrets follow Vault, and their cost to the leader."""
 
 from __future__ import annotations
 
