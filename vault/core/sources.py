@@ -16,6 +16,7 @@ from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
 from api.label_values import LabelSyntax, label_error, parse_duration, parse_label, unquote
+from api.types.configs import ConfigSpec
 from api.types.secrets import SecretSpec
 from vault.core.settings import ROLE, ROLE_SYNTAX
 from vault.core.values import check_template
@@ -106,11 +107,18 @@ def has_same_lease(stored: SecretSpec, new: SecretSpec) -> bool:
     return parse_source_labels(collect_labels(stored)) == parse_source_labels(collect_labels(new))
 
 
+def check_vault_driver(spec: SecretSpec | ConfigSpec, stored: Mapping[str, str]) -> None:
+    """Reject labels without the driver, unless they are stored already. Errors: InvalidSpec."""
+    if isinstance(spec, SecretSpec) and _has_driver(spec):
+        return
+    for label, value in spec.Labels.items():
+        if label.startswith(PREFIX) and value != stored.get(label):
+            raise label_error(label, f"it needs --driver {DRIVER}, or `driver` in a stack file")
+
+
 def parse_source(spec: SecretSpec) -> VaultSource | None:
     """Parse a secret's labels; return None if its driver is not Vault. Errors: InvalidSpec."""
     if not _has_driver(spec):
-        if label := next(iter(_select_labels(spec)), None):
-            raise label_error(label, f"it needs --driver {DRIVER}, or `driver` in a stack file")
         return None
     labels = collect_labels(spec)
     for label, value in _convert_options(spec).items():

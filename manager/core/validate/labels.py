@@ -66,7 +66,7 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
     validate_labels(spec.Labels, *(old.Labels for old in stored))
     parse_rollout_policy(spec)
     check_stateful_service(spec)
-    check_variable_labels(spec)
+    warnings += check_variable_labels(spec, stored)
     warnings += check_reloadable(spec)
     warnings += check_autoscaling(spec, stored)
     for prefix, check in _VALIDATORS.items():

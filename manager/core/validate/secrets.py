@@ -17,7 +17,8 @@ from api.types.secrets import SecretSpec
 from manager.core.validate.containers import SAMPLE_CONTEXT
 from manager.core.validate.names import check_file_name
 from manager.core.validate.storable import check_storable
-from manager.secrets.core.keep_label import parse_keep_count
+from manager.secrets.core.keep_label import KEEP_LABEL, parse_keep_count
+from manager.secrets.core.names import check_version_label
 from manager.secrets.drivers.core.admission import check_plugin_secret, is_plugin_secret
 from manager.secrets.expiry.core.label import check_expires
 from manager.secrets.generate.core.settings import (
@@ -25,7 +26,13 @@ from manager.secrets.generate.core.settings import (
     check_has_driver,
     is_generated,
 )
-from vault.core.sources import Mode, collect_labels, expand_placeholders, parse_source
+from vault.core.sources import (
+    Mode,
+    check_vault_driver,
+    collect_labels,
+    expand_placeholders,
+    parse_source,
+)
 
 SECRET_LIMIT_BYTES = 500 * 1024
 CONFIG_LIMIT_BYTES = 1000 * 1024
@@ -34,7 +41,6 @@ CONFIG_LIMIT_BYTES = 1000 * 1024
 def check_secret_spec(spec: SecretSpec) -> None:
     """Reject an invalid secret. Errors: InvalidSpec."""
     check_file_name(spec.Name)
-    parse_keep_count(spec.Labels)
     _check_templating(spec.Templating, spec.Data, is_secret=True)
     if is_generated(spec):
         check_generated_secret(spec)
@@ -58,9 +64,7 @@ def check_secret_spec(spec: SecretSpec) -> None:
 def check_config_spec(spec: ConfigSpec) -> None:
     """Reject an invalid config. Errors: InvalidSpec."""
     check_file_name(spec.Name)
-    parse_keep_count(spec.Labels)
     _check_templating(spec.Templating, spec.Data, is_secret=False)
-    parse_source(SecretSpec(Labels=spec.Labels))  # a config has no driver, so refuse Vault's labels
     _check_size("config", spec.Data, CONFIG_LIMIT_BYTES)
     check_storable(spec)
 
@@ -69,6 +73,10 @@ def check_changed_labels(spec: SecretSpec | ConfigSpec, stored: Mapping[str, str
     """Reject invalid labels, except those that an older release has stored. Errors: InvalidSpec."""
     check_expires(spec.Labels, stored)
     check_has_driver(spec, stored)
+    check_vault_driver(spec, stored)
+    check_version_label(spec.Name, spec.Labels, stored)
+    if spec.Labels.get(KEEP_LABEL) != stored.get(KEEP_LABEL):
+        parse_keep_count(spec.Labels)
 
 
 def _check_placeholders(spec: SecretSpec) -> None:

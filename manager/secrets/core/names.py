@@ -6,8 +6,10 @@ under a suffixed name, with a label that holds the original name.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
+from api.cluster_errors import InvalidSpec
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 
@@ -18,12 +20,27 @@ ROTATE_LABEL: Final = "skep.rotate"
 
 _MAX_NAME_LENGTH: Final = 64
 _ID_PREFIX_LENGTH: Final = 12
+_MAX_STEM_LENGTH: Final = _MAX_NAME_LENGTH - len(".") - _ID_PREFIX_LENGTH
 
 
 def format_old_version_name(name: str, object_id: str) -> str:
     """Return the name of an older version: the original name and a prefix of its id."""
-    suffix = f".{object_id[:_ID_PREFIX_LENGTH]}"
-    return name[: _MAX_NAME_LENGTH - len(suffix)] + suffix
+    return f"{name[:_MAX_STEM_LENGTH]}.{object_id[:_ID_PREFIX_LENGTH]}"
+
+
+def check_version_label(name: str, labels: Mapping[str, str], stored: Mapping[str, str]) -> None:
+    """Reject a label that would make an object a version of another name. Errors: InvalidSpec.
+
+    A copy of an older version may have the label: its name shows what it is.
+    """
+    original = labels.get(VERSION_OF_LABEL)
+    if original is None or original == stored.get(VERSION_OF_LABEL):
+        return
+    if not name.startswith(f"{original[:_MAX_STEM_LENGTH]}."):
+        raise InvalidSpec(
+            f"label {VERSION_OF_LABEL} marks the older versions of a name, and Skep sets it: "
+            "remove it, or add a version with `skep secret rotate` or `skep config rotate`"
+        )
 
 
 def get_kind_name(version: Secret | Config) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import Final
 
 from api.cluster_errors import InvalidSpec
@@ -24,27 +25,42 @@ _MAX_QUOTED_LENGTH: Final = 100
 _MAX_LISTED_TARGETS: Final = 10
 
 
-def check_variable_labels(spec: ServiceSpec) -> None:
-    """Reject an invalid name, an unknown target, or a clash with `--env`. Errors: InvalidSpec."""
+def check_variable_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> list[str]:
+    """Reject an invalid name, an unknown target, or a clash with `--env`. Errors: InvalidSpec.
+
+    Returns warnings for labels that were invalid in a `stored` spec too, as release 0.2 allowed.
+    """
+    faults = _find_faults(spec)
+    tolerated = {variable for old in stored for variable in _find_faults(old)} if faults else set()
+    for variable, fault in faults.items():
+        if variable not in tolerated:
+            raise InvalidSpec(fault)
+    return [*faults.values()]
+
+
+def _find_faults(spec: ServiceSpec) -> dict[tuple[str, str], str]:
+    """Return the faults of a service's variables, by name and target."""
     targets = parse_variables(spec.Labels)
     container = spec.TaskTemplate.ContainerSpec
     if not targets or container is None:
-        return
+        return {}
     sources = find_sources(spec.TaskTemplate, spec.Labels)
     plain_names = {variable.partition("=")[0] for variable in container.Env}
+    faults = {}
     for name, target in targets.items():
         if not _NAME.fullmatch(name):
-            raise InvalidSpec(
+            faults[name, target] = (
                 f"label {PREFIX}NAME: {name[:_MAX_QUOTED_LENGTH]!r} is not the name of a variable: "
                 "use up to 255 letters, digits, and _ . -, and begin with a letter or _"
             )
-        if name in plain_names:
-            raise InvalidSpec(
+        elif name in plain_names:
+            faults[name, target] = (
                 f"label {PREFIX}{name}: the service also sets {name} with --env or `environment`: "
                 "remove one of the two"
             )
-        if name not in sources:
-            raise InvalidSpec(f"label {PREFIX}{name}: {_explain_unknown_target(spec, target)}")
+        elif name not in sources:
+            faults[name, target] = f"label {PREFIX}{name}: {_explain_unknown_target(spec, target)}"
+    return faults
 
 
 def check_variable_values(tx: Transaction, spec: ServiceSpec) -> None:

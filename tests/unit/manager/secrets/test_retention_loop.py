@@ -123,7 +123,7 @@ async def test_copy_of_an_older_version_does_not_displace_the_current_one() -> N
         await label_swarm(cluster, "1")
         await create(cluster, 1, {})
 
-        copy = SecretSpec(Name="copy", Data=b"0", Labels={"skep.version-of": "key"})
+        copy = SecretSpec(Name="key.copy", Data=b"0", Labels={"skep.version-of": "key"})
         await create_object(cluster.cluster.env, SECRET, copy)
 
         assert list_removable(cluster) == []

@@ -11,9 +11,13 @@ from api.types.objects import Driver
 from api.types.secrets import SecretSpec
 from api.types.stacks import DeployState, StackSpec
 from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.services.create import create_service
+from manager.core.objects.secret import Secret
+from manager.secrets.rotate import rotate_secret_or_config
 from manager.secrets.update import update_secret_or_config
 from manager.stacks.deploy import StackRefused
+from tests.fakes.service_cluster import service_cluster
 from tests.stateful.generated import build_spec, deploy, with_secret
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service
@@ -153,3 +157,33 @@ def test_value_outlasts_a_failed_first_deploy(shop: Shop) -> None:
 def test_stack_with_invalid_settings_is_refused(shop: Shop) -> None:
     with pytest.raises(StackRefused, match=r"secret shop_key: label skep\.generate\.length"):
         shop.start(_build_stack(length="8"))
+
+
+@pytest.mark.parametrize(
+    "label", ["skep.keep-versions", "skep.expires", "skep.generate", "skep.vault.path"]
+)
+async def test_invalid_label_that_an_older_release_has_stored_blocks_no_change(label: str) -> None:
+    stored = Secret(id="id1", spec=SecretSpec(Name="key", Data=b"one", Labels={label: "?"}))
+    async with service_cluster() as cluster:
+        env = cluster.cluster.env
+        await cluster.store.update(lambda tx: tx.secrets.create(stored))
+
+        async def set_labels(labels: dict[str, str]) -> None:
+            current = cluster.store.view().secrets.find(name="key")
+            new = SecretSpec(Name="key", Labels=labels)
+            await update_secret_or_config(
+                env, SECRET, "key", current.meta.version_index, new, SYSTEM
+            )
+
+        assert (await rotate_secret_or_config(env, SECRET, "key", b"two", SYSTEM)).Version == 2
+        await set_labels({label: "?", "team": "shop"})
+        with pytest.raises(InvalidSpec, match=label):
+            await set_labels({label: "??"})
+
+
+async def test_label_of_an_older_version_is_refused_on_a_secret_with_another_name() -> None:
+    """A client that copies the labels would otherwise add a version to the other secret."""
+    copy = SecretSpec(Name="other", Data=b"one", Labels={"skep.version-of": "key"})
+    async with service_cluster() as cluster:
+        with pytest.raises(InvalidSpec, match="marks the older versions"):
+            await create_object(cluster.cluster.env, SECRET, copy)

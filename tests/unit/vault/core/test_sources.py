@@ -11,7 +11,14 @@ from hypothesis import strategies as st
 from api.cluster_errors import InvalidSpec
 from api.types.objects import Driver
 from api.types.secrets import SecretSpec
-from vault.core.sources import Mode, VaultSource, is_leased, is_synced, parse_source
+from vault.core.sources import (
+    Mode,
+    VaultSource,
+    check_vault_driver,
+    is_leased,
+    is_synced,
+    parse_source,
+)
 
 
 def make_spec(labels: dict[str, str], options: dict[str, str] | None = None) -> SecretSpec:
@@ -39,7 +46,7 @@ def test_driver_options_are_labels_with_or_without_the_prefix() -> None:
 def test_labels_need_the_driver() -> None:
     assert parse_source(SecretSpec(Name="db")) is None
     with pytest.raises(InvalidSpec, match="it needs --driver vault"):
-        parse_source(SecretSpec(Name="db", Labels={"skep.vault.path": "a/b"}))
+        check_vault_driver(SecretSpec(Name="db", Labels={"skep.vault.path": "a/b"}), {})
 
 
 @pytest.mark.parametrize(

@@ -81,3 +81,17 @@ async def test_rotation_to_an_unusable_value_is_refused_and_changes_nothing() ->
             await rotate_secret_or_config(cluster.cluster.env, SECRET, "shop", b"\xff", SYSTEM)
 
         assert [secret.id for secret in cluster.store.view().secrets] == [secret_id]
+
+
+@pytest.mark.parametrize("labels", [{f"{PREFIX}A": "other"}, {f"{PREFIX}1A": "db"}])
+def test_invalid_label_that_an_older_release_has_stored_only_causes_a_warning(
+    labels: dict[str, str],
+) -> None:
+    stored = replace(build_spec({}), Labels=labels)
+    changed = replace(stored, Labels={**labels, "team": "shop"})
+
+    (warning,) = check_service_labels(changed, [stored])
+
+    assert warning.startswith(f"label {PREFIX}")
+    with pytest.raises(InvalidSpec):
+        check_service_labels(replace(stored, Labels={**labels, f"{PREFIX}B": "typo"}), [stored])
