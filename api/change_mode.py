@@ -9,6 +9,8 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Final
 
+from api.label_values import unquote
+
 MODE_LABEL: Final = "skep.secrets.change-mode"
 SIGNAL_LABEL: Final = "skep.secrets.change-signal"
 
@@ -33,9 +35,14 @@ class ChangeMode(StrEnum):
 _MODES: Final = {mode.value: mode for mode in ChangeMode}
 
 
+def parse_change_mode(text: str) -> ChangeMode | None:
+    """Return the change mode that a label's value names; None if the value is invalid."""
+    return _MODES.get(unquote(text).lower())
+
+
 def get_change_mode(labels: Mapping[str, str]) -> ChangeMode:
     """Return the change mode in a service's labels."""
-    return _MODES.get(labels.get(MODE_LABEL, ""), ChangeMode.RESTART)
+    return parse_change_mode(labels.get(MODE_LABEL, "")) or ChangeMode.RESTART
 
 
 def is_reloadable(labels: Mapping[str, str]) -> bool:
@@ -47,7 +54,7 @@ def get_change_signal(labels: Mapping[str, str]) -> str:
     """Return the signal that follows a switch of a task's files; "" for none."""
     if get_change_mode(labels) is not ChangeMode.SIGNAL:
         return ""
-    return labels.get(SIGNAL_LABEL, _DEFAULT_SIGNAL)
+    return unquote(labels.get(SIGNAL_LABEL, _DEFAULT_SIGNAL))
 
 
 def split_target(path: str) -> tuple[str, str]:

@@ -6,6 +6,7 @@ that file. No error of this module quotes a value.
 
 from __future__ import annotations
 
+import codecs
 import posixpath
 from collections.abc import Mapping
 from typing import Final, NamedTuple
@@ -81,8 +82,12 @@ def list_variable_ids(spec: TaskSpec, labels: Mapping[str, str]) -> set[str]:
 def to_variable_value(name: str, content: bytes) -> str:
     """Return a file's content as the value of a variable. A single line loses its line ending.
 
+    A byte order mark, which editors on Windows add, is no part of the text.
     Errors:  InvalidArgument, whose message gives only the reason.
     """
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        raise InvalidArgument("it is UTF-16, not UTF-8")
+    content = content.removeprefix(codecs.BOM_UTF8)
     line, newline, rest = content.partition(b"\n")
     value = line.removesuffix(b"\r") if newline and not rest else content
     limit_bytes = VARIABLE_LIMIT_BYTES - len(name) - len("=\0")

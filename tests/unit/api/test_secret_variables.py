@@ -53,6 +53,7 @@ def test_target_names_a_secret_before_a_config(target: str, expected: set[str]) 
         (b"a\nb\n", "a\nb\n"),
         (b"a\n\n", "a\n\n"),
         ("grüß".encode(), "grüß"),
+        ("a\r\n".encode("utf-8-sig"), "a"),
     ],
 )
 def test_only_a_single_line_loses_its_line_ending(content: bytes, expected: str) -> None:
@@ -61,8 +62,13 @@ def test_only_a_single_line_loses_its_line_ending(content: bytes, expected: str)
 
 @pytest.mark.parametrize(
     ("content", "reason"),
-    [(b"hunter\0", "NUL"), (b"hunter\xff", "UTF-8"), (b"hunter" * 30_000, "131069 bytes")],
-    ids=["NUL", "binary", "long"],
+    [
+        (b"hunter\0", "NUL"),
+        (b"hunter\xff", "UTF-8"),
+        ("hunter".encode("utf-16"), "UTF-16, not UTF-8"),
+        (b"hunter" * 30_000, "131069 bytes"),
+    ],
+    ids=["NUL", "binary", "PowerShell", "long"],
 )
 def test_unusable_content_is_refused_and_not_quoted(content: bytes, reason: str) -> None:
     with pytest.raises(InvalidArgument, match=reason) as raised:

@@ -11,7 +11,9 @@ from api.change_mode import (
     SIGNAL_LABEL,
     ChangeMode,
     get_change_mode,
+    get_change_signal,
     is_reloadable,
+    parse_change_mode,
     split_target,
 )
 from api.cluster_errors import InvalidSpec
@@ -28,17 +30,17 @@ _MAX_QUOTED_LENGTH = 100
 def check_mode_label(spec: ServiceSpec) -> None:
     """Reject an invalid change mode. Errors: InvalidSpec."""
     mode = spec.Labels.get(MODE_LABEL, ChangeMode.RESTART)
-    if mode not in tuple(ChangeMode):
+    if parse_change_mode(mode) is None:
         raise InvalidSpec(f"label {MODE_LABEL} is {_quote(mode)}: write restart, signal or none")
 
 
 def check_signal_label(spec: ServiceSpec) -> None:
     """Reject a signal that is invalid, or would never be sent. Errors: InvalidSpec."""
-    signal = spec.Labels.get(SIGNAL_LABEL)
-    if signal is None:
+    if SIGNAL_LABEL not in spec.Labels:
         return
     if get_change_mode(spec.Labels) is not ChangeMode.SIGNAL:
         raise InvalidSpec(f"label {SIGNAL_LABEL} has no effect without {MODE_LABEL}=signal")
+    signal = get_change_signal(spec.Labels)
     try:
         is_valid = parse_signal(signal) not in map(parse_signal, _UNCATCHABLE_SIGNALS)
     except InvalidArgument:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.change_mode import MODE_LABEL, SIGNAL_LABEL
+from api.change_mode import MODE_LABEL, SIGNAL_LABEL, get_change_signal
 from api.cluster_errors import InvalidSpec
 from api.types.containers import Mount
 from api.types.objects import Driver
@@ -40,6 +40,14 @@ def test_invalid_labels_are_rejected(labels: dict[str, str], message: str) -> No
 @pytest.mark.parametrize("signal", ["SIGUSR1", "hup", "12", "RTMIN+3"])
 def test_signal_has_the_spellings_of_docker_kill(signal: str) -> None:
     assert check_service_labels(service(KEY, labels=SIGNAL | {SIGNAL_LABEL: signal}), []) == []
+
+
+@pytest.mark.parametrize("mode", ['"signal"', "Signal", "signal "])
+def test_values_may_have_the_quotes_of_a_yaml_list_and_any_case(mode: str) -> None:
+    labels = {MODE_LABEL: mode, SIGNAL_LABEL: '"USR1"'}
+
+    assert check_service_labels(service(KEY, labels=labels), []) == []
+    assert get_change_signal(labels) == "USR1"
 
 
 @pytest.mark.parametrize("target", ["..data", "..1/key", ".", "/var/run/secrets/..root"])
