@@ -19,6 +19,7 @@ from manager.core.service_spec import normalize_spec
 from manager.core.store.transaction import Transaction
 from manager.core.validate.services import check_service_spec
 from manager.gateway.core.certificate_admission import check_certificate
+from manager.secrets.core.references import describe_older_versions
 from manager.secrets.expiry.core.expiry import describe_expired_references
 from manager.trust.admission import ImageChange, admit_image
 
@@ -78,5 +79,6 @@ def add_service(
     )
     check_cycles(tx, service)
     record_revision(tx, None, service, author)
+    warnings += describe_older_versions(tx, resolved.TaskTemplate)
     warnings += describe_expired_references(tx, resolved.TaskTemplate)
     return [*warnings, *list_address_warnings(resolved, tx.nodes)]

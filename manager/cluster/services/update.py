@@ -115,6 +115,7 @@ def store_update(
     record_service_change(tx, service, stored, author)
     return [
         *certificate_warnings,
+        *describe_older_versions(tx, stored.spec.TaskTemplate),
         *describe_expired_references(tx, stored.spec.TaskTemplate),
         *admit_route_change(tx, service.spec, stored),
         *admit_rollout(tx, stored, previous_rollout),

@@ -348,3 +348,17 @@ async def test_update_finds_a_secret_that_the_leader_has_not_applied_yet() -> No
         )
 
         assert cluster.store.view().secrets.find(name="key").spec.Data == b"two"
+
+
+async def test_service_that_is_given_the_id_of_an_older_version_gets_a_warning() -> None:
+    async with service_cluster() as cluster:
+        env, service_id = cluster.cluster.env, await start(cluster)
+        old_spec = cluster.service(service_id).spec
+        await rotate(cluster, b"two")
+
+        version = cluster.service(service_id).meta.version_index
+        updated = await update_service(env, service_id, version, old_spec)
+        created = await create_service(env, replace(old_spec, Name="other"))
+
+        expected = ["the service uses an older version of secret key"]
+        assert (updated.Warnings, created.Warnings) == (expected, expected)
