@@ -81,7 +81,7 @@ def _judge(
     if rollout is None and is_paused:
         return RotationState.HALTED, message
     ready = sum(_is_ready(service, task, other_ids, now_ns) for task in tasks)
-    summary = f"{ready} of {len(tasks)} tasks run with this version" if tasks else "no tasks"
+    summary = _summarize(tasks, ready)
     is_new = not view.tasks.count(service=service.id) and count_wanted_tasks(view, service) > 0
     # The rollout of another change goes on; only its tasks are replaced.
     if ready == len(tasks) and not is_new and (rollout is not None or not is_updating(service)):
@@ -91,6 +91,15 @@ def _judge(
     reason = obstacle or ("no progress" if is_stuck else "")
     state = RotationState.HALTED if is_stuck else RotationState.UPDATING
     return state, "; ".join(filter(None, (summary, reason)))
+
+
+def _summarize(tasks: list[Task], ready: int) -> str:
+    """Describe the progress. Tasks that are stopping do not count beside their successors."""
+    wanted = sum(task.desired_state <= TaskState.RUNNING for task in tasks)
+    if not tasks:
+        return "no tasks"
+    summary = f"{min(ready, wanted)} of {wanted} tasks run with this version"
+    return f"{summary}; old tasks are stopping" if wanted <= ready < len(tasks) else summary
 
 
 def _has_any(spec: ServiceSpec, ids: set[str]) -> bool:

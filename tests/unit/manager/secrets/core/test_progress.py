@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from api.types.contents import RotationState, ServiceRotation
 from api.types.secrets import SecretSpec
 from api.types.services import UpdateConfig
-from api.types.tasks import Placement
+from api.types.tasks import Placement, TaskState
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.services.rollout import control_rollout
@@ -124,3 +124,17 @@ async def test_paused_node_halts_the_rotation_of_a_global_service() -> None:
 
         assert result.State is RotationState.HALTED
         assert result.Message.endswith("node host-w1 is paused, and keeps its task")
+
+
+async def test_task_that_is_being_replaced_is_not_counted_beside_its_successor() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster, Mode=replicas(3))
+        await wait_for_tasks(cluster, service_id, {("a", b"one"): 3})
+        for agent in cluster.agents.values():
+            agent.outcome = lambda _: TaskState.STARTING
+        await rotate(cluster, b"two")
+        await cluster.settle(lambda: cluster.store.view().tasks.count(service=service_id) > 3)
+
+        [progress] = inspect_rotation(cluster.cluster.env, SECRET, "key").Services
+
+        assert progress.Message == "0 of 3 tasks run with this version"
