@@ -8,6 +8,7 @@ Source of the statuses: Engine API 1.56, the responses of each operation.
 
 from __future__ import annotations
 
+import re
 from typing import ClassVar
 
 
@@ -135,3 +136,8 @@ class AmbiguousPrefix(InvalidArgument):
 
     def __init__(self, prefix: str) -> None:
         super().__init__(f"multiple IDs found with provided prefix: {prefix}")
+
+
+def strip_rpc_prefix(message: str) -> str:
+    """Return a message without `rpc error: code = … desc = `, which only Docker's clients need."""
+    return re.sub(r"^rpc error: code = \w+ desc = ", "", message)

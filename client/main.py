@@ -9,7 +9,7 @@ import os
 import sys
 from collections.abc import Sequence
 
-from api.errors import SkepError
+from api.errors import SkepError, strip_rpc_prefix
 from client.command import UsageError
 from client.command_line import CommandParser, find_command
 from client.command_table import ROOT, Entry, load_command
@@ -55,7 +55,7 @@ def _run(words: Sequence[str]) -> int:
         print_error(f"{prog}: {error.message}\nSee `{prog} --help`.")
         return ExitCode.USAGE
     except SkepError as error:
-        print_error(f"{prog}: {error.message}")
+        print_error(f"{prog}: {strip_rpc_prefix(error.message)}")
         return ExitCode.FAILED
 
 

@@ -2,24 +2,20 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Final
 
-from api.errors import SkepError
+from api.errors import SkepError, strip_rpc_prefix
 from api.types.stacks import NAMESPACE_LABEL, FieldChange, StackChange
 from manager.core.objects.stack import WatchedService
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.monitor import RolloutMonitor
 
-_RPC_PREFIX: Final = re.compile(r"^rpc error: code = \w+ desc = ")
-
 
 def describe_fault(kind: str, name: str, error: SkepError) -> str:
     """Return the line that says why an object of a stack is refused."""
-    return f"{kind} {name}: {_RPC_PREFIX.sub('', error.message)}"
+    return f"{kind} {name}: {strip_rpc_prefix(error.message)}"
 
 
 @dataclass(slots=True)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import importlib
+import json
 import re
 import signal
 import subprocess
 import sys
+from http.server import BaseHTTPRequestHandler
 
 import pytest
 
+from api.cluster_errors import InvalidSpec
 from client.main import main
 from tests.fakes.scripted_daemon import ScriptedDaemon, make_rollout
 
@@ -80,6 +83,20 @@ def test_connection_flags_work_before_and_after_the_command(
     scripted_daemon.responses["/cluster/rollouts"] = []
 
     assert main(line.replace("URL", scripted_daemon.url).split()) == 0
+
+
+def test_error_is_printed_without_the_grpc_prefix(
+    scripted_daemon: ScriptedDaemon, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def refuse(handler: BaseHTTPRequestHandler) -> None:
+        handler.send_response_only(400)
+        handler.end_headers()
+        handler.wfile.write(json.dumps({"message": InvalidSpec("write b").message}).encode())
+
+    scripted_daemon.responses["/cluster/rollouts"] = refuse
+
+    assert main(["rollout", "ls"]) == 1
+    assert capsys.readouterr().err == "skep rollout ls: write b\n"
 
 
 def test_closed_pipe_ends_the_command_silently(scripted_daemon: ScriptedDaemon) -> None:
