@@ -6,7 +6,7 @@ reads them again, so a restarted daemon needs nothing else.
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
+from api.errors import Conflict, InvalidArgument, NotFound
 from api.secret_variables import to_variable_value
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
@@ -15,11 +15,17 @@ from engine.containers.record import ContainerRecord
 async def read_secret_env(env: ContainersEnv, record: ContainerRecord) -> list[str]:
     """Return a container's secret variables as `NAME=VALUE`.
 
-    Errors:  InvalidArgument for content that cannot be a variable; Internal if a file is gone.
+    Errors:  InvalidArgument for content that cannot be a variable; Conflict if a file is gone.
     """
     if not record.secret_env:
         return []
-    contents = await env.files.read_files([*record.secret_env.values()])
+    try:
+        contents = await env.files.read_files([*record.secret_env.values()])
+    except NotFound as error:
+        raise Conflict(
+            "the container's task has ended, so its secrets are deleted: the service starts new "
+            "tasks itself, and `docker service update --force` replaces those that run"
+        ) from error
     return [_format_variable(*pair) for pair in zip(record.secret_env, contents, strict=True)]
 
 

@@ -64,7 +64,7 @@ class ContainerFiles(Protocol):
         """Return the content of a small file on the host, or "" if it cannot be read."""
 
     async def read_files(self, paths: Sequence[str]) -> list[bytes]:
-        """Return the contents of files on the host. Errors: Internal."""
+        """Return the contents of files on the host. Errors: NotFound, Internal."""
 
     def find_init_binary(self) -> str:
         """Return the path of a static init binary for containers, "" if the host has none."""

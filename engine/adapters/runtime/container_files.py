@@ -13,7 +13,7 @@ from pathlib import Path
 
 import structlog
 
-from api.errors import Internal
+from api.errors import Internal, NotFound
 from engine.adapters.mounts import detach
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime.live_mounts import mount_links, remount_socket
@@ -137,6 +137,8 @@ class DiskContainerFiles:
         """Return the contents of files on the host."""
         try:
             return await asyncio.to_thread(lambda: [Path(path).read_bytes() for path in paths])
+        except FileNotFoundError as error:
+            raise NotFound(f"{error.filename} does not exist") from error
         except OSError as error:
             raise Internal(f"cannot read {error.filename}: {error.strerror}") from error
 

@@ -151,6 +151,20 @@ def test_new_value_replaces_a_task_that_otherwise_reloads(swarm: Cluster) -> Non
     assert run_in_task(manager, "db", "sh", "-c", f"echo ${{#{name}}}") == f"{len(longest)}\n"
 
 
+def test_container_of_an_ended_task_says_why_it_cannot_start(swarm: Cluster) -> None:
+    manager = swarm[0]
+    manager.docker("secret", "create", "ended", "-", stdin=b"1234")
+    flags = ("--secret=ended", f"{ENV}PIN=ended", "--restart-condition=none")
+    create_service(manager, "once", on(manager), *flags, *SLEEP)
+    container = find_container(swarm, "once")
+    files = manager.root / "exec/tasks" / tasks(manager, "once")[0]["ID"]
+
+    manager.docker("kill", container)
+    wait_until(lambda: not files.exists(), "the task's files to go", 40)
+
+    assert "its secrets are deleted" in manager.docker("start", container, check=False).stderr
+
+
 def test_older_node_gets_no_task_with_a_variable(swarm: Cluster) -> None:
     swarm[0].docker("secret", "create", "pin", "-", stdin=b"1234")
 
