@@ -13,7 +13,11 @@ from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec
 from api.wire_version import required_version
 
-TASK_LABELS: Final[Mapping[str, int]] = {"skep.identity.": 2, "skep.secrets.": 2}
+TASK_LABELS: Final[Mapping[str, int]] = {
+    "skep.identity.": 2,
+    "skep.secrets.change-": 2,
+    "skep.secrets.env.": 2,
+}
 """The prefixes of task labels, each with the first wire version whose nodes read them."""
 
 WIRE_VERSION_LABEL: Final = "internal.skep.wire-version"
