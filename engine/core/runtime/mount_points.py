@@ -144,6 +144,7 @@ def with_hidden_files(
             source=file.source,
             link=file.link,
             read_only=True,
+            shallow_read_only=True,  # they have no submounts, and crun 1.8 fails on a file's `rro`
             propagation="rprivate",
             hidden=True,
         )

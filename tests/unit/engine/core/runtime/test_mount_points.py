@@ -19,11 +19,13 @@ from api.types.containers import (
 )
 from engine.core.runtime.mount_points import (
     DuplicateMount,
+    HiddenFile,
     MountRecord,
     parse_bind,
     parse_mount,
     parse_tmpfs,
     plan_mounts,
+    with_hidden_files,
 )
 
 OUTSIDE = VolumeOptions(Subpath="../x")
@@ -232,3 +234,9 @@ def test_last_access_option_of_a_tmpfs_wins() -> None:
     mount = parse_tmpfs("/x/", "defaults,ro,rw")
 
     assert (mount.destination, mount.options, mount.read_only) == ("/x", ["ro", "rw"], False)
+
+
+def test_hidden_file_is_read_only_without_the_recursion_that_old_crun_refuses() -> None:
+    (mount,) = with_hidden_files([], {"/run/secrets/key": HiddenFile("/tmpfs/0")})
+
+    assert (mount.read_only, mount.shallow_read_only) == (True, True)
