@@ -137,7 +137,7 @@ async def test_broken_template_keeps_the_old_files_and_is_reported() -> None:
         assign(harness, 1, b'{{secret "missing"}}')
 
         await advance_until(harness, lambda: get_report(harness))
-        assert "missing" in get_report(harness).Err
+        assert "secret target not found" in get_report(harness).Err
         assert (get_content(harness), harness.container.signals) == (b"one", [])
         assign(harness, 2, b"two")
         await wait_healthy(harness, 2)
