@@ -1,1 +1,1 @@
-"""Secrets and configs that change while their task runs: reloads, leases and identity tokens."""
+"""Secrets that change while their task runs: reloads, leases and identity tokens."""
