@@ -47,13 +47,15 @@ def list_sources(spec: TaskSpec) -> list[VariableSource]:
         return []
     secrets = [
         VariableSource(
-            "secret", r.SecretID, r.SecretName, _join(SECRETS_DIR, r.File.Name or r.SecretName)
+            "secret", r.SecretID, r.SecretName, to_secret_path(r.File.Name or r.SecretName)
         )
         for r in container.Secrets
         if r.File is not None
     ]
     configs = [
-        VariableSource("config", r.ConfigID, r.ConfigName, _join("/", r.File.Name or r.ConfigName))
+        VariableSource(
+            "config", r.ConfigID, r.ConfigName, to_config_path(r.File.Name or r.ConfigName)
+        )
         for r in container.Configs
         if r.File is not None
     ]
@@ -70,7 +72,7 @@ def find_sources(spec: TaskSpec, labels: Mapping[str, str]) -> dict[str, Variabl
     return {
         name: source
         for name, target in targets.items()
-        if (source := by_path.get(_join(SECRETS_DIR, target)) or by_path.get(_join("/", target)))
+        if (source := by_path.get(to_secret_path(target)) or by_path.get(to_config_path(target)))
     }
 
 
@@ -101,5 +103,11 @@ def to_variable_value(name: str, content: bytes) -> str:
         raise InvalidArgument("it is not UTF-8 text") from None
 
 
-def _join(directory: str, name: str) -> str:
-    return posixpath.normpath(posixpath.join(directory, name))
+def to_secret_path(target: str) -> str:
+    """Return the absolute path of a secret's target in the container."""
+    return posixpath.normpath(posixpath.join(SECRETS_DIR, target))
+
+
+def to_config_path(target: str) -> str:
+    """Return the absolute path of a config's target in the container."""
+    return posixpath.normpath(posixpath.join("/", target))

@@ -6,7 +6,6 @@ Source:  docker service create, `--secret` and `--config`: targets, owners and m
 
 from __future__ import annotations
 
-import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -15,10 +14,10 @@ from agent.core.task_to_container import (
     build_template_context,
     expand_container_spec,
 )
-from api.change_mode import SECRETS_DIR
 from api.container_templates import TEMPLATE_NAME
 from api.errors import InvalidArgument, NotFound
-from api.templates.errors import CallError, excerpt
+from api.secret_variables import to_config_path, to_secret_path
+from api.templates.errors import CallError, TemplateError, excerpt
 from api.templates.execute import render
 from api.templates.limits import Budget
 from api.templates.swarm_functions import Lookup, build_payload_functions
@@ -79,7 +78,7 @@ def build_task_files(
             raise MissingDependency("secret", secret_ref.SecretName or secret_ref.SecretID)
         if secret_ref.File is not None:
             task_secrets[secret_ref.File.Name] = secret.Data
-            path = _resolve_path(SECRETS_DIR, secret_ref.File.Name or secret.Name)
+            path = to_secret_path(secret_ref.File.Name or secret.Name)
             unexpanded_files.append((secret_ref.File, path, secret))
     for config_ref in spec.Configs:
         config = configs.get(config_ref.ConfigID)
@@ -87,7 +86,7 @@ def build_task_files(
             raise MissingDependency("config", config_ref.ConfigName or config_ref.ConfigID)
         if config_ref.File is not None:
             task_configs[config_ref.File.Name] = config.Data
-            path = _resolve_path("/", config_ref.File.Name or config.Name)
+            path = to_config_path(config_ref.File.Name or config.Name)
             unexpanded_files.append((config_ref.File, path, config))
     env = _parse_env(spec.Env)
     context = build_template_context(task, node).to_record()
@@ -106,7 +105,12 @@ def build_task_files(
             env=lambda name: env.get(name, b""),
         )
         budget = Budget(is_stored=True)
-        return render(TEMPLATE_NAME, data, context, functions, budget, is_secret=is_secret)
+        try:
+            return render(TEMPLATE_NAME, data, context, functions, budget, is_secret=is_secret)
+        except TemplateError as error:
+            if not is_secret:
+                raise
+            raise TemplateError(f"secret {content.Name}: {error.message}") from None
 
     return [
         TaskFile(
@@ -118,10 +122,6 @@ def build_task_files(
         )
         for file_target, path, content in unexpanded_files
     ]
-
-
-def _resolve_path(directory: str, name: str) -> str:
-    return posixpath.normpath(posixpath.join(directory, name))
 
 
 def _parse_id(kind: str, text: str) -> int:

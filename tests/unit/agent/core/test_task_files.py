@@ -114,7 +114,7 @@ def test_repr_hides_secret_data() -> None:
 def test_error_of_a_templated_secret_quotes_nothing(action: str, reason: str) -> None:
     secrets = {"s": replace(SECRETS["s"], Data=action.encode(), Templating=Driver("golang"))}
 
-    with pytest.raises(TemplateError, match=f"expansion:1: .*{reason}") as raised:
+    with pytest.raises(TemplateError, match=f"^secret password: .*:1: .*{reason}") as raised:
         build_task_files(task((secret(),)), NODE, secrets, {})
 
     assert "hunter2" not in raised.value.message
