@@ -44,7 +44,7 @@ def compute_min_version(value: Any, additions: Additions) -> int:
 def _list_fields(
     struct: type[Struct], extended: frozenset[type[Struct]]
 ) -> list[tuple[structs.FieldInfo, bool]]:
-    """Return the fields that need a look, each with whether it may contain an extended Struct.
+    """Return the fields to check, each with whether it may contain an extended Struct.
 
     This runs for every task that is scheduled or sent, and most types contain no added field.
     """

@@ -60,7 +60,7 @@ class Reloader:
         self._signal_lock = asyncio.Lock()
 
     def update(self, task: AssignedTask) -> None:
-        """Take over the task's newest assignment."""
+        """Replace the task with its newest assignment."""
         self._task = task
         self._changed.notify()
 
@@ -112,7 +112,7 @@ class Reloader:
             await report(ReloadStatus(Number=number, Err=error.message))
 
     async def _notify(self) -> None:
-        """Send the signal if a switch is due one. After a crash, the task may get it twice."""
+        """Send the signal of the last switch, if it is due. After a crash, it may be sent twice."""
         signal = get_change_signal(self._task.ServiceLabels)
         if not signal:
             return

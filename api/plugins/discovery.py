@@ -40,22 +40,22 @@ class PluginTLSConfig(Struct, frozen=True, kw_only=True):
     KeyFile: str = ""
 
 
-class PluginSpec(Struct, frozen=True, kw_only=True):
+class PluginAddress(Struct, frozen=True, kw_only=True):
     """The address of a plugin, as in a `.json` spec file."""
 
     Addr: str = ""
     TLSConfig: PluginTLSConfig | None = None
 
 
-_decode_spec = build_json_decoder(PluginSpec)
+_decode_spec = build_json_decoder(PluginAddress)
 
 
-def find_plugin(name: str, directories: PluginDirectories) -> PluginSpec:
+def find_plugin(name: str, directories: PluginDirectories) -> PluginAddress:
     """Return a plugin's address. A socket wins over a spec file. Blocks. Errors: PluginError."""
     try:
         for path in _iter_candidates(directories.sockets, name, ".sock"):
             if path.is_socket():
-                return PluginSpec(Addr=f"unix://{path}")
+                return PluginAddress(Addr=f"unix://{path}")
         for directory in directories.specs:
             for path in _iter_candidates(directory, name, ".spec", ".json"):
                 if path.is_file():
@@ -74,14 +74,14 @@ def _iter_candidates(directory: Path, name: str, *suffixes: str) -> Iterator[Pat
         yield directory / name / f"{name}{suffix}"
 
 
-def _read_spec(path: Path) -> PluginSpec:
+def _read_spec(path: Path) -> PluginAddress:
     """Read a spec file. No error quotes it, because an address may have credentials."""
     with path.open("rb") as file:
         content = file.read(_MAX_SPEC_BYTES)
     try:
         is_json = path.suffix == ".json"
-        spec: PluginSpec = (
-            _decode_spec(content) if is_json else PluginSpec(Addr=content.decode().strip())
+        spec: PluginAddress = (
+            _decode_spec(content) if is_json else PluginAddress(Addr=content.decode().strip())
         )
     except (InvalidArgument, UnicodeDecodeError):
         raise PluginError(f"{path} is not a valid spec file") from None

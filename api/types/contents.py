@@ -8,7 +8,7 @@ from msgspec import Struct
 
 
 class Cause(StrEnum):
-    """Why a version was made. Versions that release 0.2 made have the cause `unknown`."""
+    """The cause of a version. Versions that release 0.2 made have the cause `unknown`."""
 
     CREATED = "created"
     ROTATED = "rotated"

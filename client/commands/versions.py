@@ -1,4 +1,4 @@
-"""`history` and `usage` of `skep secret` and `skep config`: the versions, and who uses them."""
+"""`history` and `usage` of `skep secret` and `skep config`: the versions and their users."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The dry run of a rotation: make it on a draft of the state, and note its effects."""
+"""Plan a rotation: run it on a draft of the state, and report its effects."""
 
 from __future__ import annotations
 

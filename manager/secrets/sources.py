@@ -27,7 +27,7 @@ def _has_same_driver(stored: SecretSpec, new: SecretSpec) -> bool:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Source:
+class SecretSource:
     """The origin of the values of one kind of secret.
 
     matches:  returns whether a secret gets its values from this source.
@@ -48,7 +48,7 @@ class Source:
     prepare_rotation: Callable[[ClusterEnv, Secret, str], Awaitable[Rotation]] | None = None
 
 
-async def fetch_no_data(_env: ClusterEnv, _secret: Secret) -> bytes:
+async def _fetch_no_data(_env: ClusterEnv, _secret: Secret) -> bytes:
     """Return the data of a secret whose value is fetched for each task."""
     return b""
 
@@ -69,17 +69,17 @@ async def _prepare_sync(env: ClusterEnv, secret: Secret, author: str) -> Rotatio
     return await prepare_sync(env, secret, author)
 
 
-SOURCES: Final[tuple[Source, ...]] = (
+SOURCES: Final[tuple[SecretSource, ...]] = (
     # The first match wins.
-    Source(
+    SecretSource(
         matches=is_leased,
-        fetch=fetch_no_data,
+        fetch=_fetch_no_data,
         cause=Cause.RENEWED,
         refusal="each task gets its own value from Vault",
         has_same_value=has_same_lease,
         collect_labels=validate_labels,
     ),
-    Source(
+    SecretSource(
         matches=is_synced,
         fetch=_fetch_synced,
         cause=Cause.SYNCED,
@@ -88,23 +88,23 @@ SOURCES: Final[tuple[Source, ...]] = (
         collect_labels=validate_labels,
         prepare_rotation=_prepare_sync,
     ),
-    Source(
+    SecretSource(
         matches=generate_settings.is_generated,
         fetch=_generate,
         cause=Cause.GENERATED,
         has_same_value=generate_settings.has_same_value,
         collect_labels=generate_settings.collect_labels,
     ),
-    Source(
+    SecretSource(
         matches=is_plugin_secret,
-        fetch=fetch_no_data,
+        fetch=_fetch_no_data,
         cause=Cause.RENEWED,
         refusal="its driver supplies the value",
     ),
 )
 
 
-def find_source(version: Secret | Config) -> Source | None:
+def find_source(version: Secret | Config) -> SecretSource | None:
     """Return the source of a secret's values, or None if users supply them."""
     if isinstance(version, Config):
         return None

@@ -11,11 +11,12 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from api.task_labels import has_same_tasks
-from api.types.services import ServiceSpec, UpdateState
+from api.types.services import ServiceSpec
 from manager.cluster.services.update import next_spec_version, with_new_spec
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.orchestrator.dirty import differs_beyond_versions
+from manager.core.orchestrator.updater import has_unfinished_update
 from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, record_service_change, stable_service
 from manager.core.specs_in_use import specs_in_use
@@ -23,8 +24,6 @@ from manager.core.store.transaction import Transaction
 from manager.secrets.core.references import secret_and_config_ids, with_versions
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
-
-_UNFINISHED_STATES = (UpdateState.UPDATING, UpdateState.PAUSED)
 
 
 def update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -> list[Service]:
@@ -61,8 +60,7 @@ def _rotate_service(
     updated = replace(
         with_new_spec(service, _with_new_ids(service.spec, new_ids), tx.now_ns), job=service.job
     )
-    status = service.update_status
-    if rollout is None and status is not None and status.State in _UNFINISHED_STATES:
+    if rollout is None and has_unfinished_update(service):
         updated = _keep_rollback_target(service, updated, new_ids)
     record_service_change(tx, service, tx.services.update(updated), author)
 

@@ -91,7 +91,7 @@ class AutoUnlock:
                 await self._store(self._keys.unlock_key, keep_current=False)
             failures = failures + 1 if self.error else 0
             delay_s = _BACKOFF.delay_s(failures, 0) if failures else _REFRESH_INTERVAL_S
-            await wait_first(self._clock.sleep(delay_s), self._wait_for_key_change())
+            await wait_first(self._clock.sleep(delay_s), self._key_changed.wait())
 
     @asynccontextmanager
     async def change_key(self, key: bytes) -> AsyncIterator[None]:
@@ -103,9 +103,6 @@ class AutoUnlock:
                 yield
             finally:
                 self._key_changed.set()
-
-    async def _wait_for_key_change(self) -> None:
-        await self._key_changed.wait()
 
     async def _recover_key(self) -> str:
         digest = await asyncio.to_thread(self._keys.read_kek_digest)

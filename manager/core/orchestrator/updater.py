@@ -88,6 +88,12 @@ def get_blocked_reason(status: UpdateStatus | None) -> str:
     return "" if status is None else status.Message.partition(_BLOCKED_SEPARATOR)[2]
 
 
+def has_unfinished_update(service: Service) -> bool:
+    """Return whether an update, other than a rollback, is in progress or paused."""
+    status = service.update_status
+    return status is not None and status.State in (UpdateState.UPDATING, UpdateState.PAUSED)
+
+
 def _report_blocked(draft: ServiceDraft, status: UpdateStatus, reason: str) -> UpdateStatus:
     """Append the reason to the update's message, or remove an earlier one; return the status."""
     if reason != get_blocked_reason(status):

@@ -11,7 +11,6 @@ from typing import Final
 
 from api.types.contents import RotationState, ServiceRotation
 from api.types.nodes import NodeAvailability
-from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.objects.rollout import Rollout, RolloutState
@@ -25,7 +24,7 @@ from manager.core.rollout.reasons import is_halted, sanitize_line
 from manager.core.store.query import View
 from manager.drain.core.lifecycle import is_healthy
 from manager.events.core.updates import get_node_name
-from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.core.references import uses_any
 from manager.secrets.core.usage import is_active, list_services_using
 from manager.secrets.reload.core.progress import get_reload_error, is_reloading, list_notified_ids
 from manager.stacks.core.slots import count_wanted_tasks
@@ -45,7 +44,7 @@ def assess_rotation(
     return [
         _assess_service(view, service, set(other_ids), now_ns)
         for service in services
-        if service.job is None and _has_any(service.spec, all_ids)
+        if service.job is None and uses_any(service.spec.TaskTemplate, all_ids)
     ]
 
 
@@ -53,18 +52,19 @@ def _assess_service(
     view: View, service: Service, other_ids: set[str], now_ns: int
 ) -> ServiceRotation:
     tasks = [task for task in view.tasks.by(service=service.id) if _is_relevant(view, task)]
-    state, message = _judge(view, service, tasks, other_ids, now_ns)
+    state, message = _compute_state(view, service, tasks, other_ids, now_ns)
     previous = service.previous_spec if is_updating(service) else None
     has_outdated_tasks = any(not other_ids.isdisjoint(list_notified_ids(task)) for task in tasks)
     return ServiceRotation(
         Service=service.spec.Name,
         State=state,
         Message=sanitize_line(message),
-        IsPending=has_outdated_tasks or (previous is not None and _has_any(previous, other_ids)),
+        IsPending=has_outdated_tasks
+        or (previous is not None and uses_any(previous.TaskTemplate, other_ids)),
     )
 
 
-def _judge(
+def _compute_state(
     view: View, service: Service, tasks: list[Task], other_ids: set[str], now_ns: int
 ) -> tuple[RotationState, str]:
     status = service.update_status
@@ -72,11 +72,13 @@ def _judge(
     rollout = active_rollout(view, service.id)
     is_paused = status is not None and is_updating(service) and status.State in PAUSED_STATES
     idle_ns = now_ns - _get_last_progress_ns(service, tasks)
-    if _has_any(service.spec, other_ids):
+    if uses_any(service.spec.TaskTemplate, other_ids):
         if is_updating(service) and not is_paused and idle_ns < SILENCE_TIMEOUT_NS:
             return RotationState.ROLLING_BACK, message
         return RotationState.ROLLED_BACK, message or "the service uses another version"
-    if rollout is not None and _has_any(stable_service(view, service, rollout).spec, other_ids):
+    if rollout is not None and uses_any(
+        stable_service(view, service, rollout).spec.TaskTemplate, other_ids
+    ):
         return _get_rollout_state(rollout), describe(rollout)
     if rollout is None and is_paused:
         return RotationState.HALTED, message
@@ -102,10 +104,6 @@ def _summarize(tasks: list[Task], ready: int) -> str:
     return f"{summary}; old tasks are stopping" if wanted <= ready < len(tasks) else summary
 
 
-def _has_any(spec: ServiceSpec, ids: set[str]) -> bool:
-    return not ids.isdisjoint(secret_and_config_ids(spec.TaskTemplate))
-
-
 def _get_rollout_state(rollout: Rollout) -> RotationState:
     if rollout.state is not RolloutState.PAUSED:
         return RotationState.UPDATING
@@ -118,7 +116,7 @@ def _is_relevant(view: View, task: Task) -> bool:
 
 
 def _is_ready(service: Service, task: Task, other_ids: set[str], now_ns: int) -> bool:
-    """Return whether a task is healthy with the version. One in a crash loop must first last."""
+    """Return whether a task is healthy with the version; after a crash, for the monitor period."""
     monitor_ns = update_policy(service.spec, is_rollback=False).monitor_ns
     has_lasted = not task.consecutive_early_exits or now_ns >= task.running_ns + monitor_ns
     is_settled = has_lasted and not is_reloading(task)

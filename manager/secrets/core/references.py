@@ -5,7 +5,7 @@ Rotating a secret or config creates a new *version*: an object with the same nam
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -29,6 +29,11 @@ def secret_and_config_ids(spec: TaskSpec) -> list[str]:
         *(reference.SecretID for reference in container.Secrets),
         *(reference.ConfigID for reference in container.Configs),
     ]
+
+
+def uses_any(spec: TaskSpec, ids: Set[str]) -> bool:
+    """Return whether a spec refers to any of these secrets and configs."""
+    return not ids.isdisjoint(secret_and_config_ids(spec))
 
 
 def with_versions(spec: TaskSpec, new_ids: Mapping[str, str]) -> TaskSpec:

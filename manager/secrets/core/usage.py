@@ -54,9 +54,18 @@ def collect_label_uses(view: View | Transaction) -> LabelUses:
     return uses
 
 
+def iter_certificate_uses(view: View | Transaction) -> Iterator[tuple[str, str]]:
+    """Yield the id of each secret that the gateway serves as a certificate, and its service."""
+    for service in view.services.by(label=CERTIFICATE):
+        settings = get_certificate_settings(service.spec.Labels)
+        if settings is not None and not settings.is_acme and not service.is_removed:
+            for id_ in load_secret_certificate(view, service.spec, settings).secret_ids:
+                yield id_, service.spec.Name
+
+
 def list_uses(view: View, versions: Sequence[T], label_uses: LabelUses) -> list[VersionUse]:
     """Return the uses of one name, newest version first, given the result of `list_versions`."""
-    blanks: dict[str, VersionUse] = {
+    base_uses: dict[str, VersionUse] = {
         version.id: VersionUse(
             Name=get_original_name(version),
             Version=version.records[-1].number,
@@ -67,25 +76,25 @@ def list_uses(view: View, versions: Sequence[T], label_uses: LabelUses) -> list[
         )
         for version in versions
     }
-    uses = [*_iter_task_uses(view, blanks)]
+    uses = [*_iter_task_uses(view, base_uses)]
     with_tasks = {(use.ID, use.Service, use.Use) for use in uses}
     uses += [
-        replace(blanks[id_], Service=service.spec.Name, Use=side)
-        for service in list_services_using(view, blanks)
+        replace(base_uses[id_], Service=service.spec.Name, Use=side)
+        for service in list_services_using(view, base_uses)
         for side, spec in _list_sides(view, service).items()
-        for id_ in blanks.keys() & secret_and_config_ids(spec.TaskTemplate)
+        for id_ in base_uses.keys() & secret_and_config_ids(spec.TaskTemplate)
         if (id_, service.spec.Name, side) not in with_tasks
     ]
     uses += [
-        replace(blank, Service=referrer, Use=use)
-        for id_, blank in blanks.items()
+        replace(base, Service=referrer, Use=use)
+        for id_, base in base_uses.items()
         for referrer, use in label_uses.get(id_, ())
     ]
     return sorted(uses, key=lambda use: (-use.Version, use.Service, use.Use))
 
 
-def _iter_task_uses(view: View, blanks: Mapping[str, VersionUse]) -> Iterator[VersionUse]:
-    tasks = {task.id: task for id_ in blanks for task in view.tasks.by(content=id_)}
+def _iter_task_uses(view: View, base_uses: Mapping[str, VersionUse]) -> Iterator[VersionUse]:
+    tasks = {task.id: task for id_ in base_uses for task in view.tasks.by(content=id_)}
     sides: dict[str, dict[str, ServiceSpec]] = {}
     for task in sorted(filter(is_active, tasks.values()), key=lambda task: task.slot):
         service, node = view.services.get(task.service_id), view.nodes.get(task.node_id)
@@ -96,9 +105,9 @@ def _iter_task_uses(view: View, blanks: Mapping[str, VersionUse]) -> Iterator[Ve
             if stable := sides[service.id].get("stable"):
                 side = "canary" if is_canary_task(service, stable, task, node) else "stable"
         is_stopping = task.desired_state > TaskState.COMPLETE
-        for id_ in blanks.keys() & list_notified_ids(task):
+        for id_ in base_uses.keys() & list_notified_ids(task):
             yield replace(
-                blanks[id_],
+                base_uses[id_],
                 Service=task.service_name,
                 Use=side,
                 Task=task.name,
@@ -117,11 +126,8 @@ def _list_sides(view: View, service: Service) -> dict[str, ServiceSpec]:
 def _iter_label_uses(view: View | Transaction) -> Iterator[tuple[str, str, str]]:
     for secret, referrer, label, _ in iter_label_uses(view):
         yield secret.id, referrer, f"label {label}"
-    for service in view.services.by(label=CERTIFICATE):
-        settings = get_certificate_settings(service.spec.Labels)
-        if settings is not None and not settings.is_acme and not service.is_removed:
-            for id_ in load_secret_certificate(view, service.spec, settings).secret_ids:
-                yield id_, service.spec.Name, "certificate"
+    for id_, service_name in iter_certificate_uses(view):
+        yield id_, service_name, "certificate"
     for label in CA_LABELS:
         name = unquote(get_swarm_labels(view).get(label, ""))
         if content := view.secrets.find(name=name) or view.configs.find(name=name):

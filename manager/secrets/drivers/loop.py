@@ -113,7 +113,7 @@ class DriverLoop:
                 if reason:
                     self._values.postpone(scope, waiting_ids[0])
                     delay_s = _BACKOFF.delay_s(failures, random.random())  # noqa: S311 - jitter
-                    await wait_first(self._clock.sleep(delay_s), _wait(changed))
+                    await wait_first(self._clock.sleep(delay_s), changed.wait())
         finally:
             del self._workers[scope]
 
@@ -168,7 +168,3 @@ def _store_error(task_id: str, secret: Secret, reason: str, tx: Transaction) -> 
     task = tx.tasks.get(task_id)
     if task is not None and (updated := with_driver_error(task, secret, reason)) is not task:
         tx.tasks.update(updated)
-
-
-async def _wait(event: asyncio.Event) -> None:
-    await event.wait()

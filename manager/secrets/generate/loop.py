@@ -35,7 +35,7 @@ _MAX_SLEEP_S: Final = 60.0
 
 
 class RenewalLoop:
-    """Gives each generated secret a new version when its schedule says so."""
+    """Gives each generated secret a new version when its renewal is due."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, random_bytes: RandomBytes) -> None:
         self._store = store

@@ -72,7 +72,7 @@ class DriverValues:
         return replace(task, spec=with_versions(task.spec, ids)), missing_ids
 
     def track(self, task_id: str, view: View) -> Collection[ReuseScope]:
-        """Take over a task's present state; return the scopes that it has joined or left."""
+        """Update a task from the store; return the scopes that it has joined or left."""
         task = view.tasks.get(task_id)
         scopes = {} if task is None else _find_scopes(task, view)
         old_scopes = self._scopes_by_task.pop(task_id, [])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -12,11 +12,10 @@ from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.specs_in_use import task_specs_in_use
 from manager.core.store.query import View
-from manager.gateway.core.certificate_label import CERTIFICATE, get_certificate_settings
-from manager.gateway.core.certificate_secrets import load_secret_certificate
 from manager.overview.core.finding import FindingSubject, join_names
 from manager.secrets.core.names import get_kind_name, get_original_name, is_older_version
 from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.core.usage import iter_certificate_uses
 from manager.secrets.expiry.core.expiry import Expiry, get_expiry
 from manager.secrets.generate.core.renewals import compute_renewal_ns
 
@@ -59,7 +58,7 @@ def list_expiring_versions(view: View) -> list[ExpiringVersion]:
 def check_expiries(view: View, now_ns: int) -> Iterator[Finding]:
     """Report each version whose expiry is near or past. The gateway reports its certificates."""
     due = [item for item in list_expiring_versions(view) if item.needs_attention(now_ns)]
-    gateway_ids = _find_gateway_secret_ids(view) if due else set()
+    gateway_ids = {id_ for id_, _ in iter_certificate_uses(view)} if due else set()
     for item in due:
         if not (item.expiry.is_certificate and item.version.id in gateway_ids):
             yield _report(item, now_ns)
@@ -87,12 +86,3 @@ def _find_users(view: View) -> Mapping[str, Sequence[str]]:
         for version_id in {id_ for spec in specs for id_ in secret_and_config_ids(spec)}:
             users.setdefault(version_id, []).append(service.spec.Name)
     return users
-
-
-def _find_gateway_secret_ids(view: View) -> Set[str]:
-    return {
-        secret_id
-        for service in view.services.by(label=CERTIFICATE)
-        if (settings := get_certificate_settings(service.spec.Labels)) and not service.is_removed
-        for secret_id in load_secret_certificate(view, service.spec, settings).secret_ids
-    }

@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Set
+from collections.abc import Set
 
 from api.cluster_errors import InvalidSpec
-from api.types.services import UpdateState
-from api.types.tasks import TaskSpec
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
-from manager.core.orchestrator.updater import PAUSED_STATES
+from manager.core.orchestrator.updater import PAUSED_STATES, has_unfinished_update
 from manager.core.rollout.changes import active_rollout
 from manager.core.specs_in_use import task_specs_in_use
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import get_current_since_ns, list_older_versions
 from manager.secrets.core.names import is_older_version
-from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.core.references import uses_any
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.generate.core.settings import is_generated, parse_settings
-
-_UNFINISHED_STATES = (UpdateState.UPDATING, UpdateState.PAUSED)
 
 
 def compute_renewal_ns(version: Secret | Config) -> int:
@@ -45,21 +41,21 @@ def describe_obstacle(view: View | Transaction, secret: Secret) -> str:
     for service in list_services_using(view, {secret.id, *older_ids}):
         if service.job is not None:
             continue
-        if _uses_any([service.spec.TaskTemplate], older_ids):
+        if uses_any(service.spec.TaskTemplate, older_ids):
             return f"service {service.spec.Name} uses an older version"
         if _is_rotating(view, service, older_ids):
             return f"service {service.spec.Name} has not completed the last rotation"
-        if _is_paused(view, service) and _uses_any([service.spec.TaskTemplate], {secret.id}):
+        if _is_paused(view, service) and uses_any(service.spec.TaskTemplate, {secret.id}):
             return f"the update of service {service.spec.Name} is paused"
     return ""
 
 
 def _is_rotating(view: View | Transaction, service: Service, older_ids: Set[str]) -> bool:
-    specs, status = task_specs_in_use(view, service), service.update_status
+    specs = task_specs_in_use(view, service)
     # An update can have stopped all old tasks, and still fail.
-    if service.previous_spec is not None and status and status.State in _UNFINISHED_STATES:
+    if service.previous_spec is not None and has_unfinished_update(service):
         specs.append(service.previous_spec.TaskTemplate)
-    return _uses_any(specs, older_ids)
+    return any(uses_any(spec, older_ids) for spec in specs)
 
 
 def _is_paused(view: View | Transaction, service: Service) -> bool:
@@ -67,7 +63,3 @@ def _is_paused(view: View | Transaction, service: Service) -> bool:
     status = service.update_status
     is_paused = status is not None and status.State in PAUSED_STATES and not status.CompletedAt
     return is_paused and active_rollout(view, service.id) is None
-
-
-def _uses_any(specs: Iterable[TaskSpec], ids: Set[str]) -> bool:
-    return any(not ids.isdisjoint(secret_and_config_ids(spec)) for spec in specs)

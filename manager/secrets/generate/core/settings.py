@@ -57,7 +57,7 @@ def check_generated_secret(spec: SecretSpec) -> None:
     """Reject a generated secret with invalid settings. Errors: InvalidSpec."""
     parse_settings(spec)
     if spec.Templating is not None and spec.Templating.Name:
-        raise InvalidSpec("a generated secret is no template: remove the template driver")
+        raise InvalidSpec("a generated secret cannot be a template: remove the template driver")
 
 
 def check_has_driver(spec: SecretSpec | ConfigSpec, stored: Mapping[str, str]) -> None:

@@ -47,7 +47,7 @@ def get_reload_number(task: Task) -> int:
 
 
 def list_notified_ids(task: Task) -> list[str]:
-    """Return the ids of the secrets and configs that a task started with, or was last told of."""
+    """Return the ids of the secrets and configs of a task's start or last completed switch."""
     return secret_and_config_ids(task.spec) if task.reload is None else task.reload.notified_ids
 
 

@@ -74,7 +74,10 @@ def test_renewal_is_due_after_the_interval_or_at_the_next_cron_time(options, due
         (_spec(renew="@daily", timezone="Mars"), "no time zone 'Mars'"),
         (_spec(size="32"), "no option 'size': its options are format, length, renew, timezone"),
         (_spec({"skep.generate": "hex"}, format="uuid"), "another value"),
-        (SecretSpec(Driver=Driver("generate"), Templating=Driver("golang")), "no template"),
+        (
+            SecretSpec(Driver=Driver("generate"), Templating=Driver("golang")),
+            "cannot be a template",
+        ),
     ],
 )
 def test_invalid_settings_are_refused(spec: SecretSpec, message: str) -> None:
