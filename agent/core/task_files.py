@@ -21,6 +21,7 @@ from api.templates.errors import CallError, TemplateError, excerpt
 from api.templates.execute import render
 from api.templates.limits import Budget
 from api.templates.swarm_functions import Lookup, build_payload_functions
+from api.templates.values import Record
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.secrets import FileTarget
 
@@ -48,6 +49,16 @@ class TaskFileMount:
     source: str
     target: str
     link: str = ""
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class _TemplateInputs:
+    """The values that a task's templates can read. Secrets and configs are keyed by target."""
+
+    context: Record
+    secrets: Mapping[str, bytes]
+    configs: Mapping[str, bytes]
+    env: Mapping[bytes, bytes]
 
 
 class MissingDependency(NotFound):
@@ -88,40 +99,41 @@ def build_task_files(
             task_configs[config_ref.File.Name] = config.Data
             path = to_config_path(config_ref.File.Name or config.Name)
             unexpanded_files.append((config_ref.File, path, config))
-    env = _parse_env(spec.Env)
     context = build_template_context(task, node).to_record()
-
-    def expand(content: AssignedSecret | AssignedConfig) -> bytes:
-        data, templating = content.Data, content.Templating
-        if templating is None or not templating.Name:
-            return data
-        if templating.Name != "golang":
-            raise InvalidArgument(f'unknown template driver: "{templating.Name}"')
-        is_secret = isinstance(content, AssignedSecret)
-        public_text = b"" if is_secret else data
-        functions = build_payload_functions(
-            secret=_make_lookup("secret", task_secrets, public_text),
-            config=_make_lookup("config", task_configs, public_text),
-            env=lambda name: env.get(name, b""),
-        )
-        budget = Budget(is_stored=True)
-        try:
-            return render(TEMPLATE_NAME, data, context, functions, budget, is_secret=is_secret)
-        except TemplateError as error:
-            if not is_secret:
-                raise
-            raise TemplateError(f"secret {content.Name}: {error.message}") from None
-
+    inputs = _TemplateInputs(context, task_secrets, task_configs, _parse_env(spec.Env))
     return [
         TaskFile(
             target=path,
             uid=_parse_id("UID", file_target.UID),
             gid=_parse_id("GID", file_target.GID),
             mode=file_target.Mode & _MODE_MASK,
-            content=expand(content),
+            content=_expand(content, inputs),
         )
         for file_target, path, content in unexpanded_files
     ]
+
+
+def _expand(content: AssignedSecret | AssignedConfig, inputs: _TemplateInputs) -> bytes:
+    """Return the data of a secret or config, expanded if it is a template."""
+    data, templating = content.Data, content.Templating
+    if templating is None or not templating.Name:
+        return data
+    if templating.Name != "golang":
+        raise InvalidArgument(f'unknown template driver: "{templating.Name}"')
+    is_secret = isinstance(content, AssignedSecret)
+    public_text = b"" if is_secret else data
+    functions = build_payload_functions(
+        secret=_make_lookup("secret", inputs.secrets, public_text),
+        config=_make_lookup("config", inputs.configs, public_text),
+        env=lambda name: inputs.env.get(name, b""),
+    )
+    budget = Budget(is_stored=True)
+    try:
+        return render(TEMPLATE_NAME, data, inputs.context, functions, budget, is_secret=is_secret)
+    except TemplateError as error:
+        if not is_secret:
+            raise
+        raise TemplateError(f"secret {content.Name}: {error.message}") from None
 
 
 def _parse_id(kind: str, text: str) -> int:
