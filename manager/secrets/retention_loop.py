@@ -56,6 +56,8 @@ class RetentionLoop(Generic[T]):
         self._queue = DelayQueue()
         self._needed: dict[str, str] = {}
         """The name of each surplus version that is still needed, by id."""
+        self._held_until_s: dict[str, float] = {}
+        """For these versions, the end of the delay after the last change of a user."""
 
     async def run(self) -> None:
         """Remove versions until cancelled."""
@@ -65,7 +67,7 @@ class RetentionLoop(Generic[T]):
 
     def resync(self, view: View) -> None:
         """Enqueue every name that has older versions."""
-        self._queue, self._needed = DelayQueue(), {}
+        self._queue, self._needed, self._held_until_s = DelayQueue(), {}, {}
         self._enqueue_all(view)
 
     def on_event(self, event: StoreEvent) -> None:
@@ -74,6 +76,7 @@ class RetentionLoop(Generic[T]):
         if isinstance(new, Secret | Config):
             if event.action is Action.REMOVE:
                 self._needed.pop(new.id, None)
+                self._held_until_s.pop(new.id, None)
                 self._enqueue(get_original_name(new), RELEASE_DELAY_S)
             elif old is None or old.spec != new.spec:
                 self._enqueue(get_original_name(new), 0)
@@ -83,6 +86,7 @@ class RetentionLoop(Generic[T]):
         elif self._needed and event.action is not Action.CREATE:
             for id_ in TABLES[event.kind].indexes["content"].keys(old or new):
                 if id_ in self._needed:
+                    self._held_until_s[id_] = self._clock.now_s() + RELEASE_DELAY_S
                     self._enqueue(self._needed[id_], RELEASE_DELAY_S)
 
     async def reconcile(self) -> float:
@@ -98,13 +102,20 @@ class RetentionLoop(Generic[T]):
             return
         removable, needed = split_surplus(view, self._table, name)
         self._needed.update((version.id, name) for version in needed)
-        if removable:
-            numbers = await self._store.update(partial(self._remove_surplus, name=name))
+        due_ids = set()
+        for version in removable:
+            if (delay_s := self._held_until_s.get(version.id, 0) - self._clock.now_s()) > 0:
+                self._enqueue(name, delay_s)
+            else:
+                due_ids.add(version.id)
+        if due_ids:
+            numbers = await self._store.update(partial(self._remove_surplus, name, due_ids))
             log.info("versions.removed", kind=self._table.kind, name=name, numbers=numbers)
             self._enqueue(name, 0)
 
-    def _remove_surplus(self, tx: Transaction, name: str) -> list[int]:
-        removable = split_surplus(tx, self._table, name)[0][:_MAX_REMOVALS]
+    def _remove_surplus(self, name: str, due_ids: set[str], tx: Transaction) -> list[int]:
+        surplus = split_surplus(tx, self._table, name)[0]
+        removable = [version for version in surplus if version.id in due_ids][:_MAX_REMOVALS]
         for version in removable:
             remove_version(tx, self._table, version)
         return [version.records[-1].number for version in removable]

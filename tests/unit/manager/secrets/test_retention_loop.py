@@ -15,6 +15,7 @@ from manager.core.store.tables import SECRETS
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.keep_label import KEEP_LABEL
 from manager.secrets.core.retention import split_surplus
+from manager.secrets.retention_loop import RELEASE_DELAY_S
 from manager.secrets.rotate import rotate_secret_or_config
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.secrets.harness import (
@@ -106,6 +107,21 @@ async def test_version_stays_while_the_task_of_a_removed_service_stops() -> None
             await agent.work()
 
         await cluster.settle(lambda: numbers(cluster) == [2])
+
+
+async def test_delay_counts_from_the_last_use_and_not_from_an_earlier_change() -> None:
+    async with service_cluster() as cluster:
+        await label_swarm(cluster, "1")
+        service_id = await start(cluster)
+        await rotate(cluster, b"two")
+        await wait_for_tasks(cluster, service_id, {("a", b"two"): 1})
+        removal_s = cluster.clock.now_s() + RELEASE_DELAY_S / 2
+        await cluster.settle(lambda: cluster.clock.now_s() >= removal_s)
+
+        await remove_service(cluster.cluster.env, service_id)
+
+        await cluster.settle(lambda: numbers(cluster) == [2])
+        assert cluster.clock.now_s() >= removal_s + RELEASE_DELAY_S
 
 
 async def test_new_leader_finishes_the_removal() -> None:

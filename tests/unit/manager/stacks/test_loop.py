@@ -20,6 +20,7 @@ from manager.cluster.services.remove import remove_service
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.store.tables import STACK_REVISIONS
 from manager.core.store.watch import WatchFilter
+from manager.secrets.retention_loop import RELEASE_DELAY_S
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.core.events import to_stack_event
 from manager.stacks.deploy import StackRefused
@@ -347,6 +348,7 @@ def test_registry_credentials_stay_until_replaced_and_return_with_a_rollback(sho
 def test_history_is_bounded_and_keeps_the_secrets_of_its_revisions(shop: Shop) -> None:
     for number in range(1, 13):
         shop.deploy(stack(service("web", mode=replicas(0), secrets=KEY), key=b"%d" % number))
+    shop.wait(RELEASE_DELAY_S)
 
     assert [entry.Number for entry in list_history(shop.env, "shop")] == [*range(12, 2, -1)]
     assert sorted(map(int, shop.secrets)) == [*range(3, 13)]
