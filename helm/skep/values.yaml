@@ -33,6 +33,9 @@ managers:
   priorityClassName: ""
   topologySpreadConstraints: []  # [] spreads them over zones where that is possible
   env: []  # as in a container
+  # More volumes, such as a registry's certificate below /etc/skep/certs.d, for signed images.
+  extraVolumes: []
+  extraVolumeMounts: []
 
 api:
   service:

@@ -40,6 +40,8 @@ _ALL_VALUES = {
         "podLabels": {"team": "a"},
         "priorityClassName": "high",
         "env": [{"name": "HTTPS_PROXY", "value": "http://proxy.example:3128"}],
+        "extraVolumes": [{"name": "certs", "configMap": {"name": "registry"}}],
+        "extraVolumeMounts": [{"name": "certs", "mountPath": "/etc/skep/certs.d/r.example"}],
         "storage": {"size": "1Gi", "className": "fast"},
     },
     "agents": {
@@ -124,6 +126,16 @@ def test_scale_down_retires_the_surplus_managers_first(before: int, retired: lis
         assert [f"hive-skep-{number}.{domain}" for number in retired] == (
             job["spec"]["template"]["spec"]["containers"][0]["args"][2:]
         )
+
+
+def test_managers_use_the_registries_of_the_agents() -> None:
+    registries = {"insecure-registries": ["r.example:5000"]}
+    objects = _render({"agents": {"config": {"debug": True, **registries}}})
+
+    manager = objects["StatefulSet", "hive-skep"]["spec"]["template"]["spec"]["containers"][0]
+    settings = objects["ConfigMap", "hive-skep-managers"]["data"]
+    assert "--registry-config=/etc/skep/settings/registries.json" in manager["args"]
+    assert json.loads(settings["registries.json"]) == registries
 
 
 def test_containers_outlive_the_agents_pod() -> None:

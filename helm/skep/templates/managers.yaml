@@ -92,6 +92,9 @@ spec:
             - --orders=/etc/skep/settings/orders.json
             - --join-token-file=/etc/skep/join/manager-token
             - --unlock-key-file=/etc/skep/join/unlock-key
+            {{- if pick .Values.agents.config "insecure-registries" "registry-mirrors" }}
+            - --registry-config=/etc/skep/settings/registries.json
+            {{- end }}
             - --host=tcp://0.0.0.0:2376
             - --tlscert=/etc/skep/tls/cert.pem
             - --tlskey=/etc/skep/tls/key.pem
@@ -132,6 +135,7 @@ spec:
             - {name: settings, mountPath: /etc/skep/settings, readOnly: true}
             - {name: join, mountPath: /etc/skep/join, readOnly: true}
             - {name: tls, mountPath: /etc/skep/tls, readOnly: true}
+            {{- with .Values.managers.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
         # Keeps the Secrets with tokens and unlock key as the cluster has them.
         - name: tokens
           image: {{ include "skep.image" . }}
@@ -168,6 +172,7 @@ spec:
                   items: [{key: ca.crt, path: ca.crt}]
               - downwardAPI:
                   items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
+        {{- with .Values.managers.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     - metadata:
         name: state
