@@ -4,13 +4,14 @@
     referrers/DIGEST, manifests/sha256-HEX --> manifests --> blobs   (bundles, Notation)
 
 Both lists of referrers are read: a registry that gained the API later has older signatures only
-in the tag.
+in the tag. No list waits for another: a list that a mirror lacks is requested from Docker Hub,
+which may never respond.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Iterator
+from collections.abc import Coroutine, Iterator, Sequence
 from contextlib import contextmanager
 
 from api.errors import SkepError
@@ -35,26 +36,38 @@ class SignatureSearch:
     """
 
     def __init__(self, repository: Repository, digest: str) -> None:
-        self.proofs: list[Proof] = []
         self.reasons: list[str] = []
         self.failure: SkepError | None = None
         self._repository = repository
         self._digest = digest
         self._tag = artifacts.format_referrers_tag(digest)
         self._slots = asyncio.Semaphore(_MAX_PARALLEL_REQUESTS)
+        self._seen_referrers: set[str] = set()
+        self._proofs: list[Proof] = []
+        self._has_update = asyncio.Event()
+        self._is_done = False
 
     async def run(self, timeout_s: float) -> None:
         """Collect the signatures that the registry delivers in time."""
         try:
             async with asyncio.timeout(timeout_s):
-                await _run_all(self._search_signature_tag(), self._search_referrers())
+                await _run_all(
+                    self._search_signature_tag(), self._search_referrers_tag(), self._search_api()
+                )
         except TimeoutError:
             self.failure = self.failure or VerificationUnavailable(
                 f"the registry did not deliver the signatures within {timeout_s:g} s"
             )
-        # The order of arrival varies, and the same image should get the same message.
-        self.proofs.sort(key=Proof.describe)
-        self.reasons.sort()
+        self._is_done = True
+        self._has_update.set()
+
+    async def take_proofs(self) -> list[Proof]:
+        """Wait for signatures, and return each only once; return [] when `run` has ended."""
+        while not self._proofs and not self._is_done:
+            self._has_update.clear()
+            await self._has_update.wait()
+        proofs, self._proofs = self._proofs, []
+        return proofs
 
     async def _search_signature_tag(self) -> None:
         with self._record_problems("cosign's signature tag"):
@@ -70,17 +83,16 @@ class SignatureSearch:
             if not await self._fetch_signature(manifest, layer):
                 raise SignatureRejected(f"its type is {layer.mediaType!r}, not an image signature")
 
-    async def _search_referrers(self) -> None:
-        tagged: list[Descriptor] = []
-        listed: list[Descriptor] = []
-        await _run_all(self._list_from_tag(tagged), self._list_from_api(listed))
-        referrers = self._limit(artifacts.order_referrers(tagged + listed), "referrers")
-        await _run_all(*map(self._fetch_referrer, referrers))
-
-    async def _list_from_tag(self, referrers: list[Descriptor]) -> None:
+    async def _search_referrers_tag(self) -> None:
         with self._record_problems("the tag of the referrers"):
             if document := await self._read(f"manifests/{self._tag}", _ACCEPT_MANIFEST):
-                referrers += artifacts.parse_document(document.body, ImageIndex).manifests
+                index = artifacts.parse_document(document.body, ImageIndex)
+                await self._fetch_referrers(index.manifests)
+
+    async def _search_api(self) -> None:
+        referrers: list[Descriptor] = []
+        await self._list_from_api(referrers)
+        await self._fetch_referrers(referrers)
 
     async def _list_from_api(self, referrers: list[Descriptor]) -> None:
         path = first_path = f"referrers/{self._digest}"
@@ -93,6 +105,12 @@ class SignatureSearch:
                     return
                 path = f"{first_path}?{query}"
             raise SignatureRejected(f"only its first {MAX_PAGES} pages were read")
+
+    async def _fetch_referrers(self, listed: Sequence[Descriptor]) -> None:
+        referrers = self._limit(artifacts.order_referrers(listed), "referrers")
+        unseen = [item for item in referrers if item.digest not in self._seen_referrers]
+        self._seen_referrers.update(item.digest for item in unseen)
+        await _run_all(*map(self._fetch_referrer, unseen))
 
     async def _fetch_referrer(self, referrer: Descriptor) -> None:
         with self._record_problems(describe_layer("referrer", referrer.digest)):
@@ -110,7 +128,9 @@ class SignatureSearch:
         annotations_size = sum(len(name) + len(value) for name, value in annotations.items())
         artifacts.check_size(layer.size + annotations_size, MAX_SIGNATURE_BYTES)
         content = await self._read_content("blobs", layer, "*/*")
-        self.proofs.append(Proof(format=signature_format, content=content, annotations=annotations))
+        proof = Proof(format=signature_format, content=content, annotations=annotations)
+        self._proofs.append(proof)
+        self._has_update.set()
         return True
 
     async def _read_content(self, folder: str, descriptor: Descriptor, accept: str) -> bytes:

@@ -35,16 +35,27 @@ class Verifier:
     async def verify_image(
         self, repository: Repository, digest: str, signers: Sequence[Signer]
     ) -> Verified:
-        """Download and verify the signatures of a manifest or an index.
+        """Download and verify the signatures of a manifest or an index, until one is accepted.
 
         Errors:  NotSigned; VerificationUnavailable; the errors of `repository`.
         """
         search = SignatureSearch(repository, digest)
-        await search.run(self._search_timeout_s)
-        try:
-            return await self._verify(search.proofs, digest, signers)
-        except NotSigned as error:
-            raise search.failure or NotSigned([*search.reasons, *error.reasons]) from None
+        reasons: list[str] = []
+        failure = None
+        async with asyncio.TaskGroup() as group:
+            download = group.create_task(search.run(self._search_timeout_s))
+            while proofs := await search.take_proofs():
+                try:
+                    verified = await self._verify(proofs, digest, signers)
+                except NotSigned as error:
+                    reasons += error.reasons
+                except VerificationUnavailable as error:
+                    failure = error
+                else:
+                    download.cancel()
+                    return verified
+        # The order of arrival varies, and the same image should get the same message.
+        raise failure or search.failure or NotSigned([*sorted(search.reasons), *sorted(reasons)])
 
     async def verify_proof(self, proof: Proof, digest: str, signers: Sequence[Signer]) -> Verified:
         """Verify a stored signature. Errors: NotSigned; VerificationUnavailable."""

@@ -19,7 +19,7 @@ from signatures.core.proof import SignatureFormat
 
 DocumentT = TypeVar("DocumentT", Manifest, ImageIndex)
 
-MAX_SIGNATURES = 100  # in the tag, and again among the referrers
+MAX_SIGNATURES = 100  # in each list
 MAX_PAGES = 10
 MAX_SIGNATURE_BYTES = 128 << 10
 MAX_LIST_BYTES = 4 << 20

@@ -114,6 +114,28 @@ async def test_registry_that_does_not_answer_is_no_verdict():
         await verify(repository, search_timeout_s=0.01)
 
 
+@pytest.mark.parametrize(
+    ("make", "silent"),
+    [(sign_for_tag, (REFERRERS, REFERRERS_TAG)), (sign_bundle, (REFERRERS, SIGNATURE_TAG))],
+)
+async def test_accepted_signature_does_not_wait_for_the_other_lists(make, silent):
+    """A list that a mirror lacks is requested from Docker Hub, which a firewall may hide."""
+    repository = FakeRepository(make(KEY))
+    repository.documents |= dict.fromkeys(silent, asyncio.Event().wait)
+    tasks = asyncio.all_tasks()
+
+    async with asyncio.timeout(10):
+        assert (await verify(repository, search_timeout_s=3600)).signer == "release"
+    assert asyncio.all_tasks() == tasks
+
+
+async def test_referrer_in_both_lists_is_read_once():
+    repository = FakeRepository(sign_bundle(new_key()))
+    repository.documents[REFERRERS] = repository.documents[REFERRERS_TAG]
+
+    assert len((await refusal(repository)).reasons) == 1
+
+
 @both_formats
 @pytest.mark.parametrize("fault", [None, Document(b"other"), Unavailable("down")])
 async def test_unreadable_signature_hides_no_good_one(make, fault):
