@@ -11,6 +11,7 @@ from manager.cluster.manager_env import ManagerEnv
 from manager.cluster.status import get_cluster_status
 from manager.overview.core.cluster import Voter
 from manager.overview.core.overview import Observations, build_overview
+from manager.trust.admission import list_mirrors
 
 
 async def inspect_cluster(env: ClusterEnv, manager: ManagerEnv, *, is_stale: bool) -> Overview:
@@ -22,6 +23,7 @@ async def inspect_cluster(env: ClusterEnv, manager: ManagerEnv, *, is_stale: boo
         voters=[Voter(m.Hostname or m.NodeID, m.IsReachable) for m in status.Members if m.IsVoter],
         autoscalers=list_autoscalers(env),
         gateway_reports=None if monitor is None else dict(monitor.reports.latest),
+        registry_mirrors=await list_mirrors(env),
     )
     view, now_ns = env.store.view(), manager.clock.now_ns()
     return await asyncio.to_thread(build_overview, view, observed, now_ns)

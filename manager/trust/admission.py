@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from msgspec import Struct
 
-from api.errors import SkepError
+from api.errors import InvalidArgument, SkepError
 from api.references import Reference
 from api.types.services import ServiceSpec
 from api.types.trust import TrustMode, TrustPolicy
@@ -18,15 +19,16 @@ from manager.core.store.transaction import Transaction
 from manager.ports.image_verifier import ImageVerifier, SignedImage
 from manager.ports.outcomes import NotDone
 from manager.trust.core.checks import (
+    describe_expiry,
     find_check,
-    find_failure,
+    find_signing_rule,
     get_image,
     get_policy,
     parse_image,
     record_check,
     with_image,
 )
-from signatures.core.rules import RuleMatch, UntrustedImage, find_rule
+from signatures.core.rules import RuleMatch, UntrustedImage
 
 TIMEOUT_S: Final = 20.0
 """The limit for all checks of one request. A follower waits 30 s for the leader's response."""
@@ -55,7 +57,7 @@ class ImageAdmission(Struct, frozen=True):
     policy:     the policy at the time of the decision.
     requested:  the image in the spec.
     check:      the result; its image is pinned if a signature was accepted.
-    reminder:   the warning about a kept image that has failed an earlier check.
+    reminder:   the warning about a kept image that has failed a check, or whose signature expired.
     """
 
     policy: TrustPolicy | None
@@ -101,10 +103,25 @@ async def admit_image(env: ClusterEnv, change: ImageChange) -> ImageAdmission:
 async def check_changes(env: ClusterEnv, changes: Sequence[ImageChange]) -> list[ImageAdmission]:
     """Return the decision for each change. An image that its service has already is not checked."""
     policy = get_policy(env.store.view())
+    if policy is None:
+        return [ImageAdmission(None)] * len(changes)
     new = {index: change for index, change in enumerate(changes) if _has_new_image(change)}
-    admissions = await check_images(env, policy, [*new.values()]) if policy and new else []
-    by_index = dict(zip(new, admissions, strict=False))
-    return [by_index.get(index) or _keep_image(policy, c) for index, c in enumerate(changes)]
+    admissions = await check_images(env, policy, [*new.values()]) if new else []
+    by_index = dict(zip(new, admissions, strict=True))
+    mirrors, now_ns = await list_mirrors(env), env.store.now_ns()
+    return [
+        by_index.get(index)
+        or ImageAdmission(policy, reminder=_describe_kept_image(policy, change, mirrors, now_ns))
+        for index, change in enumerate(changes)
+    ]
+
+
+async def list_mirrors(env: ClusterEnv) -> Sequence[str]:
+    """Return Docker Hub's mirrors for a report; none without a policy or with invalid settings."""
+    if get_policy(env.store.view()) is not None:
+        with suppress(InvalidArgument):
+            return (await env.open_image_verifier()).mirrors
+    return ()
 
 
 async def check_images(
@@ -122,8 +139,8 @@ async def check_images(
 
     async def check(change: ImageChange) -> ImageAdmission:
         image, reference = get_image(change.spec), parse_image(change.spec)
-        rule = find_rule(policy, reference, verifier.mirrors) if reference else RuleMatch()
-        if reference is None or not rule.mode.needs_signature:
+        rule = find_signing_rule(policy, change.spec, verifier.mirrors)
+        if reference is None or rule is None:
             return ImageAdmission(policy)
         stored = find_check(change.service, image) if change.service and reference.digest else None
         if stored and rule.accepts(stored.fingerprint, stored.expires_ns, env.store.now_ns()):
@@ -156,12 +173,17 @@ def _has_new_image(change: ImageChange) -> bool:
     return change.service is None or get_image(change.service.spec) != get_image(change.spec)
 
 
-def _keep_image(policy: TrustPolicy | None, change: ImageChange) -> ImageAdmission:
-    failure = find_failure(policy, change.service) if policy and change.service else None
-    if failure is None:
-        return ImageAdmission(policy)
-    rule, check = failure
-    return ImageAdmission(policy, reminder=rule.describe_violation(check.image, check.problem))
+def _describe_kept_image(
+    policy: TrustPolicy, change: ImageChange, mirrors: Sequence[str], now_ns: int
+) -> str:
+    """Return the warning that follows from the last check of an image; "" if there is none."""
+    rule = find_signing_rule(policy, change.spec, mirrors)
+    check = find_check(change.service, get_image(change.spec)) if change.service else None
+    if rule is None or check is None:
+        return ""
+    if check.problem:
+        return rule.describe_violation(check.image, check.problem)
+    return describe_expiry(check, now_ns)
 
 
 def _to_check(

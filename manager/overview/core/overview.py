@@ -42,6 +42,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     voters: Sequence[Voter]
     autoscalers: Sequence[AutoscalerStatus] = ()
     gateway_reports: Mapping[str, GatewayReport] | None = None
+    registry_mirrors: Sequence[str] = ()
 
 
 def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
@@ -69,7 +70,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     yield from check_signing_keys(view)
     yield from check_nodes(view)
     yield from check_stacks(view, now_ns)
-    yield from check_trust(view)
+    yield from check_trust(view, observed.registry_mirrors, now_ns)
     for service in view.services.scan():
         if not service.is_removed:
             yield from check_tasks(view, service, now_ns)

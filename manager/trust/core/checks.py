@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -55,13 +55,24 @@ def find_check(service: Service, image: str) -> ImageCheck | None:
     return next((check for check in service.image_checks if check.image == image), None)
 
 
-def find_failure(policy: TrustPolicy, service: Service) -> tuple[RuleMatch, ImageCheck] | None:
-    """Return the rule that a service's image has failed, and that result."""
-    check = find_check(service, get_image(service.spec))
-    if check is None or not check.problem or (reference := parse_image(service.spec)) is None:
+def find_signing_rule(
+    policy: TrustPolicy, spec: ServiceSpec, mirrors: Sequence[str]
+) -> RuleMatch | None:
+    """Return the rule for a spec's image; None if the image needs no signature."""
+    if (reference := parse_image(spec)) is None:
         return None
-    rule = find_rule(policy, reference)
-    return (rule, check) if rule.mode.needs_signature else None
+    rule = find_rule(policy, reference, mirrors)
+    return rule if rule.mode.needs_signature else None
+
+
+def describe_expiry(check: ImageCheck, now_ns: int) -> str:
+    """Return a warning if the accepted signature has expired; otherwise ""."""
+    if check.expires_ns is None or now_ns < check.expires_ns:
+        return ""
+    return (
+        "the verified signature of the image has expired, and new tasks need a valid one: "
+        "sign the image again, then apply the trust policy again"
+    )
 
 
 def record_check(tx: Transaction, service_id: str, check: ImageCheck) -> None:

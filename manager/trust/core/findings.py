@@ -3,25 +3,26 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
-from api.types.trust import TrustMode, TrustPolicy
+from api.types.trust import TrustMode
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.overview.core.finding import FindingSubject, join_names
 from manager.trust.core.checks import (
+    describe_expiry,
     find_check,
+    find_signing_rule,
     get_image,
     get_policy,
     list_older_nodes,
-    parse_image,
 )
-from signatures.core.rules import find_rule
+from signatures.core.rules import RuleMatch
 
 
-def check_trust(view: View) -> Iterator[Finding]:
+def check_trust(view: View, mirrors: Sequence[str], now_ns: int) -> Iterator[Finding]:
     """Report the services and nodes that do not follow the swarm's trust policy."""
     if (policy := get_policy(view)) is None:
         return
@@ -29,7 +30,8 @@ def check_trust(view: View) -> Iterator[Finding]:
         subject = FindingSubject("cluster")
         yield subject.report(Level.WARNING, "trust-not-enforced", message, "docker node ls")
     for service in view.services.scan():
-        if not service.is_removed and (finding := _check_service(policy, service)):
+        rule = None if service.is_removed else find_signing_rule(policy, service.spec, mirrors)
+        if rule is not None and (finding := _check_service(service, rule, now_ns)):
             yield finding
 
 
@@ -43,10 +45,8 @@ def describe_older_nodes(view: View) -> str:
     )
 
 
-def _check_service(policy: TrustPolicy, service: Service) -> Finding | None:
-    image, reference = get_image(service.spec), parse_image(service.spec)
-    if reference is None or not (rule := find_rule(policy, reference)).mode.needs_signature:
-        return None
+def _check_service(service: Service, rule: RuleMatch, now_ns: int) -> Finding | None:
+    image = get_image(service.spec)
     subject = FindingSubject("service", service.spec.Name)
     command = f"skep trust verify {shlex.quote(image)}"
     check = find_check(service, image)
@@ -56,6 +56,8 @@ def _check_service(policy: TrustPolicy, service: Service) -> Finding | None:
         level = Level.ERROR if is_refused else Level.WARNING
         return subject.report(level, "untrusted-image", f"{effect}: {check.problem}", command)
     if check is None or not rule.has_signer(check.fingerprint):
-        message = "the image was not verified under the present trust policy: apply it again"
+        message = "the image was not verified under the current trust policy: apply it again"
         return subject.report(Level.WARNING, "unverified-image", message, command)
+    if message := describe_expiry(check, now_ns):
+        return subject.report(Level.WARNING, "expired-signature", message, command)
     return None

@@ -54,7 +54,8 @@ class Web:
 
     @property
     def findings(self):
-        return [(f.Reason, f.Level.value) for f in check_trust(self.env.store.view())]
+        findings = check_trust(self.env.store.view(), self.images.mirrors, self.cluster.now_ns)
+        return [(finding.Reason, finding.Level.value) for finding in findings]
 
     async def apply(self, rule="refuse release", **options):
         return await apply_policy(self.env, policy({"reg.test/*": rule}), **options)
@@ -151,6 +152,35 @@ async def test_rollback_verifies_again_once_the_signature_has_expired(web):
     web.images.is_down = True
     with pytest.raises(UntrustedImage):
         await web.roll_back()
+
+
+async def test_expired_signature_is_a_finding_and_a_warning_until_it_is_renewed(web):
+    signed = web.images.push(V1, "release")
+    web.images.expires_ns = web.cluster.now_ns + 10**9
+    await web.apply()
+    await web.create(V1)
+    web.cluster.now_ns += 2 * 10**9
+    assert web.findings == [("expired-signature", "warning")]
+    (warning,) = (await web.update(signed, Env=["A=1"])).Warnings
+    assert "has expired" in warning
+    web.images.expires_ns = None
+    await web.apply()
+    assert web.findings == []
+
+
+@pytest.mark.parametrize(
+    ("rules", "findings"),
+    [
+        ({"docker.io/*": "warn release"}, [("untrusted-image", "warning")]),
+        ({"docker.io/*": "allow", "*": "refuse release"}, []),
+    ],
+)
+async def test_image_of_a_mirror_is_reported_by_the_rule_of_docker_hub(web, rules, findings):
+    web.images.mirrors = ["https://reg.test"]
+    await apply_policy(web.env, policy(rules))
+    created = await web.create(V1)
+    assert web.findings == findings
+    assert (await web.update(V1, Env=["A=1"])).Warnings == created.Warnings
 
 
 @pytest.mark.parametrize("to_revision", [False, True])
