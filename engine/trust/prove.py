@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
 
-from api.errors import Forbidden, SkepError, Unavailable
+from api.errors import Forbidden, SkepError
 from api.references import Reference
 from api.types.registry import AuthConfig
 from engine.core.images.platform import best_match
@@ -16,7 +16,9 @@ from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.trust.core.local_rules import ImageNames, list_sources
 from engine.trust.core.proofs import StoredProof, decode_proofs, encode_proofs
+from registry.core.errors import NoCredentials, PullDenied, RegistryUnauthorized
 from registry.core.manifest import MAX_MANIFEST_BYTES, ImageIndex, Manifest, parse_manifest
+from signatures.core.errors import NotSigned
 from signatures.core.proof import Proof, Verified
 from signatures.core.rules import RuleMatch
 from signatures.registry_repository import RegistryRepository
@@ -39,12 +41,18 @@ class ProofFinder:
 
         Errors:  SkepError, with the reason for the most likely source.
         """
+        rejections: list[SkepError] = []
         try:
             async with asyncio.timeout(_TIMEOUT_S):
-                found = await self._verify_stored(image, names, rule)
+                found = await self._verify_stored(image, names, rule, rejections)
                 digest, verified = found or await self._fetch(image, names, rule, auth)
         except TimeoutError as error:
-            raise Unavailable(f"the registry did not respond within {_TIMEOUT_S:g} s") from error
+            failure = f"the registry did not respond within {_TIMEOUT_S:g} s"
+            raise _add_rejection(failure, rejections) from error
+        except NotSigned:
+            raise  # the registry's signatures have their own reasons
+        except SkepError as error:
+            raise _add_rejection(error.message, rejections) from error
         proof = StoredProof(
             digest=digest,
             proof=msgspec.Raw(msgspec.json.encode(verified.proof)),
@@ -58,14 +66,21 @@ class ProofFinder:
         return proof
 
     async def _verify_stored(
-        self, image: ImageRecord, names: ImageNames, rule: RuleMatch
+        self, image: ImageRecord, names: ImageNames, rule: RuleMatch, rejections: list[SkepError]
     ) -> tuple[str, Verified] | None:
+        """Return the first stored proof that the rule accepts; add the others to `rejections`."""
         for stored in decode_proofs(self._images.store.find_proofs(image.id)):
-            if names.digest in ("", stored.digest):
-                with suppress(SkepError, msgspec.MsgspecError):  # the registry may have another one
-                    proof = msgspec.json.decode(stored.proof, type=Proof)
-                    verified = await self._verifier.verify_proof(proof, stored.digest, rule.signers)
-                    return stored.digest, verified
+            if names.digest not in ("", stored.digest):
+                continue
+            try:
+                proof = msgspec.json.decode(stored.proof, type=Proof)
+                verified = await self._verifier.verify_proof(proof, stored.digest, rule.signers)
+            except msgspec.MsgspecError:
+                continue
+            except SkepError as error:
+                rejections.append(error)
+            else:
+                return stored.digest, verified
         return None
 
     async def _fetch(
@@ -79,6 +94,8 @@ class ProofFinder:
             try:
                 digest = await self._resolve(image, source, source_auth)
                 return digest, await self._verifier.verify_image(repository, digest, rule.signers)
+            except (NoCredentials, RegistryUnauthorized, PullDenied) as error:
+                errors.append(error if source_auth else _add_login_advice(error, names, source))
             except SkepError as error:
                 errors.append(error)
         raise errors[0] if errors else Forbidden("it was not pulled from a registry")
@@ -108,3 +125,18 @@ class ProofFinder:
             return source.digest, parse_manifest(document)
         fetched = await self._images.registry.manifest(source, auth)
         return fetched.digest, parse_manifest(fetched.document)
+
+
+def _add_rejection(failure: str, rejections: Sequence[SkepError]) -> SkepError:
+    """Put the reason against the stored proof, such as its expiry, before a registry's error."""
+    prefix = f"{rejections[0].message}; cannot look for others: " if rejections else ""
+    return Forbidden(prefix + failure)
+
+
+def _add_login_advice(error: SkepError, names: ImageNames, source: Reference) -> SkepError:
+    """Explain a missing login: a user who is logged in would not expect it."""
+    name = names.requested if names.requested and names.requested.name == source.name else source
+    return Forbidden(
+        f"{error.message} (only a pull, or a service with --with-registry-auth, sends credentials: "
+        f"`docker pull {name.familiar}` verifies the image with your login)"
+    )

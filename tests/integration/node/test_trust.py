@@ -187,6 +187,18 @@ async def test_failing_registry_does_not_count_as_no_policy(node):
         await node.check("app:1")
 
 
+async def test_refusal_says_why_the_stored_proof_fails_while_the_registry_is_down(node, cosign):
+    with run_registry() as other:
+        cosign.sign(f"{other.host}/app@{other.push('app', '1', [SIGNED]).manifest}")
+        node.host = other.host
+        await node.apply()
+        await node.pull("app:1")
+        await node.check("app:1")
+    await node.apply("refuse stranger")
+    with pytest.raises(UntrustedImage, match=r"not made with a trusted key.*connection refused"):
+        await node.check("app:1")
+
+
 async def test_pull_stores_the_proof_from_a_private_registry(node, cosign, tmp_path):
     token = base64.b64encode(b"ann:secret").decode()
     with run_registry(htpasswd_auth(tmp_path, "ann", "secret"), f"Basic {token}") as private:
@@ -197,7 +209,7 @@ async def test_pull_stores_the_proof_from_a_private_registry(node, cosign, tmp_p
         node.host, auth = private.host, AuthConfig(username="ann", password="secret")
         await node.apply()
         image = await node.pull("app:1", auth=auth)
-        with pytest.raises(UntrustedImage, match="no basic auth credentials"):
+        with pytest.raises(UntrustedImage, match=f"`docker pull {private.host}/app:1`"):
             await node.check("app:1")
         name = f"{private.host}/app:1"
         assert await node.trust.verify_pulled(name, [image], auth) == ["Signed by: release"]
