@@ -21,6 +21,7 @@ MAX_SIGNERS: Final = 100
 MAX_PATTERNS: Final = 500
 
 _SIGNER_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+_PORT: Final = re.compile(r":[0-9]{4,5}$")  # a shorter number is more likely a tag
 _MAX_QUOTED_LENGTH: Final = 100
 _PLACEHOLDER: Final = "x"
 
@@ -91,6 +92,8 @@ def _normalize_pattern(pattern: str) -> str:
         raise _pattern_error(pattern, "* may only end a pattern, or stand for subdomains")
     if "/" not in prefix and _looks_like_registry(prefix):
         raise _pattern_error(pattern, f"write {prefix}/* for all repositories of a registry")
+    if pattern.endswith("/"):
+        raise _pattern_error(pattern, f"write {pattern}* for all repositories under this path")
     if prefix == pattern:
         return _normalize_name(pattern, pattern)
     name = _normalize_name(prefix + _PLACEHOLDER, pattern)
@@ -100,7 +103,8 @@ def _normalize_pattern(pattern: str) -> str:
 
 
 def _looks_like_registry(text: str) -> bool:
-    return is_domain(text) and ("." in text or text.lower().startswith(("localhost", "[")))
+    is_local = text.lower().startswith(("localhost", "["))
+    return is_domain(text) and ("." in text or is_local or _PORT.search(text) is not None)
 
 
 def _normalize_name(name: str, pattern: str) -> str:
@@ -109,7 +113,8 @@ def _normalize_name(name: str, pattern: str) -> str:
     try:
         reference = parse_normalized(name)
     except InvalidReference as error:
-        raise _pattern_error(pattern, error.message[: 2 * _MAX_QUOTED_LENGTH]) from error
+        advice = "write HOST/PATH with lowercase letters, digits and the separators ._-"
+        raise _pattern_error(pattern, advice) from error
     if reference.tag or reference.digest:
         raise _pattern_error(pattern, "a rule covers a whole repository, so leave out the tag")
     return normalize_repository(reference)

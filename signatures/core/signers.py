@@ -1,4 +1,4 @@
-"""Validate and describe the signers of a trust policy."""
+"""Validate the signers of a trust policy."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from api.errors import InvalidArgument
 from api.name_patterns import compile_re2
 from api.types.signers import CosignSigner, KeylessSigner, NotationSigner, Signer, SigstoreInstance
 from signatures.core.errors import make_printable
-from signatures.core.keys import encode_public_key, fingerprint_key, load_public_key
+from signatures.core.keys import encode_public_key, load_public_key
 from signatures.core.notation.chain import load_authorities
 from signatures.core.notation.identities import ANY_IDENTITY, parse_identity
 from signatures.core.notation.revocation import load_revocation_lists
@@ -38,20 +38,6 @@ def validate_signer(signer: Signer) -> Signer:
     except InvalidArgument as error:
         message = make_printable(f"invalid signer {signer.Name!r}: {error.message}")
         raise InvalidArgument(message) from None
-
-
-def describe_signer(signer: Signer) -> str:
-    """Return one line about a valid signer."""
-    if signer.Cosign:
-        text = f"cosign key {fingerprint_key(load_public_key(signer.Cosign.PublicKey))}"
-    elif keyless := signer.Keyless:
-        text = f"cosign identity {keyless.Identity or keyless.IdentityPattern} of {keyless.Issuer}"
-    else:
-        assert signer.Notation is not None
-        authorities = load_authorities(signer.Notation.Certificates)
-        names = " or ".join(authority.subject.rfc4514_string() for authority in authorities)
-        text = f"Notation identity {' or '.join(signer.Notation.Identities)} of {names}"
-    return make_printable(text)
 
 
 def _check_annotations(annotations: dict[str, str]) -> None:

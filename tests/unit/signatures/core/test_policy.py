@@ -33,6 +33,9 @@ def test_patterns_are_normalized_once(pattern, normalized):
     [
         ({}, "no rules"),
         ({"reg.test": "allow"}, r"write reg.test/\*"),
+        ({"registry:5000": "allow"}, r"write registry:5000/\*"),
+        ({"reg.test/shop/": "allow"}, r"write reg.test/shop/\*"),
+        ({"reg.test/Shop/*": "allow"}, "pattern: write HOST/PATH"),
         ({"reg.test*": "allow"}, r"write reg.test/\*"),
         ({"reg.test/app:1": "allow"}, "leave out the tag"),
         ({"reg.test/app:*": "allow"}, "leave out the tag"),

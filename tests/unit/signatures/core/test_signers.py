@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument
 from api.types.signers import CosignSigner, NotationSigner, Signer, SigstoreInstance
-from signatures.core.signers import describe_signer, validate_signer
+from signatures.core.signers import validate_signer
 from tests.fakes.signatures import b64, key_signer, new_key, notation_signer
-from tests.private_sigstore import IDENTITY, ISSUER, PrivateSigstore, keyless_signer
+from tests.private_sigstore import keyless_signer
 from tests.signing import SigningCertificate, private_pem, public_pem
 
 KEY = new_key()
@@ -115,15 +115,6 @@ def test_any_text_is_refused_or_accepted_for_good(text):
             valid = validate_signer(signer)
         except InvalidArgument as error:
             outcome = error.message
+            assert outcome.isprintable()
         else:
             assert validate_signer(valid) == valid
-            outcome = describe_signer(valid)
-        assert outcome.isprintable()
-
-
-def test_description_names_the_key_or_the_identity():
-    keyless = validate_signer(keyless_signer(PrivateSigstore().instance))
-
-    assert describe_signer(key_signer(KEY)).startswith("cosign key SHA256:")
-    assert describe_signer(keyless) == f"cosign identity {IDENTITY} of {ISSUER}"
-    assert describe_signer(with_certificates(CA.pem)) == "Notation identity * of CN=root"
