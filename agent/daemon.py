@@ -151,7 +151,7 @@ async def _reload(live_settings: LiveSettings, read_config: ConfigReader, env: S
     """Apply the reloadable settings; if the new configuration is invalid, keep the current one."""
     notify_reloading()
     try:
-        new_config = read_config()
+        new_config = await asyncio.to_thread(read_config)  # a trust policy takes long to import
     except SkepError as error:
         log.error("daemon.reload_failed", error=error.message)  # noqa: TRY400 - the message says it all
     else:
