@@ -10,13 +10,14 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from api.access.principal import SYSTEM
 from api.task_labels import has_same_tasks
 from api.types.services import ServiceSpec
 from manager.cluster.services.update import next_spec_version, with_new_spec
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.orchestrator.dirty import differs_beyond_versions
-from manager.core.orchestrator.updater import has_unfinished_update
+from manager.core.orchestrator.updater import has_unfinished_update, is_update_paused
 from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, record_service_change, stable_service
 from manager.core.specs_in_use import specs_in_use
@@ -60,9 +61,19 @@ def _rotate_service(
     updated = replace(
         with_new_spec(service, _with_new_ids(service.spec, new_ids), tx.now_ns), job=service.job
     )
-    if rollout is None and has_unfinished_update(service):
+    if rollout is None and author == SYSTEM.author and _has_failed_change(service):
+        # Resuming would give the failed change to one more batch at each sync.
+        updated = _keep_rollback_target(service, updated, new_ids)
+        updated = replace(updated, update_status=service.update_status)
+    elif rollout is None and has_unfinished_update(service):
         updated = _keep_rollback_target(service, updated, new_ids)
     record_service_change(tx, service, tx.services.update(updated), author)
+
+
+def _has_failed_change(service: Service) -> bool:
+    """Return whether a failure has paused an update that changes more than versions."""
+    previous = service.previous_spec or service.spec
+    return is_update_paused(service) and differs_beyond_versions(service.spec, previous)
 
 
 def _keep_rollback_target(

@@ -83,6 +83,12 @@ def is_updating(service: Service) -> bool:
     return service.job is None and status is not None and not status.CompletedAt
 
 
+def is_update_paused(service: Service) -> bool:
+    """Return whether a service's update, rollout or rollback is paused."""
+    status = service.update_status
+    return status is not None and is_updating(service) and status.State in PAUSED_STATES
+
+
 def get_blocked_reason(status: UpdateStatus | None) -> str:
     """Return why an update cannot proceed, according to its status; "" if it can."""
     return "" if status is None else status.Message.partition(_BLOCKED_SEPARATOR)[2]

@@ -17,7 +17,7 @@ from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS, update_policy
-from manager.core.orchestrator.updater import PAUSED_STATES, get_blocked_reason, is_updating
+from manager.core.orchestrator.updater import get_blocked_reason, is_update_paused, is_updating
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout, describe, stable_service
 from manager.core.rollout.reasons import is_halted, sanitize_line
@@ -70,7 +70,7 @@ def _compute_state(
     status = service.update_status
     message = "" if status is None else status.Message
     rollout = active_rollout(view, service.id)
-    is_paused = status is not None and is_updating(service) and status.State in PAUSED_STATES
+    is_paused = is_update_paused(service)
     idle_ns = now_ns - _get_last_progress_ns(service, tasks)
     if uses_any(service.spec.TaskTemplate, other_ids):
         if is_updating(service) and not is_paused and idle_ns < SILENCE_TIMEOUT_NS:

@@ -19,7 +19,7 @@ from manager.core.objects.stack import StackRevision, WatchedService
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS, update_policy
 from manager.core.orchestrator.restart import is_finished
-from manager.core.orchestrator.updater import PAUSED_STATES, is_updating
+from manager.core.orchestrator.updater import is_update_paused, is_updating
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout, describe
 from manager.core.rollout.failures import died_with_node
@@ -76,7 +76,7 @@ def assess_deploy(
 def has_stalled(view: View | Transaction, service: Service, now_ns: int) -> bool:
     """Return whether a service's update is paused, or a job has failed for good."""
     if service.job is None:
-        return active_rollout(view, service.id) is None and _is_update_paused(service)
+        return active_rollout(view, service.id) is None and is_update_paused(service)
     slots = group_slots(view, service, now_ns) if count_wanted_tasks(view, service) else {}
     return any(_has_failed_for_good(tasks[-1], now_ns) for tasks in slots.values())
 
@@ -180,7 +180,7 @@ def _find_obstacle(
     now_ns: int,
 ) -> tuple[ServiceState, str] | None:
     """Return the state of a service whose tasks do not simply start, and the reason."""
-    if service.job is None and service.update_status and _is_update_paused(service):
+    if service.job is None and service.update_status and is_update_paused(service):
         return ServiceState.FAILED, service.update_status.Message
     for task in failures:
         if is_finished(task, now_ns):
@@ -204,11 +204,6 @@ def _describe_start(service: Service, tasks: list[Task], started: int, wanted: i
         return text
     status = max((task.status for task in waiting), key=lambda status: bool(status.Err))
     return f"{text}; {status.Err or f'one is {status.State.value}'}"
-
-
-def _is_update_paused(service: Service) -> bool:
-    status = service.update_status
-    return status is not None and is_updating(service) and status.State in PAUSED_STATES
 
 
 def _has_succeeded(

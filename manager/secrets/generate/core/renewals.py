@@ -8,7 +8,7 @@ from api.cluster_errors import InvalidSpec
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
-from manager.core.orchestrator.updater import PAUSED_STATES, has_unfinished_update
+from manager.core.orchestrator.updater import has_unfinished_update, is_update_paused
 from manager.core.rollout.changes import active_rollout
 from manager.core.specs_in_use import task_specs_in_use
 from manager.core.store.query import View
@@ -60,6 +60,4 @@ def _is_rotating(view: View | Transaction, service: Service, older_ids: Set[str]
 
 def _is_paused(view: View | Transaction, service: Service) -> bool:
     """Return whether a failure has paused a rolling update, which a rotation would resume."""
-    status = service.update_status
-    is_paused = status is not None and status.State in PAUSED_STATES and not status.CompletedAt
-    return is_paused and active_rollout(view, service.id) is None
+    return is_update_paused(service) and active_rollout(view, service.id) is None

@@ -10,10 +10,11 @@ import pytest
 from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
+from api.types.services import UpdateConfig
 from api.types.tasks import TaskSpec, TaskState
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object
-from manager.cluster.services.update import roll_back_service
+from manager.cluster.services.update import roll_back_service, update_service
 from manager.cluster.tasks.render import to_api
 from manager.core.store.query import View
 from manager.secrets.metrics import build_secret_gauges
@@ -24,7 +25,7 @@ from manager.secrets.vault.core.status import check_synced_secrets
 from tests.stateful import synced
 from tests.stateful.cluster import Cluster
 from tests.stateful.generated import deploy
-from tests.stateful.specs import content_ids
+from tests.stateful.specs import content_ids, with_container
 from tests.stateful.synced import INTERVAL_S, PATH, build_spec, get_values, put_pair
 from vault.errors import VaultSealed, VaultUnreachable
 
@@ -234,6 +235,29 @@ def test_sync_does_not_undo_the_rollback_of_a_service(cluster: Cluster) -> None:
     cluster.wait(60)
 
     assert [values for _, values, _ in list_running(cluster)] == [{"cert": 1, "key": 1}] * 2
+
+
+def test_sync_does_not_resume_a_paused_update_of_the_image(cluster: Cluster) -> None:
+    (service,) = cluster.services
+    before = list_running(cluster)
+    cluster.crashing_images.add("broken")
+    policy = UpdateConfig(Parallelism=1, Delay=10 * 10**9)
+    broken = replace(with_container(service.spec, Image="broken"), UpdateConfig=policy)
+    cluster.call(update_service(cluster.env, service.id, service.meta.version_index, broken))
+    cluster.wait(60)
+    (survivor,) = (task for task in list_running(cluster) if task in before)
+    paused = cluster.services[0].update_status
+
+    for number in (2, 3):
+        put_pair(cluster, number)
+        cluster.wait(60)
+
+    (service,) = cluster.services
+    assert survivor in list_running(cluster)
+    assert (service.update_status, paused.State) == (paused, "paused")
+    cluster.call(roll_back_service(cluster.env, service.id, service.meta.version_index))
+    cluster.wait(60)
+    assert [values for _, values, _ in list_running(cluster)] == [{"cert": 3, "key": 3}] * 2
 
 
 def test_secret_that_returns_in_another_case_is_synced(cluster: Cluster) -> None:
