@@ -1,6 +1,6 @@
 """The credentials that a node gets for each task alone: leased secrets and the identity token.
 
-The code for Vault is imported with the first lease.
+The code for Vault is slow to import, so a thread imports it for the first lease.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 import structlog
@@ -71,6 +72,7 @@ class TaskCredentials:
         for entry in await self._env.files.list_entries():
             task_id = entry.rpartition(".")[0]
             if entry.endswith(LEASES_SUFFIX):
+                await self._import_leases()
                 leases = self._open_leases(task_id, await self._env.files.read(entry))
                 if task_id not in active_task_ids:
                     leases.release()
@@ -99,12 +101,12 @@ class TaskCredentials:
         ids = [reference.SecretID for reference in container.Secrets] if container else []
         secrets = {id_: assigned[id_] for id_ in ids if id_ in assigned}
         leased = [secret for secret in secrets.values() if secret.LeaseLabels]
-        leases = self._find_leases(task.ID)
-        if len(secrets) < len(set(ids)) or not (leased or leases):
+        if len(secrets) < len(set(ids)) or not (leased or self._find_leases(task.ID)):
             return secrets
+        await self._import_leases()
         from agent.secrets.leases import delivery  # noqa: PLC0415 - see the module's docstring
 
-        leases = leases or self._open_leases(task.ID, None)
+        leases = self._find_leases(task.ID) or self._open_leases(task.ID, None)
         return secrets | await delivery.resolve(leases, leased, build_template_context(task, node))
 
     async def prepare_token(self, task: AssignedTask) -> list[TaskFileMount]:
@@ -162,6 +164,10 @@ class TaskCredentials:
     def _find_leases(self, task_id: str) -> TaskLeases | None:
         holder = self._holders.get(task_id)
         return None if holder is None else holder.leases
+
+    async def _import_leases(self) -> None:
+        if self._pool is None:
+            await asyncio.to_thread(import_module, "agent.secrets.leases.delivery")
 
     def _open_leases(self, task_id: str, stored: bytes | None) -> TaskLeases:
         from agent.secrets.leases.task_leases import TaskLeases  # noqa: PLC0415 - as above

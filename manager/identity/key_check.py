@@ -16,10 +16,10 @@ from manager.core.store.query import View
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.identity.core.claims import TokenRequest
 from manager.identity.tokens import issue_token
-from manager.secrets.vault.core.hints import UNKNOWN_KEY_HINT, is_unknown_key
 from manager.secrets.vault.core.settings import load_settings
 from manager.secrets.vault.reader import create_client
 from manager.store.replicated_store import ReplicatedStore
+from vault.core.hints import UNKNOWN_KEY_HINT, is_unknown_key
 from vault.core.settings import ADDRESS, VaultSettings
 from vault.core.sources import parse_source
 from vault.errors import VaultRefused, VaultUnavailable

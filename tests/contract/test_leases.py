@@ -32,6 +32,7 @@ from tests.vault_setup import trust_cluster
 from vault.core.settings import VaultSettings
 
 PATH = "database/creds/shop"
+OTHER_PATH = "database/creds/mail"
 TTL_S = 100 * 3600
 DUE_S = 0.61 * TTL_S
 GRACE_S = 3 * 3600
@@ -59,11 +60,12 @@ class Node:
         self.set_limits()
 
     def set_limits(self, lease_max_s: int = 0, token_max_s: int = 0) -> None:
-        self.postgres.add_to_vault(self.vault, "shop", default_ttl=TTL_S, max_ttl=lease_max_s)
+        for role in ("shop", "mail"):
+            self.postgres.add_to_vault(self.vault, role, default_ttl=TTL_S, max_ttl=lease_max_s)
         trust_cluster(
             self.vault,
             get_key().as_pem(private=False).decode(),
-            task_policy=f'path "{PATH}" {{ capabilities = ["read"] }}',
+            task_policy='path "database/creds/*" { capabilities = ["read"] }',
             token_ttl=TTL_S,
             token_max_ttl=token_max_s,
         )
@@ -73,16 +75,26 @@ class Node:
         self.harness.credential_files.contents.update(old.credential_files.contents)
         self.harness.clock.advance(old.clock.now_s() - self.harness.clock.now_s())
 
-    def assign(self, version: int = 0, field: str = "username", **fields: object) -> None:
-        labels = {"mode": "leased", "path": PATH, "field": field, "grace": f"{GRACE_S}s"}
-        secret = AssignedSecret(
-            ID=f"s{version}",
-            Name="user",
-            LeaseLabels={f"skep.vault.{key}": value for key, value in labels.items()},
-        )
-        reference = SecretReference(SecretID=secret.ID, File=FileTarget(Name="user"))
-        spec = TaskSpec(ContainerSpec=ContainerSpec(Image="busybox", Secrets=[reference]))
-        self.send(secret, replace(TASK, Spec=spec, ReloadNumber=version, **fields))
+    def assign(
+        self,
+        version: int = 0,
+        field: str = "username",
+        paths: tuple[str, ...] = (PATH,),
+        **fields: object,
+    ) -> None:
+        """Send the task, with a secret for each path. The first secret is `user`."""
+        labels = {"mode": "leased", "field": field, "grace": f"{GRACE_S}s"}
+        secrets = [
+            AssignedSecret(
+                ID=f"{name}{version}",
+                Name=name,
+                LeaseLabels={f"skep.vault.{k}": v for k, v in (labels | {"path": path}).items()},
+            )
+            for name, path in zip(("user", "other"), paths, strict=False)
+        ]
+        references = [SecretReference(SecretID=s.ID, File=FileTarget(Name=s.Name)) for s in secrets]
+        spec = TaskSpec(ContainerSpec=ContainerSpec(Image="busybox", Secrets=references))
+        self.send(*secrets, replace(TASK, Spec=spec, ReloadNumber=version, **fields))
 
     def send(self, *items: AssignedSecret | AssignedTask) -> None:
         message = AssignmentsMessage(items=items, is_complete=True)
@@ -273,6 +285,37 @@ async def test_credentials_that_expire_during_an_outage_are_replaced_afterwards(
         await node.until(lambda: node.user != user and not node.status.Err)
 
 
+async def lose_other_path(node: Node) -> None:
+    """Remove the role at `OTHER_PATH`, and wait until the node fails to replace its lease."""
+    node.vault.write(f"sys/leases/revoke-prefix/{OTHER_PATH}", sync=True)
+    node.vault.delete("database/roles/mail")
+    node.harness.clock.advance(DUE_S)
+    await node.until(lambda: "cannot get new credentials" in node.status.Err)
+
+
+async def test_new_version_ends_the_attempts_at_a_path_that_is_gone(node: Node) -> None:
+    async with node.harness.running():
+        await node.start(paths=(OTHER_PATH,), ServiceLabels=SIGNAL)
+        await lose_other_path(node)
+
+        node.assign(1, ServiceLabels=SIGNAL)
+
+        await node.until(lambda: node.leases[0].phase is Phase.RETIRED and not node.status.Err)
+        assert node.users == {node.user}
+
+
+async def test_path_that_is_gone_does_not_hold_back_the_tasks_other_lease(node: Node) -> None:
+    async with node.harness.running():
+        user = await node.start(paths=(PATH, OTHER_PATH), ServiceLabels=SIGNAL)
+        await lose_other_path(node)
+        await node.until(lambda: node.leases[0].expires_s > node.leases[1].expires_s)
+
+        node.vault.write(f"sys/leases/revoke-prefix/{PATH}", sync=True)
+        node.harness.clock.advance(DUE_S)
+
+        await node.until(lambda: node.user != user)
+
+
 async def test_failed_revocation_is_repeated_by_the_next_daemon(node: Node) -> None:
     async with node.harness.running():
         await node.start()
@@ -305,6 +348,15 @@ async def test_missing_field_rejects_the_task_and_leaves_no_lease(node: Node) ->
         await node.until(lambda: node.status.State is TaskState.REJECTED)
         assert node.status.Err.startswith('secret user: Vault has no field "name"')
         await node.until_nothing_is_left()
+
+
+async def test_unknown_signing_key_rejects_the_task_with_advice(node: Node) -> None:
+    trust_cluster(node.vault, ECKey.generate_key("P-256").as_pem(private=False).decode())
+    async with node.harness.running():
+        node.assign()
+
+        await node.until(lambda: node.status.State is TaskState.REJECTED)
+        assert "give Vault the output of `skep identity keys" in node.status.Err
 
 
 async def test_task_without_its_image_takes_no_lease(node: Node) -> None:

@@ -51,8 +51,9 @@ async def replace_before_start(leases: TaskLeases, write_files: WriteFiles) -> N
     """Replace the leases that have aged while a prepared task waited. Errors: as `resolve`."""
     now_s = leases.env.clock.now_s()
     if due := [lease for lease in leases.in_use if _get_due_s(lease) <= now_s]:
-        for lease in _list_without_successor(leases, due):
-            await _wait_for_lease(leases, lease.request)
+        for lease in due:
+            if _needs_successor(leases, lease):
+                await _wait_for_lease(leases, lease.request)
         await write_files()
         leases.retire([lease for lease in leases.in_use if lease.phase is Phase.REPLACED])
         await leases.save()
@@ -87,14 +88,30 @@ async def _wait_for_lease(leases: TaskLeases, request: LeaseRequest) -> None:
 async def _switch_when_due(
     leases: TaskLeases, may_switch: Callable[[Lease], bool], switch_files: WriteFiles
 ) -> None:
-    while True:
-        due = await _wait_until_due(leases, may_switch)
-        for lease in _list_without_successor(leases, due):
-            prefix = f"{lease.request.subject}: cannot get new credentials"
-            await leases.notices.retry(prefix, partial(leases.take, lease.request))
+    """Replace one lease of each request at a time: a failing path holds back no other."""
+    busy: set[LeaseRequest] = set()
+
+    def is_candidate(lease: Lease) -> bool:
+        return may_switch(lease) and lease.request not in busy
+
+    async def switch(lease: Lease) -> None:
+        prefix = f"{lease.request.subject}: cannot get new credentials"
+        await leases.notices.retry(prefix, partial(_take_successor, leases, lease))
         await leases.notices.retry("cannot switch to new credentials", switch_files)
-        # Only these: a reload may have replaced others since, whose successors are not in place.
-        leases.retire(due, has_grace=True)
+        leases.retire([lease], has_grace=True)
+        busy.remove(lease.request)
+
+    async with asyncio.TaskGroup() as group:
+        while True:
+            lease, *_ = await _wait_until_due(leases, is_candidate)
+            busy.add(lease.request)
+            group.create_task(switch(lease))
+
+
+async def _take_successor(leases: TaskLeases, lease: Lease) -> None:
+    # Between two attempts, a reload may bring a version with another path.
+    if _needs_successor(leases, lease):
+        await leases.take(lease.request)
 
 
 async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], bool]) -> None:
@@ -127,5 +144,6 @@ def _get_due_s(lease: Lease) -> float:
     return 0 if lease.phase is Phase.REPLACED else lease.ending_s
 
 
-def _list_without_successor(leases: TaskLeases, due: list[Lease]) -> list[Lease]:
-    return [lease for lease in due if find_newest(leases.in_use, lease.request) is lease]
+def _needs_successor(leases: TaskLeases, lease: Lease) -> bool:
+    newest = find_newest(leases.in_use, lease.request)
+    return newest is not None and newest.number == lease.number

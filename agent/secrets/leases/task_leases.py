@@ -20,8 +20,9 @@ from api.errors import Conflict, SkepError
 from api.identity_labels import LOGIN_LIFETIME_S, VAULT_AUDIENCE
 from process.notifier import Notifier
 from process.tasks import wait_first
+from vault.core.hints import explain_login_error
 from vault.core.settings import VaultSettings
-from vault.errors import VaultDenied, VaultError, VaultUnavailable
+from vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnavailable
 
 log = structlog.get_logger(__name__)
 
@@ -150,7 +151,11 @@ class TaskLeases:
         jwt = await self.env.issue_token(self._task_id, VAULT_AUDIENCE, LOGIN_LIFETIME_S)
         settings = msgspec.msgpack.decode(jwt.vault_settings, type=VaultSettings)
         now_s, role = self.env.clock.now_s(), request.role or settings.role
-        token = await self._pool.connect(settings).login_jwt(settings.auth_path, role, jwt.value)
+        client = self._pool.connect(settings)
+        try:
+            token = await client.login_jwt(settings.auth_path, role, jwt.value)
+        except VaultRefused as error:
+            raise explain_login_error(error, settings.auth_path) from None
         self._last_number += 1
         lease = self._leases[self._last_number] = Lease(
             number=self._last_number,

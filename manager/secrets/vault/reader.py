@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from manager.identity.core.claims import build_sync_request
 from manager.identity.tokens import issue_token
-from manager.secrets.vault.core.hints import explain_login_error, explain_read_error
 from manager.secrets.vault.core.settings import get_settings_inputs, load_settings
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from vault.core.hints import explain_login_error, explain_read_error
 from vault.core.responses import VaultResponse
 from vault.core.settings import VaultSettings
 from vault.core.sources import MODE
