@@ -170,6 +170,9 @@ UNHEALTHY = "unhealthy container"
 LEASE_ENDING = "a leased secret expires soon"
 """The message of a running task that must be replaced to get new credentials."""
 
+CREDENTIALS_EXPIRED = "the credentials have expired"
+"""A part of the error of a running task whose leased secret no longer works."""
+
 PORT_TIMEOUT_LABEL = "internal.skep.port-timeout"
 """A label of canaries and moved tasks: how long the node waits for the task's ports to open."""
 

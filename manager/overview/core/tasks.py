@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
-from api.types.tasks import UNHEALTHY, TaskState
+from api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, TaskState
 from manager.claims.core.labels import is_stateful
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.objects.service import Service
@@ -84,11 +84,16 @@ def check_credentials(view: View, service: Service) -> Iterator[Finding]:
         for task in view.tasks.by(service=service.id)
         if task.status.Err and is_healthy(task) and task.desired_state <= TaskState.COMPLETE
     ]
-    if errors:
-        name = service.spec.Name
+    if expired := [error for error in errors if CREDENTIALS_EXPIRED in error]:
+        level, message = Level.ERROR, f"{len(expired)} of its tasks lack credentials: {expired[0]}"
+    elif errors:
+        level = Level.WARNING
         message = f"the credentials of {len(errors)} of its tasks are at risk: {errors[0]}"
-        command = f"docker service ps --no-trunc {name}"
-        yield FindingSubject("service", name).report(Level.WARNING, "credentials", message, command)
+    else:
+        return
+    name = service.spec.Name
+    command = f"docker service ps --no-trunc {name}"
+    yield FindingSubject("service", name).report(level, "credentials", message, command)
 
 
 def _is_fine(view: View, task: Task, now_ns: int) -> bool:

@@ -21,6 +21,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from agent.secrets.leases.core.requests import LeaseRequest
+from api.types.tasks import CREDENTIALS_EXPIRED
 from process.backoff import Backoff
 from vault.core.responses import VaultResponse
 from vault.core.settings import VaultSettings
@@ -214,7 +215,7 @@ def describe_problem(leases: Iterable[Lease], now_s: float) -> str:
     """Return why a task's credentials are at risk, or "". Without times, the text is stable."""
     for lease in sorted(iter_in_use(leases), key=lambda lease: lease.expires_s):
         if lease.expires_s <= now_s:
-            return f"{lease.request.subject}: the credentials have expired"
+            return f"{lease.request.subject}: {CREDENTIALS_EXPIRED}"
         if lease.error:
             return f"{lease.request.subject}: cannot renew the lease: {lease.error}"
     return ""

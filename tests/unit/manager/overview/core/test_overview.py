@@ -19,6 +19,7 @@ from api.types.services import (
 )
 from api.types.stacks import DeployState
 from api.types.tasks import (
+    CREDENTIALS_EXPIRED,
     UNHEALTHY,
     ContainerStatus,
     RestartPolicy,
@@ -208,3 +209,12 @@ async def test_lists_are_limited_and_counts_are_not() -> None:
     overview = await inspect(nodes)
 
     assert (len(overview.Problems), sum(overview.Counts.values())) == (MAX_FINDINGS, len(nodes))
+
+
+@pytest.mark.parametrize(
+    ("reason", "level"), [("Vault is sealed", "warning"), (CREDENTIALS_EXPIRED, "error")]
+)
+async def test_credentials_are_a_warning_until_they_expire(reason: str, level: str) -> None:
+    running = task(TaskState.RUNNING, f"secret db: {reason}")
+
+    assert await list_findings(WEB, running) == [f"{level} credentials"]
