@@ -152,6 +152,8 @@ def parse_source_labels(labels: Mapping[str, str]) -> VaultSource:
     if source.mode is Mode.SYNCED and (source.params or labels.get(GRACE)):
         label = f"{PARAM_PREFIX}{min(source.params)}" if source.params else GRACE
         raise label_error(label, f"it needs {MODE}=leased")
+    if source.mode is Mode.SYNCED and "{{" in source.path:
+        raise label_error(PATH, f"a task's placeholders need {MODE}=leased")
     return source
 
 

@@ -64,6 +64,7 @@ def test_labels_need_the_driver() -> None:
         ({"interval": "often"}, {}, "from 1s to 30d"),
         ({"interval": "1m", "mode": "leased"}, {}, "remove it"),
         ({"param.ttl": "1h"}, {}, "needs skep.vault.mode=leased"),
+        ({"path": "secret/{{.Service.Name}}"}, {}, "placeholders need skep.vault.mode=leased"),
         ({"param.": "1h", "mode": "leased"}, {}, "names such as common_name"),
         ({"template": "{{.a"}, {}, "label skep.vault.template: template"),
         ({"template": "{{.a}}", "field": "a"}, {}, "remove one"),
