@@ -206,6 +206,21 @@ def test_locked_manager_is_unlocked_by_a_key_file(manager: ManagerProcess, tmp_p
     wait_until(lambda: manager.request("GET", "/swarm").status == 200)
 
 
+def test_locked_manager_unlocks_itself(manager: ManagerProcess, tmp_path: Path) -> None:
+    orders = tmp_path / "orders"
+    orders.write_text(json.dumps({"Request": {"AutoLockManagers": True}}))
+    commands = {"command": {"encrypt": ["base64"], "decrypt": ["base64", "-d"]}}
+    flags = ("--peer", manager.address, "--auto-unlock", json.dumps(commands))
+    assert manager.start(*flags, "--orders", str(orders))["ready"]
+    wait_until((manager.state / "unlock.json").exists)
+    manager.kill()
+
+    manager.start(*flags)
+
+    wait_until(lambda: manager.request("GET", "/swarm").status == 200)
+    assert manager.get("/swarm")["Spec"]["EncryptionConfig"]["AutoLockManagers"]
+
+
 def test_certificate_is_renewed_in_a_root_rotation(manager: ManagerProcess) -> None:
     """A rotation ends only when each node has a certificate of the new root."""
     assert manager.start("--peer", manager.address)["ready"]
