@@ -94,6 +94,18 @@ async def test_stack_cannot_read_the_path_of_another(leader: Leader, stack: str)
     assert await leader.read("secret/data/shop/db")
 
 
+async def test_stacks_whose_names_differ_in_case_keep_their_own_folders(
+    vault: VaultServer, leader: Leader
+) -> None:
+    vault.write("secret/data/Shop/db", data={"password": "other"})
+    await leader.read("secret/data/Shop/db", "Shop")
+    await leader.read("secret/data/shop/db")
+
+    with pytest.raises(VaultDenied):
+        await leader.read("secret/data/shop/db", "Shop")
+    assert await leader.read("secret/data/Shop/db", "Shop") == {"password": "other"}
+
+
 async def test_path_of_the_kv_command_gets_a_hint(leader: Leader) -> None:
     with pytest.raises(VaultDenied, match="with KV version 2, write secret/data/shop/db"):
         await leader.read("secret/shop/db")

@@ -51,7 +51,7 @@ def describe_task(task: Task, hostname: str) -> dict[str, str]:
     """Return the subject of a task's token. Errors: InvalidArgument."""
     stack = get_stack(task.service_labels)
     return {
-        "sub": f"service:{stack}:{task.service_name}",
+        "sub": _format_subject("service", stack, task.service_name),
         "kind": "task",
         "stack": stack,
         "service": task.service_name,
@@ -65,7 +65,16 @@ def describe_task(task: Task, hostname: str) -> dict[str, str]:
 
 def build_sync_request(stack: str) -> TokenRequest:
     """Return the token with which the leader reads the synced secrets of one stack."""
-    return TokenRequest({"sub": f"sync:{stack}", "kind": "sync", "stack": stack}, SYNC_AUDIENCE)
+    subject = {"sub": _format_subject("sync", stack), "kind": "sync", "stack": stack}
+    return TokenRequest(subject, SYNC_AUDIENCE)
+
+
+def _format_subject(*names: str) -> str:
+    """Return the claim `sub`, with `!` before each capital letter.
+
+    Vault ignores the case of `sub`, so the stacks `Shop` and `shop` would share their rights.
+    """
+    return re.sub("[A-Z]", r"!\g<0>", ":".join(names))
 
 
 def build_claims(
