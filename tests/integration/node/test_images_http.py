@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 from urllib.parse import quote
 
 import pytest
@@ -33,6 +34,7 @@ async def client(images: ImageStoreHarness, tmp_path: Path) -> AsyncIterator[Cli
     """Yield a client of the image routes on that store."""
     app = Api()
     app.state.images_env = images.env
+    app.state.containers_env = SimpleNamespace(trust=None)  # a pull reports the policy's verdict
     app.include_router(router)
     async with serve(app, tmp_path / "s") as api_client:
         yield api_client
