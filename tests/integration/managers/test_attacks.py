@@ -30,6 +30,7 @@ from protos.skep.v1 import (
     ca_pb2,
     control_pb2,
     dispatcher_pb2,
+    identity_pb2,
     logs_pb2,
     membership_pb2,
     overlay_pb2,
@@ -44,8 +45,8 @@ from tests.integration.managers.process import ManagerProcess, ManagerResponse, 
 def all_rpc_methods() -> Iterator[str]:
     """Yield the full names of all gRPC methods of a manager."""
     modules = (
-        ca_pb2, control_pb2, dispatcher_pb2, logs_pb2, membership_pb2, overlay_pb2, raft_pb2,
-        tunnel_pb2,
+        ca_pb2, control_pb2, dispatcher_pb2, identity_pb2, logs_pb2, membership_pb2, overlay_pb2,
+        raft_pb2, tunnel_pb2,
     )  # fmt: skip
     for module in modules:
         for service in module.DESCRIPTOR.services_by_name.values():
