@@ -6,6 +6,7 @@ import os
 from pathlib import Path
 
 import pytest
+import structlog
 from hypothesis import HealthCheck, settings
 
 from tests.examples import IS_LONG, scaled
@@ -22,6 +23,17 @@ settings.register_profile(
     print_blob=True,
 )
 settings.load_profile("skep")
+
+# Log tracebacks as the daemon does. By default structlog renders them with rich, which the extra
+# `sigstore` installs, and blocks the event loop for a second each time.
+structlog.configure(
+    processors=[
+        *structlog.get_config()["processors"][:-1],
+        structlog.dev.ConsoleRenderer(
+            colors=False, exception_formatter=structlog.dev.plain_traceback
+        ),
+    ]
+)
 
 # Tests start hundreds of daemons and managers, which should share cached bytecode.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
