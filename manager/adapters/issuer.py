@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKey
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from api.cluster_errors import InvalidSpec
-from manager.core.ca.signer import Signer
+from manager.core.ca.signer import SigningCa
 from manager.ports.issuer import RootKeyPair
 from pki.certificates import (
     CertificateRole,
@@ -87,7 +87,7 @@ class LocalIssuer:
         )
         return to_pem(_sign(builder, signer, old_root.key)).decode()
 
-    def issue(self, signer: Signer, csr: bytes, identity: Identity, validity_ns: int) -> bytes:
+    def issue(self, signer: SigningCa, csr: bytes, identity: Identity, validity_ns: int) -> bytes:
         """Sign a CSR for the given identity; return the PEM chain."""
         root = load_certificate(signer.certificate.encode())
         key = verify_csr(csr)

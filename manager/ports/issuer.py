@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from api.types.swarm import ExternalCA
-from manager.core.ca.signer import Signer
+from manager.core.ca.signer import SigningCa
 from manager.core.objects.cluster import RootCA
 from pki.certificates import Identity
 
@@ -39,7 +39,7 @@ class Issuer(Protocol):
         """Return a certificate for the new root's name and key, signed by the old root."""
         ...
 
-    def issue(self, signer: Signer, csr: bytes, identity: Identity, validity_ns: int) -> bytes:
+    def issue(self, signer: SigningCa, csr: bytes, identity: Identity, validity_ns: int) -> bytes:
         """Sign a CSR for the given identity; return the PEM chain.
 
         Only the CSR's public key is used. The certificate is backdated by an hour to allow for

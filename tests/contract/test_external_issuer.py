@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from api.types.swarm import ExternalCA
 from manager.adapters.external_issuer import CfsslIssuer, ExternalIssuerFailed
 from manager.adapters.issuer import LocalIssuer
-from manager.core.ca.signer import Signer
+from manager.core.ca.signer import SigningCa
 from manager.core.objects.cluster import RootCA
 from manager.ports.issuer import RootKeyPair
 from pki.certificates import (
@@ -65,7 +65,7 @@ class FakeCfssl:
         identity = Identity(subject["CN"], CertificateRole(names["OU"]), names["O"])
         request = sign_request["certificate_request"].encode()
         return self.issuer.issue(
-            Signer(signing_root.certificate, signing_root.key), request, identity, VALIDITY_NS
+            SigningCa(signing_root.certificate, signing_root.key), request, identity, VALIDITY_NS
         ).decode()
 
     def external_cas(self) -> list[ExternalCA]:
@@ -313,6 +313,6 @@ async def serve_with_tls(
 def issue_credentials(issuer: LocalIssuer, root: RootKeyPair, identity: Identity) -> Credentials:
     """Return the credentials of a node with this identity."""
     key = new_key()
-    signer = Signer(root.certificate, root.key)
+    signer = SigningCa(root.certificate, root.key)
     chain = issuer.issue(signer, new_csr(key), identity, VALIDITY_NS)
     return Credentials(root.certificate.encode(), chain, key_to_pem(key))

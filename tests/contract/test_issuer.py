@@ -12,7 +12,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from api.cluster_errors import InvalidSpec
 from manager.adapters.issuer import LocalIssuer
-from manager.core.ca.signer import Signer
+from manager.core.ca.signer import SigningCa
 from manager.ports.issuer import RootKeyPair
 from pki.certificates import (
     CertificateRole,
@@ -41,9 +41,9 @@ def issuer() -> LocalIssuer:
     return LocalIssuer(lambda: NOW)
 
 
-def signer(root: RootKeyPair) -> Signer:
+def signer(root: RootKeyPair) -> SigningCa:
     """Return a signer that uses the root directly."""
-    return Signer(root.certificate, root.key)
+    return SigningCa(root.certificate, root.key)
 
 
 def issue_certificate(
@@ -149,7 +149,10 @@ def test_cross_signed_root_bridges_old_and_new(issuer: LocalIssuer) -> None:
     cross_signed = issuer.cross_sign(new.certificate, old)
 
     chain = issuer.issue(
-        Signer(new.certificate, new.key, cross_signed), new_csr(new_key()), WORKER, NINETY_DAYS_NS
+        SigningCa(new.certificate, new.key, cross_signed),
+        new_csr(new_key()),
+        WORKER,
+        NINETY_DAYS_NS,
     )
 
     leaf, intermediate = load_chain(chain)

@@ -10,7 +10,7 @@ from agent.ports.ca import CertificateResponse
 from api.errors import SkepError, Unavailable
 from api.swarm_errors import FingerprintMismatch, InvalidJoinToken
 from manager.adapters.issuer import LocalIssuer
-from manager.core.ca.signer import Signer
+from manager.core.ca.signer import SigningCa
 from pki.certificates import CertificateRole, Identity, load_certificate, to_der
 from pki.channels import Credentials
 from pki.tokens import JoinToken, root_digest
@@ -58,7 +58,7 @@ class FakeCaClient:
         self.received.set()
         self._check_reachable(request.address)
         identity = Identity(self.node_id, self.role, "cluster1")
-        signer = Signer(self.root.certificate, self.root.key, self.bridge)
+        signer = SigningCa(self.root.certificate, self.root.key, self.bridge)
         chain = self.issuer.issue(signer, request.request, identity, self.life_ns)
         return CertificateResponse(chain, self.roots)
 

@@ -9,7 +9,7 @@ from manager.core.objects.cluster import RootCA
 
 
 @dataclass(frozen=True, slots=True)
-class Signer:
+class SigningCa:
     """The signing root, in PEM.
 
     `key` is "" with an external CA. During a rotation, `cross_signed` is the new root signed by the
@@ -21,12 +21,12 @@ class Signer:
     cross_signed: str = ""
 
 
-def get_signer(root: RootCA) -> Signer:
+def get_signer(root: RootCA) -> SigningCa:
     """Return the root CA that signs certificates. During a rotation, this is the new root."""
     if root.rotation is not None:
         rotation = root.rotation
-        return Signer(rotation.certificate, rotation.key, rotation.cross_signed)
-    return Signer(root.certificate, root.key)
+        return SigningCa(rotation.certificate, rotation.key, rotation.cross_signed)
+    return SigningCa(root.certificate, root.key)
 
 
 def trusted_roots(root: RootCA) -> tuple[str, ...]:

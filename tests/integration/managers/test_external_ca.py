@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from manager.adapters.issuer import LocalIssuer
-from manager.core.ca.signer import Signer
+from manager.core.ca.signer import SigningCa
 from pki.certificate_files import CertificateFiles
 from pki.certificates import CertificateRole, Identity, is_issued_by, load_certificate
 from tests.integration.managers.conftest import MakeManager
@@ -36,7 +36,7 @@ class FakeExternalCa:
             return {"success": False, "errors": [{"code": 1, "message": "closed today"}]}
         names = sign_request["subject"]["names"][0]
         identity = Identity(sign_request["subject"]["CN"], CertificateRole(names["OU"]), names["O"])
-        signer = Signer(self.root.certificate, self.root.key)
+        signer = SigningCa(self.root.certificate, self.root.key)
         request = sign_request["certificate_request"].encode()
         chain = self.issuer.issue(signer, request, identity, VALIDITY_NS)
         return {"success": True, "result": {"certificate": chain.decode()}, "errors": []}
