@@ -108,9 +108,9 @@ class Keys:
         This also rotates the data key, so that the previous unlock key becomes useless. Disabling
         autolock generates a new KEK, so the operator's key is never written to disk.
         """
-        is_locked = unlock_key is not None
-        if is_locked == self._is_autolocked and unlock_key in (None, self._kek):
+        if (unlock_key or b"") == self.unlock_key:
             return False
+        is_locked = unlock_key is not None
         self._write(self.ring.with_new_key(), unlock_key or new_key(), is_locked=is_locked)
         return True
 
