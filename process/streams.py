@@ -1,10 +1,11 @@
-"""Write to a pipe or socket whose reader may have closed it."""
+"""Write to a stream whose reader may have closed it, and read one up to a limit."""
 
 from __future__ import annotations
 
 import asyncio
 import errno
 import os
+from collections.abc import AsyncIterable
 
 
 async def send(writer: asyncio.StreamWriter, *chunks: bytes) -> None:
@@ -13,3 +14,13 @@ async def send(writer: asyncio.StreamWriter, *chunks: bytes) -> None:
         raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE))
     writer.writelines(chunks)
     await writer.drain()
+
+
+async def read_within_limit(chunks: AsyncIterable[bytes], max_bytes: int) -> bytes | None:
+    """Return a stream's content, or None as soon as it exceeds `max_bytes`."""
+    content = bytearray()
+    async for chunk in chunks:
+        content += chunk
+        if len(content) > max_bytes:
+            return None
+    return bytes(content)

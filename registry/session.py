@@ -15,6 +15,7 @@ import aiohttp
 from api.errors import InvalidArgument
 from api.exact_url import exact_url
 from api.url_credentials import redact_credentials
+from process.streams import read_within_limit
 from process.ttl_cache import TtlCache
 from registry.certificates import CERTS_DIRECTORIES, RegistryCertificates
 from registry.core.endpoints import RegistryEndpoint
@@ -155,14 +156,10 @@ def _describe_connect_error(error: aiohttp.ClientConnectorError) -> str:
 
 async def read_limited(response: aiohttp.ClientResponse, limit: int, description: str) -> bytes:
     """Return a body of at most `limit` bytes. Errors: RegistryRefused if it is longer."""
-    chunks: list[bytes] = []
-    size = 0
-    async for chunk in response.content.iter_any():
-        size += len(chunk)
-        if size > limit:
-            raise RegistryRefused(f"the registry sent a {description} of more than {limit} bytes")
-        chunks.append(chunk)
-    return b"".join(chunks)
+    body = await read_within_limit(response.content.iter_any(), limit)
+    if body is None:
+        raise RegistryRefused(f"the registry sent a {description} of more than {limit} bytes")
+    return body
 
 
 async def read_body_prefix(response: aiohttp.ClientResponse, limit: int) -> bytes:

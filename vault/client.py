@@ -15,6 +15,7 @@ import msgspec
 
 from api.exact_url import exact_url
 from api.trust import add_ca_certificates, allow_partial_chain
+from process.streams import read_within_limit
 from vault.core.responses import VaultResponse, VaultToken, decode_response
 from vault.errors import VaultRefused, VaultUnreachable
 
@@ -161,14 +162,12 @@ def _create_ssl_context(ca_pem: bytes) -> ssl.SSLContext:
 
 
 async def _read_body(path: str, response: aiohttp.ClientResponse) -> bytes:
-    content = bytearray()
-    async for chunk in response.content.iter_any():
-        content += chunk
-        if len(content) > _MAX_RESPONSE_BYTES:
-            raise VaultRefused(
-                f"Vault's response for {path} is larger than {_MAX_RESPONSE_BYTES} bytes"
-            )
-    return bytes(content)
+    content = await read_within_limit(response.content.iter_any(), _MAX_RESPONSE_BYTES)
+    if content is None:
+        raise VaultRefused(
+            f"Vault's response for {path} is larger than {_MAX_RESPONSE_BYTES} bytes"
+        )
+    return content
 
 
 def _describe(error: Exception) -> str:

@@ -18,6 +18,7 @@ from api.errors import InvalidArgument
 from api.http.bodies import build_json_decoder
 from api.plugins.discovery import PluginDirectories, PluginError, PluginTLSConfig, find_plugin
 from api.trust import allow_partial_chain
+from process.streams import read_within_limit
 
 T = TypeVar("T")
 
@@ -144,20 +145,18 @@ async def _post(endpoint: _Endpoint, method: str, request: bytes) -> bytes:
         else aiohttp.TCPConnector(ssl=endpoint.ssl_context or True)
     )
     headers = {"Accept": _MEDIA_TYPE, "Content-Type": _MEDIA_TYPE}
-    body = bytearray()
     async with (
         aiohttp.ClientSession(connector=connector, headers=headers) as session,
         session.post(f"{endpoint.url}/{method}", data=request, allow_redirects=False) as response,
     ):
-        async for chunk in response.content.iter_any():
-            body += chunk
-            if len(body) > _MAX_RESPONSE_BYTES:
-                raise PluginError(f"the response is larger than {_MAX_RESPONSE_BYTES} bytes")
-    if reason := _read_error(bytes(body)):
+        body = await read_within_limit(response.content.iter_any(), _MAX_RESPONSE_BYTES)
+    if body is None:
+        raise PluginError(f"the response is larger than {_MAX_RESPONSE_BYTES} bytes")
+    if reason := _read_error(body):
         raise PluginError(reason)
     if response.status != HTTPStatus.OK:
         raise PluginError(f"the plugin answered {method} with status {response.status}")
-    return bytes(body)
+    return body
 
 
 def _read_error(body: bytes) -> str:

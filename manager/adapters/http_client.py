@@ -13,6 +13,7 @@ import aiohttp
 from api.exact_url import exact_url
 from api.trust import allow_partial_chain
 from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
+from process.streams import read_within_limit
 
 _MAX_RESPONSE_BYTES = 1 << 20
 
@@ -79,9 +80,7 @@ def _create_ssl_context(ca_pem: str) -> ssl.SSLContext:
 
 
 async def _read_body(response: aiohttp.ClientResponse) -> bytes:
-    content = bytearray()
-    async for chunk in response.content.iter_any():
-        content += chunk
-        if len(content) > _MAX_RESPONSE_BYTES:
-            raise HttpRequestFailed(f"its answer is larger than {_MAX_RESPONSE_BYTES} bytes")
-    return bytes(content)
+    content = await read_within_limit(response.content.iter_any(), _MAX_RESPONSE_BYTES)
+    if content is None:
+        raise HttpRequestFailed(f"its answer is larger than {_MAX_RESPONSE_BYTES} bytes")
+    return content

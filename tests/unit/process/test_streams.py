@@ -6,7 +6,7 @@ from subprocess import PIPE
 import pytest
 import uvloop
 
-from process.streams import send
+from process.streams import read_within_limit, send
 
 
 def test_write_to_an_exited_process_raises_connection_error():
@@ -20,3 +20,15 @@ def test_write_to_an_exited_process_raises_connection_error():
                 await send(process.stdin, bytes(1 << 20))
 
     uvloop.run(scenario())
+
+
+async def test_read_accepts_the_limit_and_stops_at_the_first_chunk_past_it() -> None:
+    async def stream(chunks):
+        for chunk in chunks:
+            yield chunk
+
+    chunks = iter([b"ab", b"cde", b"unread"])
+
+    assert await read_within_limit(stream([b"ab", b"cd"]), 4) == b"abcd"
+    assert await read_within_limit(stream(chunks), 4) is None
+    assert list(chunks) == [b"unread"]
