@@ -188,5 +188,5 @@ def resolve_newest(kind: SecretOrConfigKind[T], rows: Rows[T], ref: str) -> T:
     return rows.find(name=get_original_name(requested)) or requested
 
 
-def _has_data(version: T | None, data: bytes) -> bool:
-    return version is not None and bool(data) and hmac.compare_digest(data, version.spec.Data)
+def _has_data(version: T, data: bytes) -> bool:
+    return bool(data) and hmac.compare_digest(data, version.spec.Data)
