@@ -11,6 +11,11 @@ from hypothesis import HealthCheck, settings
 
 from tests.examples import IS_LONG, scaled
 
+# Without this, a failed `assert` in a harness shows no values, and CI's summary no cause.
+pytest.register_assert_rewrite(
+    *(f"tests.{name}" for name in ("consensus", "formats", "integration", "manual", "stateful"))
+)
+
 # A busy machine makes inputs late and tests slow: time is measured in bench/, not asserted here.
 # `make test` draws the same examples on every run; `make test-long` searches for new ones.
 settings.register_profile(

@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import Any
 
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
-from tests.integration.cluster.lan import kill_all
 from tests.integration.cluster.releases import FIRST_RELEASE, UpgradableHost, unpack_release
 from tests.integration.cluster.services import load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm
@@ -128,7 +127,7 @@ def write_archive(hosts: Cluster, archive: Path) -> None:
     """Record the first host's objects, kill all processes, and pack the hosts' directories."""
     (hosts[0].root / "seen.json").write_text(json.dumps(inspect_all(hosts[0]), indent=1))
     for host in hosts:
-        kill_all(host.network.processes(host.number))
+        host.kill_processes()
     roots = [host.root.name for host in hosts]
     subprocess.run(
         ["tar", "-C", str(hosts[0].root.parent), "--one-file-system", "--xattrs",

@@ -34,7 +34,7 @@ import pytest
 from engine.adapters.network.netns import enter_network
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.lan import kill_all, run
+from tests.integration.cluster.lan import run
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,
@@ -129,8 +129,7 @@ def load_web(hosts: Cluster, versions: Mapping[str, Mapping[str, str]] = VERSION
 
 def cut_power(host: Host) -> None:
     """Drop a host's processes, mounts and firewall rules, as a reboot does; `start` boots it."""
-    host.crash()
-    kill_all(host.network.processes(host.number))
+    host.kill_processes()
     for mount in reversed(host.mounts()):
         run("umount", "-l", mount)
     host.run("nft", "flush", "ruleset")

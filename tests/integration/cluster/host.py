@@ -106,6 +106,12 @@ class Host(Node):
         kill_all(self.daemon_pids())
         self.process.wait()
 
+    def kill_processes(self) -> None:
+        """SIGKILL the daemon, the manager, the monitors and the containers at one moment."""
+        self.network.kill_processes(self.number)
+        if self.process is not None:
+            self.process.wait()
+
     def freeze(self) -> None:
         """SIGSTOP the daemon and the manager, so that they exist but do not respond."""
         for pid in self.daemon_pids():
@@ -137,9 +143,7 @@ class Host(Node):
 
     def destroy(self) -> None:
         """Kill the host's containers, monitors, daemon and manager, and remove its files."""
-        kill_all(self.network.processes(self.number))
-        if self.process is not None:
-            self.process.wait()
+        self.kill_processes()
         self._remove_files()
 
     def _remove_files(self) -> None:

@@ -47,7 +47,8 @@ def hosts_on_a_lan(size: int, host_class: type[Host] = Host, name: str = "") -> 
             stack.callback(host.destroy)
         lan.build()
         yield hosts
-    assert {} == find_leftovers(name)
+    leftovers = find_leftovers(name)
+    assert not leftovers, f"the hosts left this behind: {leftovers}"
 
 
 def start_all(hosts: Cluster) -> None:

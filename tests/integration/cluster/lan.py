@@ -63,7 +63,7 @@ class Lan:
         """Kill all processes and delete the namespaces; this also works on a partly built LAN."""
         for number in range(self.size):
             with suppress(FileNotFoundError):
-                kill_all(self.processes(number))
+                self.kill_processes(number)
             run("ip", "netns", "del", self.namespace(number), check=False)
         run("ip", "netns", "del", self._switch, check=False)
 
@@ -99,6 +99,20 @@ class Lan:
             for pid in _all_pids()
             if _netns_inode(pid) == inode or script.search(_read_cmdline(pid))
         )
+
+    def kill_processes(self, number: int) -> None:
+        """SIGKILL all processes of a host, including those that start in the meantime.
+
+        All are stopped first. Otherwise a daemon could see a container die and start a process,
+        or a new child could lose its parent, and with it the link to this host.
+        """
+        stopped: set[int] = set()
+        while pids := set(self.processes(number)):
+            if running := pids - stopped:
+                _send_signal(running, signal.SIGSTOP)
+                stopped |= running
+            else:
+                kill_all(pids)
 
     def cut(self, *senders: int, to: Iterable[int]) -> None:
         """Drop packets from `senders` to the hosts in `to`; the reverse direction stays open."""
@@ -165,10 +179,14 @@ def run(*command: str, check: bool = True) -> str:
 def kill_all(pids: Iterable[int]) -> None:
     """SIGKILL the processes, and wait until all have exited."""
     targets = list(pids)
-    for pid in targets:
-        with suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGKILL)
+    _send_signal(targets, signal.SIGKILL)
     wait_until(lambda: not any(map(is_alive, targets)), f"the end of {targets}")
+
+
+def _send_signal(pids: Iterable[int], number: signal.Signals) -> None:
+    for pid in pids:
+        with suppress(ProcessLookupError):
+            os.kill(pid, number)
 
 
 def is_alive(pid: int) -> bool:

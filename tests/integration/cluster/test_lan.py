@@ -74,6 +74,19 @@ def test_crashed_hosts_with_containers_are_cleaned_up() -> None:
     assert {} == find_leftovers(host.name)
 
 
+def test_process_started_during_the_cleanup_does_not_survive_it() -> None:
+    """A daemon that sees a container die runs `runc delete`, which creates its directory again."""
+    with hosts_on_a_lan(1) as (host,):
+        lan = host.network
+        supervisors = "for n in $(seq 50); do while :; do sleep 1000; done & done"
+        host.run("sh", "-c", f"exec >&- 2>&-; {supervisors}")
+        wait_until(lambda: len(lan.processes(0)) == 100, "the supervisors and their children")
+
+        host.destroy()
+
+        assert lan.processes(0) == []
+
+
 def test_filled_disk_rejects_writes_until_freed() -> None:
     """The data root is on its own small filesystem, which can be filled to the last byte."""
     with hosts_on_a_lan(1) as (host,):

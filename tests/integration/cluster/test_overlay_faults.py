@@ -16,7 +16,7 @@ from tests.integration.cluster.docker_cli import needs_docker_cli
 from tests.integration.cluster.doctor import wait_until_doctor_passes
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.lan import kill_all, run
+from tests.integration.cluster.lan import run
 from tests.integration.cluster.overlay_tables import kernel_entries, wait_for_correct_tables
 from tests.integration.cluster.persistent_connection import echo_connection
 from tests.integration.cluster.services import create_service, wait_for_tasks, wait_until_empty
@@ -331,8 +331,7 @@ def test_stack_is_served_by_every_node_during_drain_and_node_failure(
         wait_until(lambda: not drained.docker("ps", "-q").stdout, "the node to be drained")
         wait_for_services(manager, counts)
         died_s = time.monotonic()
-        dead.crash()
-        kill_all(dead.network.processes(dead.number))
+        dead.kill_processes()
         dead.network.unplug(dead.number)
         wait_for_node_state(manager, dead, "Down")
         wait_for_services(manager, counts)
