@@ -116,6 +116,7 @@ async def deploy_stack(
         _check_idle(tx, stack)
         if plan.Errors:
             raise StackRefused(stack, plan.Errors)
+        images.check_kept(tx)
         changeset = Changeset(tx, stack, principal.author, env.rollout_monitor())
         baseline = take_snapshot(tx, stack, uses_stable_side=True)
         apply_spec(changeset, images.pin_request(request))

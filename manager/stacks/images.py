@@ -11,6 +11,7 @@ from api.types.services import ServiceSpec
 from api.types.stacks import StackDeployRequest
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.stack import SavedService, StackSnapshot
+from manager.core.store.transaction import Transaction
 from manager.stacks.changeset import Changeset
 from manager.stacks.services import inherit_from
 from manager.trust.admission import ImageAdmission, ImageChange, check_changes
@@ -20,6 +21,11 @@ class StackImages(Struct, frozen=True):
     """The trust policy's decisions, by the names of services."""
 
     admissions: Mapping[str, ImageAdmission]
+
+    def check_kept(self, tx: Transaction) -> None:
+        """Check that the images that were skipped are still unchanged. Errors: ImageChanged."""
+        for name, admission in self.admissions.items():
+            admission.check_kept(tx.services.find(name=name))
 
     def pin_request(self, request: StackDeployRequest) -> StackDeployRequest:
         """Return a request with the verified digests."""

@@ -43,6 +43,13 @@ class PolicyChanged(NotDone):
         super().__init__("the trust policy changed during the request: try again")
 
 
+class ImageChanged(NotDone):
+    """An image was not checked because its service had it, which is no longer so."""
+
+    def __init__(self) -> None:
+        super().__init__("another request changed the image of a service meanwhile: try again")
+
+
 class ImageChange(Struct, frozen=True):
     """A new spec, the credentials for its image, and the service as it is stored, if it exists."""
 
@@ -57,6 +64,7 @@ class ImageAdmission(Struct, frozen=True):
     policy:     the policy at the time of the decision.
     requested:  the image in the spec.
     check:      the result; its image is pinned if a signature was accepted.
+    kept:       the image that was not checked, because the service has it already.
     reminder:   the warning about a kept image that has failed a check, or whose signature expired.
     """
 
@@ -64,6 +72,7 @@ class ImageAdmission(Struct, frozen=True):
     requested: str = ""
     rule: RuleMatch = RuleMatch()
     check: ImageCheck | None = None
+    kept: str = ""
     reminder: str = ""
 
     @property
@@ -82,6 +91,11 @@ class ImageAdmission(Struct, frozen=True):
         if self.check is None or get_image(spec) != self.requested:
             return spec
         return with_image(spec, self.check.image)
+
+    def check_kept(self, service: Service | None) -> None:
+        """Check that a service still has the kept image. Errors: ImageChanged."""
+        if self.kept and (service is None or get_image(service.spec) != self.kept):
+            raise ImageChanged
 
     def record(self, tx: Transaction, service_id: str) -> list[str]:
         """Store the result with the changed service; return warnings. Errors: PolicyChanged."""
@@ -111,7 +125,11 @@ async def check_changes(env: ClusterEnv, changes: Sequence[ImageChange]) -> list
     mirrors, now_ns = await list_mirrors(env), env.store.now_ns()
     return [
         by_index.get(index)
-        or ImageAdmission(policy, reminder=_describe_kept_image(policy, change, mirrors, now_ns))
+        or ImageAdmission(
+            policy,
+            kept=get_image(change.spec),
+            reminder=_describe_kept_image(policy, change, mirrors, now_ns),
+        )
         for index, change in enumerate(changes)
     ]
 

@@ -2,9 +2,13 @@
 
 import pytest
 
+from api.access.principal import SYSTEM
 from api.errors import Conflict
 from api.types.stacks import DeployState
+from manager.cluster.services.update import update_service
 from manager.stacks.deploy import StackRefused
+from manager.trust.admission import ImageChanged
+from manager.trust.core.checks import get_image, with_image
 from manager.trust.policy import apply_policy
 from tests.trust_policies import policy
 from tests.unit.manager.stacks.harness import service, stack
@@ -71,3 +75,26 @@ def test_tag_that_moves_after_the_plan_makes_the_plan_outdated(shop, registry):
     registry.push(V2, "release")
     with pytest.raises(Conflict, match="plan again"):
         shop.start(stack(service("web", V2)), PlanID=plan.ID)
+
+
+def test_image_that_changes_during_a_deploy_is_not_replaced_unchecked(shop, registry, monkeypatch):
+    signed, verify = registry.push(V1, "release"), registry.verify
+    registry.push(V2, "release")
+    apply(shop)
+    shop.deploy(stack(service("web", V1)))
+    spec = stack(service("web", V1), service("db", V2))
+
+    async def update_web_and_verify(*arguments):
+        monkeypatch.undo()
+        web = shop.view.services.find(name="shop_web")
+        await update_service(
+            shop.env, web.id, web.meta.version_index, with_image(web.spec, V2), "", SYSTEM
+        )
+        return await verify(*arguments)
+
+    monkeypatch.setattr(registry, "verify", update_web_and_verify)
+    with pytest.raises(ImageChanged):
+        shop.start(spec)
+
+    shop.start(spec)  # as the route does
+    assert get_image(shop.view.services.find(name="shop_web").spec) == signed
