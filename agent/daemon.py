@@ -124,8 +124,10 @@ async def _serve(
     await metrics_server.start()
     log.info("daemon.ready", hosts=[str(address) for address in config.addresses])
     notify("READY=1")
+    engine.containers.trust.preload()
     while await signals.get() == signal.SIGHUP:
         await _reload(live_settings, read_config, engine.system)
+        engine.containers.trust.preload()
     notify("STOPPING=1")
     if await should_stop_containers(config.settings.exec_root):
         live_settings.current = replace(live_settings.current, live_restore=False)

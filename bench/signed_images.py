@@ -3,8 +3,9 @@
     python -m bench.signed_images
 
 One node deploys new images from a registry on its LAN, in pairs: one from a repository without a
-rule, and one that cosign has signed. A deploy lasts from the request until the container starts;
-the manager and the node both verify. A restart is a forced update, with the registry stopped.
+rule, and one that is signed: by cosign with a key, or without a key at a private Sigstore instance.
+A deploy lasts from the request until the container starts; the manager and the node both verify.
+A restart is a forced update, with the registry stopped.
 """
 
 from __future__ import annotations
@@ -19,21 +20,25 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from agent.adapters.unix_http import send_request
-from bench.swarm_measure import HEADER, Case, Metric, measure
+from api.types.signers import Signer
+from bench.swarm_measure import HEADER, Case, Metric, Result, measure
 from bench.swarms import Swarm, swarms
+from signatures.core.proof import SignatureFormat
+from tests.fakes.signatures import push_signatures
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan_registry import LanRegistry, run_lan_registry
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
+from tests.private_sigstore import PrivateSigstore, keyless_signer
 from tests.signing import Cosign
 from tests.trust_policies import policy
 
 _DEPLOYS = 11
 _RESTARTS = 41
 _NOISE_MS = 10
-_REPOSITORIES = ("plain", "signed")
 _CONFIG = {"Cmd": ["sleep", "3600"], "StopSignal": "KILL"}
 _STARTS = "/events?filters=%7B%22event%22%3A%5B%22start%22%5D%7D"
 
@@ -41,17 +46,19 @@ _STARTS = "/events?filters=%7B%22event%22%3A%5B%22start%22%5D%7D"
 class Deploys:
     """Times deploys of prepared images, alternating which of a pair is first."""
 
-    def __init__(self, manager: Host, registry: LanRegistry, cosign: Cosign) -> None:
+    def __init__(
+        self, manager: Host, registry: LanRegistry, kind: str, sign: Callable[[str], object]
+    ) -> None:
         self._manager = manager
+        self._repositories = f"plain-{kind}", kind
         self._round = 0
-        self._images: dict[str, list[str]] = {name: [] for name in _REPOSITORIES}
-        registry.local.push("plain", "base", [busybox_layer()])
+        self._images: dict[str, list[str]] = {name: [] for name in self._repositories}
         for number in range(_DEPLOYS + 1):
             for name, images in self._images.items():
                 layers = [busybox_layer(), make_layer([ImageFile(name, b"%d" % number)])]
                 digest = registry.local.push(name, str(number), layers, config=_CONFIG).manifest
                 images.append(f"{registry.host}/{name}:{number}@{digest}")
-            cosign.sign(f"{registry.local.host}/signed@{digest}")
+            sign(digest)
 
     def deploy(self, _swarm: Swarm) -> tuple[float, ...]:
         """Return the milliseconds of two first deploys, and their difference."""
@@ -63,8 +70,10 @@ class Deploys:
 
     def _compare(self, run: Callable[[str], float]) -> tuple[float, ...]:
         self._round += 1
-        times_ms = {name: run(name) for name in _REPOSITORIES[:: 1 if self._round % 2 else -1]}
-        return times_ms["plain"], times_ms["signed"], times_ms["signed"] - times_ms["plain"]
+        order = self._repositories[:: -1 if self._round % 2 else 1]
+        times_ms = {name: run(name) for name in order}
+        plain_ms, signed_ms = (times_ms[name] for name in self._repositories)
+        return plain_ms, signed_ms, signed_ms - plain_ms
 
     def _create(self, name: str) -> float:
         image = self._images[name].pop()
@@ -92,7 +101,7 @@ class Deploys:
         return elapsed_ns / 1e6
 
 
-def _list_metrics(name: str, max_added_ms: float) -> tuple[Metric, ...]:
+def _list_metrics(name: str, max_added_ms: float | None) -> tuple[Metric, ...]:
     return (
         Metric(f"{name}, no rule", "ms"),
         Metric(f"{name}, verified", "ms"),
@@ -100,27 +109,53 @@ def _list_metrics(name: str, max_added_ms: float) -> tuple[Metric, ...]:
     )
 
 
+def _measure_signer(
+    swarm: Swarm, registry: LanRegistry, signer: Signer, sign: Callable[[str], object]
+) -> list[Result]:
+    """Measure one signer. `sign` signs a digest in the repository of the signer's name."""
+    manager, kind = swarm.manager, signer.Name
+    deploys = Deploys(manager, registry, kind, sign)
+    rules = policy({f"{registry.host}/{kind}": f"refuse {kind}"}, [signer])
+    (file := manager.root / "trust.json").write_bytes(msgspec.json.encode(rules))
+    manager.skep("trust", "apply", str(file))
+    # Right after `apply`, the processes that verify keyless signatures are still starting.
+    cold_limit_ms = None if signer.Keyless else 100
+    cases = (
+        Case("cold", _list_metrics(f"{kind}: after `apply`", cold_limit_ms), deploys.deploy, 1),
+        Case("deploy", _list_metrics(f"{kind}: first deploy", 100), deploys.deploy, _DEPLOYS),
+    )
+    results = [result for case in cases for result in measure(case, [swarm])]
+    registry.stop()
+    case = Case("restart", _list_metrics(f"{kind}: restart", _NOISE_MS), deploys.restart, _RESTARTS)
+    results += measure(case, [swarm])
+    registry.start()
+    return results
+
+
 def main() -> int:
     """Print the results; return 1 if a target is missed."""
     with (
-        swarms(alone=True) as contenders,
-        run_lan_registry(contenders[0].hosts) as registry,
+        swarms(alone=True) as (swarm, *_),
+        run_lan_registry(swarm.hosts) as registry,
         tempfile.TemporaryDirectory() as directory,
     ):
-        manager, cosign = contenders[0].manager, Cosign(Path(directory))
-        deploys = Deploys(manager, registry, cosign)
-        rules = policy({f"{registry.host}/signed": "refuse release"}, [cosign.signer()])
-        (file := Path(directory, "trust.json")).write_bytes(msgspec.json.encode(rules))
-        manager.skep("trust", "apply", str(file))
-        manager.docker("pull", f"{registry.host}/plain:base")  # later pulls share its layer
-        cases = (
-            Case("cold", _list_metrics("after `apply`", 100), deploys.deploy, 1),
-            Case("deploy", _list_metrics("first deploy", 100), deploys.deploy, _DEPLOYS),
-        )
-        results = [result for case in cases for result in measure(case, contenders)]
-        registry.stop()
-        case = Case("restart", _list_metrics("restart", _NOISE_MS), deploys.restart, _RESTARTS)
-        results += measure(case, contenders)
+        cosign, sigstore = Cosign(Path(directory)), PrivateSigstore()
+
+        def sign_with_key(digest: str) -> None:
+            cosign.sign(f"{registry.local.host}/key@{digest}")
+
+        def sign_keyless(digest: str) -> None:
+            proof = sigstore.sign(SignatureFormat.COSIGN_BUNDLE, digest)
+            push_signatures(registry.local, [proof], digest, "keyless")
+
+        registry.local.push("plain", "base", [busybox_layer()], config=_CONFIG)
+        # The first task of a node is slower, and later pulls share this image's layer.
+        base = f"{registry.host}/plain:base"
+        swarm.manager.docker("service", "create", "-d", "--name=base", base)
+        wait_for_tasks(swarm.manager, "base", 1)
+        keyless = replace(keyless_signer(sigstore.instance), Name="keyless")
+        results = _measure_signer(swarm, registry, cosign.signer("key"), sign_with_key)
+        results += _measure_signer(swarm, registry, keyless, sign_keyless)
     print(HEADER, *(result.line() for result in results), sep="\n")
     return int(any(result.misses() for result in results))
 

@@ -156,6 +156,7 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
         await engine.build.cache.load()  # first, so that the image GC keeps the cache's layers
         await restore_images(env.images)
         await env.trust.load()
+        resources.push_async_callback(env.trust.close)
         await restore_builds(engine.build)
         await restore_volumes(env.volumes)
         resources.push_async_callback(shut_down_networks, env.networks)

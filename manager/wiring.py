@@ -221,11 +221,13 @@ def _wire(
     status = RaftStatusView(
         node_id, consensus, client, lambda: auto_unlock.error if auto_unlock else ""
     )
-    leader = CurrentLeaderServices(_create_leader_env(node_id, store, status, issuer, clock))
     image_verifier = LazyImageVerifier(
         options.registry_config or options.socket.with_name(config_file.FILE_NAME),
         options.socket.with_name("sigstore"),
         clock,
+    )
+    leader = CurrentLeaderServices(
+        _create_leader_env(node_id, store, status, issuer, image_verifier, clock)
     )
     cluster_env = ClusterEnv(
         node_id=node_id,
@@ -284,7 +286,12 @@ def _wire(
 
 
 def _create_leader_env(
-    node_id: str, store: ReplicatedStore, status: RaftStatusView, issuer: Issuer, clock: Clock
+    node_id: str,
+    store: ReplicatedStore,
+    status: RaftStatusView,
+    issuer: Issuer,
+    image_verifier: LazyImageVerifier,
+    clock: Clock,
 ) -> LeaderEnv:
     return LeaderEnv(
         node_id=node_id,
@@ -297,6 +304,7 @@ def _create_leader_env(
         connect_acme=connect_acme,
         unreachable_managers=status.unreachable_managers,
         is_host_up=is_host_up,
+        keep_verifier_ready=image_verifier.keep_ready,
     )
 
 

@@ -13,6 +13,6 @@ def validate_installed_policy(policy: TrustPolicy) -> TrustPolicy:
     Errors:  InvalidArgument; Unsupported if a signer needs a library that is not installed.
     """
     validated = validate_policy(policy)
-    if any(signer.Keyless for signer in validated.Signers):
+    if validated.has_keyless_signer:
         check_installed()
     return validated

@@ -32,6 +32,10 @@ class Verifier:
         self._sigstore = SigstoreRunner(clock, cache_dir)
         self._search_timeout_s = search_timeout_s
 
+    async def keep_ready(self) -> None:
+        """Keep the process that verifies keyless signatures running, until cancelled."""
+        await self._sigstore.keep_running()
+
     async def verify_image(
         self, repository: Repository, digest: str, signers: Sequence[Signer]
     ) -> Verified:

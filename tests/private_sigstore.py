@@ -20,6 +20,7 @@ from tuf.api import metadata as tuf
 from api.types.signers import KeylessSigner, Signer, SigstoreInstance
 from signatures.core.proof import SignatureFormat
 from tests.fakes.signatures import IMAGE, b64, new_key, sign, sign_bundle, sign_for_tag, to_json
+from tests.integration.cluster.lan import descendants, read_cmdline
 from tests.signing import SigningCertificate
 
 ISSUER = "https://oidc.example.com"
@@ -44,6 +45,11 @@ def keyless_signer(instance, **fields):
     """Return a signer that trusts `IDENTITY`, unless `fields` say otherwise."""
     fields = {"Issuer": ISSUER, "Identity": IDENTITY, **fields}
     return Signer(Name="ci", Keyless=KeylessSigner(Sigstore=instance, **fields))
+
+
+def find_sigstore_pids(parent):
+    """Return the descendants of a process that verify keyless signatures."""
+    return [pid for pid in descendants([parent]) if b"signatures.keyless" in read_cmdline(pid)]
 
 
 class PrivateSigstore:

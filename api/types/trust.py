@@ -43,6 +43,11 @@ class TrustPolicy(Struct, frozen=True, kw_only=True):
     Signers: list[Signer] = field(default_factory=list)
     Rules: list[TrustRule] = field(default_factory=list)
 
+    @property
+    def has_keyless_signer(self) -> bool:
+        """Whether the policy needs the library `sigstore`."""
+        return any(signer.Keyless for signer in self.Signers)
+
 
 class TrustPolicyResponse(Struct, frozen=True, kw_only=True):
     """The result of applying a policy. Warnings name the services and nodes that it affects."""

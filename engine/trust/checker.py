@@ -20,6 +20,7 @@ from engine.trust.core.proofs import StoredProof, decode_proofs
 from engine.trust.prove import ProofFinder
 from process.ttl_cache import TtlCache
 from signatures.core.rules import RuleMatch, UntrustedImage, compute_fingerprint, find_rule
+from signatures.verifier import Verifier
 
 log = structlog.get_logger(__name__)
 
@@ -34,7 +35,8 @@ class ImageChecker:
 
     def __init__(self, images: ImagesEnv) -> None:
         self._images = images
-        self._finder = ProofFinder(images)
+        self.verifier = Verifier(images.clock, images.settings.current.data_root / "sigstore")
+        self._finder = ProofFinder(images, self.verifier)
         self._searches: dict[tuple[_Key, AuthConfig | None], asyncio.Task[StoredProof | str]] = {}
         # In warn mode, containers of an unsigned image must not each wait for the registry.
         self._problems: TtlCache[_Key, str] = TtlCache(_WARNING_TTL_S)

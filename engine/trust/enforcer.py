@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import importlib
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import product
 from typing import TYPE_CHECKING, Final
 
@@ -35,6 +36,7 @@ class TrustEnforcer:
         self._swarm_document = b""
         self._stored_document: bytes | None = b""
         self._checker: asyncio.Task[ImageChecker] | None = None
+        self._standby: asyncio.Task[None] | None = None
 
     @property
     def is_enabled(self) -> bool:
@@ -46,14 +48,35 @@ class TrustEnforcer:
         documents = await self._records.load("trust policy")
         self._swarm_document = self._stored_document = documents.get(_SWARM_KEY, b"")
 
+    def preload(self) -> None:
+        """Start loading the code that the current policies need, so that no container waits for it.
+
+        Call this after a policy has changed.
+        """
+        if self.is_enabled:
+            self._load_checker()
+        is_keyless = False
+        with suppress(Internal):  # each check reports an unreadable policy
+            is_keyless = any(policy.has_keyless_signer for policy in self._list_policies())
+        if is_keyless and self._standby is None:
+            self._standby = asyncio.create_task(self._keep_verifier_ready(), name="trust.standby")
+        elif not is_keyless and self._standby is not None:
+            self._standby.cancel()
+            self._standby = None
+
+    async def close(self) -> None:
+        """Stop the process that verifies keyless signatures."""
+        if self._standby is not None:
+            self._standby.cancel()
+            await asyncio.wait([self._standby])
+
     async def set_swarm_policy(self, document: bytes) -> None:
         """Apply and store the swarm's policy, in JSON; b"" removes it.
 
         If the policy cannot be stored, it still applies, and the next call stores it.
         """
         self._swarm_document = document
-        if document:
-            self._load_checker()  # now, so that the first task does not wait for the import
+        self.preload()
         if document == self._stored_document:
             return
         self._stored_document = None  # a cancelled write may still take effect
@@ -87,6 +110,10 @@ class TrustEnforcer:
             checker = await asyncio.shield(self._load_checker())
             lines += await checker.describe(policy, ref, image, auth)
         return lines
+
+    async def _keep_verifier_ready(self) -> None:
+        checker = await asyncio.shield(self._load_checker())
+        await checker.verifier.keep_ready()
 
     def _list_policies(self) -> list[TrustPolicy]:
         own = self._images.settings.current.trust_policy

@@ -30,9 +30,9 @@ _TIMEOUT_S: Final = 30.0
 class ProofFinder:
     """Verifies the stored proofs of an image for new signers, or fetches a proof."""
 
-    def __init__(self, images: ImagesEnv) -> None:
+    def __init__(self, images: ImagesEnv, verifier: Verifier) -> None:
         self._images = images
-        self._verifier = Verifier(images.clock, images.settings.current.data_root / "sigstore")
+        self._verifier = verifier
 
     async def find(
         self, image: ImageRecord, names: ImageNames, rule: RuleMatch, auth: AuthConfig | None

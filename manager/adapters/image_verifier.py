@@ -43,6 +43,10 @@ class RegistryImageVerifier:
         verified = await self._verifier.verify_image(repository, digest, signers)
         return SignedImage(digest, verified.signer, verified.identity, verified.expires_ns)
 
+    async def keep_ready(self) -> None:
+        """Keep the process that verifies keyless signatures running, until cancelled."""
+        await self._verifier.keep_ready()
+
     async def close(self) -> None:
         """Close the connections to registries."""
         await self._registry.close()

@@ -22,14 +22,22 @@ class LazyImageVerifier:
 
     async def open(self) -> RegistryImageVerifier:
         """Return the verifier, with current settings. Errors: InvalidArgument for their file."""
-        if self._verifier is None:
-            name = "manager.adapters.image_verifier"
-            module = await asyncio.to_thread(importlib.import_module, name)
-            self._verifier = self._verifier or module.RegistryImageVerifier(*self._arguments)
-        await self._verifier.reload_settings()
-        return self._verifier
+        verifier = await self._load()
+        await verifier.reload_settings()
+        return verifier
+
+    async def keep_ready(self) -> None:
+        """Keep the process that verifies keyless signatures running, until cancelled."""
+        await (await self._load()).keep_ready()
 
     async def close(self) -> None:
         """Close the verifier's connections, if it was created."""
         if self._verifier is not None:
             await self._verifier.close()
+
+    async def _load(self) -> RegistryImageVerifier:
+        if self._verifier is None:
+            name = "manager.adapters.image_verifier"
+            module = await asyncio.to_thread(importlib.import_module, name)
+            self._verifier = self._verifier or module.RegistryImageVerifier(*self._arguments)
+        return self._verifier

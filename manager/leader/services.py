@@ -39,6 +39,7 @@ from manager.secrets.vault.reader import VaultReader
 from manager.stats.core.store import StatsStore
 from manager.stats.loop import StatsLoop
 from manager.store.replicated_store import ReplicatedStore
+from manager.trust.standby import run_verifier_standby
 from manager.tunnel.broker import NodeBroker
 from process.clock import Clock
 
@@ -51,6 +52,7 @@ class LeaderEnv:
 
     unreachable_managers:  returns the nodes whose Raft members do not respond to the leader.
     is_host_up:            probes whether a host is up, even if its daemon is not running.
+    keep_verifier_ready:   keeps the verifier of keyless signatures running, until cancelled.
     """
 
     node_id: str
@@ -63,6 +65,7 @@ class LeaderEnv:
     connect_acme: ConnectAcme
     unreachable_managers: Callable[[], Collection[str]]
     is_host_up: Callable[[str], Awaitable[bool]]
+    keep_verifier_ready: Callable[[], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -143,6 +146,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "network keys": network_keys.run,
             "synced secrets": partial(_sync_secrets, store, clock, vault),
             "signing keys": SigningKeyLoop(store, clock, partial(check_key, store)).run,
+            "verifier": partial(run_verifier_standby, store, env.keep_verifier_ready),
             "autoscale": autoscaling.run,
             "certificates": certificates.run,
             **create_service_loops(store, clock, store.now_ns, env.metrics_provider, monitor),

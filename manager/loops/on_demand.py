@@ -18,7 +18,14 @@ async def run_on_demand(
     run: Callable[[], Awaitable[None]],
 ) -> None:
     """Wait until a table has a relevant object, and then call `run`."""
+    await wait_for_object(store, table, is_relevant)
+    await run()
+
+
+async def wait_for_object(
+    store: ReplicatedStore, table: Table[T], is_relevant: Callable[[T], bool]
+) -> None:
+    """Wait until a table has a relevant object."""
     while not any(map(is_relevant, store.view().rows(table).scan())):
         with suppress(LaggedBehind), store.watch(WatchFilter(table, where=is_relevant)) as changes:
             await anext(changes)
-    await run()

@@ -1,7 +1,7 @@
 """Match a keyless signature with a signer, and prepare it for the library `sigstore`.
 
 The library verifies the certificate, the log entry and the signature. The identity is matched
-before that, so that the signatures of strangers start no process.
+before that, so that the signatures of strangers never reach the library.
 Source:  Fulcio's docs/oid-info.md; Sigstore's protobuf-specs (sigstore_bundle.proto).
 """
 

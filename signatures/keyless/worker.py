@@ -1,7 +1,8 @@
-"""The child process: reads a `SigstoreRequest` from stdin, and writes the response to stdout."""
+"""The child process: answers each `SigstoreRequest` on stdin, one per line, until stdin closes."""
 
 from __future__ import annotations
 
+import os
 import sys
 from pathlib import Path
 
@@ -73,8 +74,15 @@ def _find_problem(verifier: Verifier, check: BundleCheck) -> str | None:
 
 
 def _main() -> None:
-    request = msgspec.json.decode(sys.stdin.buffer.read(), type=SigstoreRequest)
-    sys.stdout.buffer.write(msgspec.json.encode(answer_request(request)))
+    responses = os.fdopen(os.dup(sys.stdout.fileno()), "wb")
+    # The library's own output must neither pass for a response nor fill a pipe that is not read.
+    with Path(os.devnull).open("wb") as null:
+        os.dup2(null.fileno(), sys.stdout.fileno())
+        os.dup2(null.fileno(), sys.stderr.fileno())
+    for line in sys.stdin.buffer:
+        request = msgspec.json.decode(line, type=SigstoreRequest)
+        responses.write(msgspec.json.encode(answer_request(request)) + b"\n")
+        responses.flush()
 
 
 if __name__ == "__main__":

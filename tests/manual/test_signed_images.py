@@ -5,8 +5,12 @@ The tests share one cluster, and each continues from the state that the previous
 
 import json
 
+import msgspec
 import pytest
 
+from signatures.core.proof import SignatureFormat
+from tests.fakes.signatures import push_signatures
+from tests.integration.cluster.lan import is_alive
 from tests.integration.cluster.lan_registry import reload_daemon, run_lan_registry
 from tests.integration.cluster.services import running_tasks, tasks, wait_for_tasks
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
@@ -15,8 +19,10 @@ from tests.integration.node.registry import BINARY
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
+from tests.private_sigstore import PrivateSigstore, find_sigstore_pids, keyless_signer
 from tests.programs import require_program
 from tests.signing import OFFLINE, SUBJECT, Notation
+from tests.trust_policies import policy
 
 pytestmark = [
     needs_hosts,
@@ -170,6 +176,33 @@ def test_warn_mode_reaches_docker_events_and_status(swarm, registry):
         "a node to refuse the new task",
     )
     manager.docker("service", "rm", "beta")
+
+
+def test_keyless_verifiers_run_only_while_the_policy_has_such_a_signer(swarm, registry):
+    manager, sigstore, digest = swarm[0], PrivateSigstore(), push(registry, "shop/api", "1")
+    proof = sigstore.sign(SignatureFormat.COSIGN_BUNDLE, digest)
+    push_signatures(registry.local, [proof], digest, "shop/api")
+    rules = policy({f"{registry.host}/shop/api": "refuse ci"}, [keyless_signer(sigstore.instance)])
+
+    def count_verifiers():
+        return [len(find_sigstore_pids(host.process.pid)) for host in swarm]
+
+    apply(manager, msgspec.json.encode(rules).decode())
+    wait_until(lambda: count_verifiers() == [2, 1, 1], "verifiers on the leader and on each node")
+    manager.docker(
+        "service", "create", "-d", "--mode=global", "--name=api", f"{registry.host}/shop/api:1"
+    )
+    wait_for_tasks(manager, "api", 3)
+    manager.docker("service", "rm", "api")
+
+    (orphan,) = find_sigstore_pids(swarm[2].process.pid)
+    swarm[2].kill()
+    swarm[2].start()
+    wait_until(lambda: not is_alive(orphan), "the verifier to exit with its daemon")
+    wait_until(lambda: count_verifiers() == [2, 1, 1], "a new verifier")
+
+    apply(manager, example("signed-images.md", "trust.yaml", registry.names))
+    wait_until(lambda: count_verifiers() == [0, 0, 0], "the verifiers to exit")
 
 
 def test_catch_all_refuses_local_images_even_under_an_allowed_name(swarm, registry):

@@ -97,7 +97,7 @@ class Lan:
         return descendants(
             pid
             for pid in _all_pids()
-            if _netns_inode(pid) == inode or script.search(_read_cmdline(pid))
+            if _netns_inode(pid) == inode or script.search(read_cmdline(pid))
         )
 
     def kill_processes(self, number: int) -> None:
@@ -208,7 +208,8 @@ def _netns_inode(pid: int) -> int:
         return 0
 
 
-def _read_cmdline(pid: int) -> bytes:
+def read_cmdline(pid: int) -> bytes:
+    """Return a process's arguments, separated by NUL; b"" if it has exited."""
     try:
         return Path(f"/proc/{pid}/cmdline").read_bytes()
     except OSError:

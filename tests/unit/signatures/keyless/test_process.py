@@ -1,8 +1,14 @@
 """Keyless signatures, verified by the real library in its child process."""
 
+import asyncio
 import json
+import os
+import select
+import signal
 import sys
+from contextlib import suppress
 from importlib.metadata import version
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -11,7 +17,7 @@ from api.errors import Unsupported
 from api.types.signers import SigstoreInstance
 from process.clock import SystemClock
 from signatures.core.errors import NotSigned, VerificationUnavailable
-from signatures.core.proof import SignatureFormat
+from signatures.core.proof import SignatureFormat, Verified
 from signatures.keyless.process import check_installed
 from signatures.verifier import Verifier
 from tests.fakes.signatures import (
@@ -23,7 +29,8 @@ from tests.fakes.signatures import (
     sign_bundle,
     to_json,
 )
-from tests.private_sigstore import IDENTITY, PrivateSigstore, keyless_signer
+from tests.integration.node.node import wait_until
+from tests.private_sigstore import IDENTITY, PrivateSigstore, find_sigstore_pids, keyless_signer
 
 SIGSTORE = PrivateSigstore()
 SIGNER = keyless_signer(SIGSTORE.instance)
@@ -144,3 +151,72 @@ async def test_missing_extra_is_explained_and_does_not_stop_other_signers(verify
         await verify(keyless)
     verified = await verify(keyless, sign_bundle(key), signers=[SIGNER, key_signer(key)])
     assert verified.signer == "release"
+
+
+def wait_for_unread_input(pid):
+    with Path(f"/proc/{pid}/fd/0").open("rb") as stdin:
+        wait_until(lambda: any(select.select([stdin], [], [], 0)), "the request")
+
+
+@pytest.fixture
+async def ready(tmp_path):
+    """Provide a verifier that is kept ready, and the PID of its child process."""
+    verifier = Verifier(SystemClock(), tmp_path)
+    standby = asyncio.create_task(verifier.keep_ready())
+    await asyncio.to_thread(wait_until, lambda: find_sigstore_pids(os.getpid()), "the child")
+    yield verifier, *find_sigstore_pids(os.getpid())
+    standby.cancel()
+    await asyncio.wait([standby])
+    assert find_sigstore_pids(os.getpid()) == []
+
+
+async def test_child_exits_after_its_request_unless_it_is_kept_ready(verify):
+    await verify(SIGSTORE.sign(BUNDLE))
+
+    assert find_sigstore_pids(os.getpid()) == []
+
+
+async def test_ready_child_gives_each_concurrent_request_its_own_verdict(ready):
+    verifier, pid = ready
+    proofs = [SIGSTORE.sign(BUNDLE), PrivateSigstore().sign(BUNDLE)] * 3
+
+    results = await asyncio.gather(
+        *(verifier.verify_proof(proof, IMAGE, [SIGNER]) for proof in proofs),
+        return_exceptions=True,
+    )
+
+    assert [*map(type, results)] == [Verified, NotSigned] * 3
+    assert find_sigstore_pids(os.getpid()) == [pid]
+
+
+async def test_verdict_of_a_cancelled_request_does_not_answer_the_next_one(ready):
+    verifier, pid = ready
+    await verifier.verify_proof(SIGSTORE.sign(BUNDLE), IMAGE, [SIGNER])
+    os.kill(pid, signal.SIGSTOP)
+    valid = asyncio.create_task(verifier.verify_proof(SIGSTORE.sign(BUNDLE), IMAGE, [SIGNER]))
+    await asyncio.to_thread(wait_for_unread_input, pid)
+    valid.cancel()
+    await asyncio.wait([valid])
+    with suppress(ProcessLookupError):
+        os.kill(pid, signal.SIGCONT)
+
+    with pytest.raises(NotSigned):
+        await verifier.verify_proof(PrivateSigstore().sign(BUNDLE), IMAGE, [SIGNER])
+
+
+async def test_killed_child_is_replaced(ready):
+    verifier, pid = ready
+    os.kill(pid, signal.SIGKILL)
+    await asyncio.to_thread(wait_until, lambda: not Path(f"/proc/{pid}").exists(), "its end")
+
+    verified = await verifier.verify_proof(SIGSTORE.sign(BUNDLE), IMAGE, [SIGNER])
+
+    assert verified.identity == IDENTITY
+
+
+async def test_library_that_fails_to_import_is_no_verdict(verify, tmp_path, monkeypatch):
+    (tmp_path / "sigstore.py").write_text("raise ImportError('it is damaged')")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+
+    with pytest.raises(VerificationUnavailable, match="sigstore: ImportError: it is damaged"):
+        await verify(SIGSTORE.sign(BUNDLE))
