@@ -12,6 +12,8 @@ import sys
 
 import structlog
 
+from process.printable import escape_control_characters
+
 _LEVELS = {
     "debug": logging.DEBUG,
     "info": logging.INFO,
@@ -84,13 +86,6 @@ def _escape_values(
 ) -> structlog.typing.EventDict:
     """Escape control characters, which user-defined names may contain, to protect terminals."""
     return {
-        key: _escape(value) if isinstance(value, str) else value for key, value in event.items()
+        key: escape_control_characters(value) if isinstance(value, str) else value
+        for key, value in event.items()
     }
-
-
-def _escape(text: str) -> str:
-    if text.isprintable():
-        return text
-    return "".join(
-        character if character.isprintable() else repr(character)[1:-1] for character in text
-    )

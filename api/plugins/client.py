@@ -18,6 +18,7 @@ from api.errors import InvalidArgument
 from api.http.bodies import build_json_decoder
 from api.plugins.discovery import PluginDirectories, PluginError, PluginTLSConfig, find_plugin
 from api.trust import allow_partial_chain
+from process.printable import sanitize_line
 from process.streams import read_within_limit
 
 T = TypeVar("T")
@@ -26,7 +27,6 @@ _MEDIA_TYPE: Final = "application/vnd.docker.plugins.v1.2+json"
 _TIMEOUT_S: Final = 30.0
 _MAX_CONCURRENT_CALLS: Final = 16
 _MAX_RESPONSE_BYTES: Final = 1 << 20
-_MAX_REASON_LENGTH: Final = 500
 
 
 class _Manifest(Struct, frozen=True):
@@ -165,7 +165,7 @@ def _read_error(body: bytes) -> str:
         text: str = _decode_outcome(body).Err
     except InvalidArgument:
         return ""
-    return "".join(char if char.isprintable() else " " for char in text[:_MAX_REASON_LENGTH])
+    return sanitize_line(text)
 
 
 def _decode(method: str, body: bytes, decode: Callable[[bytes], T]) -> T:

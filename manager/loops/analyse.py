@@ -38,7 +38,6 @@ from manager.core.rollout.outcomes import (
     result_name,
     result_names,
 )
-from manager.core.rollout.reasons import sanitize_line
 from manager.core.rollout.results import CheckResultCache
 from manager.core.rollout.smoke import evaluate_smoke_test, has_smoke_test_started, start_smoke_test
 from manager.core.secret_labels import read_credentials
@@ -50,6 +49,7 @@ from manager.loops.controller import NEVER, run_controller
 from manager.ports.metrics_provider import MetricsProvider
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from process.printable import sanitize_line
 
 log = structlog.get_logger(__name__)
 

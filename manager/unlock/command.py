@@ -12,6 +12,7 @@ from contextlib import suppress
 from api.auto_unlock import UnlockCommands
 from api.errors import Unavailable
 from pki.tokens import redact_unlock_keys
+from process.printable import sanitize_line
 from process.streams import send
 
 _MAX_OUTPUT_BYTES = 64 << 10
@@ -86,4 +87,4 @@ def _kill(process: Process) -> None:
 def _describe(errors: bytes) -> str:
     """Return the last line of a command's standard error."""
     lines = redact_unlock_keys(errors.decode(errors="replace")).strip().splitlines()
-    return f": {''.join(filter(str.isprintable, lines[-1]))[:_MAX_REASON_LENGTH]}" if lines else ""
+    return f": {sanitize_line(lines[-1], _MAX_REASON_LENGTH)}" if lines else ""

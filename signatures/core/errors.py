@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from api.errors import Forbidden, Unavailable
+from process.printable import escape_control_characters
 
 _MAX_REASONS_IN_MESSAGE = 5
 _MAX_REASON_LENGTH = 600
@@ -40,4 +41,4 @@ def make_printable(text: str) -> str:
     """Shorten untrusted text, and escape its control characters."""
     if len(text) > _MAX_REASON_LENGTH:
         text = f"{text[:_MAX_REASON_LENGTH]}..."
-    return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
+    return escape_control_characters(text)

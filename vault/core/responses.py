@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
+from process.printable import sanitize_line
 from vault.errors import (
     VaultDenied,
     VaultError,
@@ -98,4 +99,4 @@ def _get_reason(body: bytes) -> str:
         return ""
     text = " ".join(response.errors or response.warnings or ())[: 2 * _MAX_REASON_LENGTH]
     words = [word for word in _ERROR_COUNT.sub("", text).split() if word != "*"]
-    return "".join(filter(str.isprintable, " ".join(words)))[:_MAX_REASON_LENGTH]
+    return sanitize_line(" ".join(words), _MAX_REASON_LENGTH)

@@ -23,6 +23,7 @@ from api.errors import Conflict
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout import reasons
 from manager.core.rollout.policy import FULL_SET, MATCH_SHARE
+from process.printable import sanitize_line
 
 _FULL_SHARE = 100
 _REQUESTS_POLL_NS = 500_000_000
@@ -387,5 +388,5 @@ def _enter_state(
         state=state,
         since_ns=now_ns,
         share=rollout.share if share is None else share,
-        reason=reasons.sanitize_line(reason),
+        reason=sanitize_line(reason),
     )

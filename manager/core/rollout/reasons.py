@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from manager.core.objects.rollout import Rollout, RolloutState
+from process.printable import sanitize_line
 
 GATE: Final = "waits to be promoted"
 MANUAL_PAUSE: Final = "paused by hand"
@@ -16,8 +17,6 @@ WAITING_FOR_REQUESTS: Final = "waits until this step has had"
 TOO_FEW_REQUESTS: Final = "the deadline passed before this step had"
 NO_NODES: Final = "waits for nodes: too few are available for this step"
 SMOKE_TEST: Final = "waits for the smoke test"
-
-_MAX_LENGTH: Final = 500
 
 
 def is_planned_pause(rollout: Rollout) -> bool:
@@ -49,9 +48,3 @@ def pause_reason_with_note(rollout: Rollout, note: str) -> str:
     """Return the reason of a planned pause, followed by a note about its checks."""
     reason = GATE if rollout.reason.startswith(GATE) else MANUAL_PAUSE
     return sanitize_line(f"{reason}; {note}") if note else reason
-
-
-def sanitize_line(text: str) -> str:
-    """Sanitize text from servers or tasks into one short line without control characters."""
-    printable = "".join(char if char.isprintable() else " " for char in text[:_MAX_LENGTH])
-    return " ".join(printable.split()) + ("..." if len(text) > _MAX_LENGTH else "")

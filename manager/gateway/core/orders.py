@@ -28,6 +28,7 @@ from manager.core.objects.certificate import (
 )
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.pem import UnusablePem, read_bundle
+from process.printable import sanitize_line
 
 _SECOND_NS: Final = 10**9
 _HOUR_NS: Final = 3600 * _SECOND_NS
@@ -38,7 +39,6 @@ _MAX_REFUSAL_BACKOFF_NS: Final = 6 * _HOUR_NS
 _MIN_OUTAGE_BACKOFF_NS: Final = 5 * _SECOND_NS
 _MAX_OUTAGE_BACKOFF_NS: Final = _HOUR_NS // 2
 _MAX_RETRY_AFTER_NS: Final = 7 * 24 * _HOUR_NS
-_MAX_REASON_LENGTH: Final = 500
 
 
 class OrderStep(Enum):
@@ -88,8 +88,7 @@ class AcmeError(Exception):
     """
 
     def __init__(self, reason: str, *, is_refusal: bool = False, retry_after_s: float = 0) -> None:
-        printable = "".join(c if c.isprintable() else " " for c in reason[:_MAX_REASON_LENGTH])
-        super().__init__(printable)
+        super().__init__(sanitize_line(reason))
         self.is_refusal = is_refusal
         self.retry_after_s = retry_after_s
 

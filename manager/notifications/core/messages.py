@@ -10,8 +10,8 @@ from msgspec import to_builtins
 from api.types.rollouts import RolloutResult, RolloutSide
 from manager.core.objects.rollout import Notification, RolloutState
 from manager.core.objects.service import Service
-from manager.core.rollout.reasons import sanitize_line
 from manager.notifications.core.labels import Format
+from process.printable import sanitize_line
 from process.times import to_api_time
 
 _SLACK_HOSTS: Final = frozenset({"hooks.slack.com", "hooks.slack-gov.com"})

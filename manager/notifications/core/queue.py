@@ -13,10 +13,11 @@ from manager.core.objects.rollout import Notification, Rollout
 from manager.core.objects.service import Service
 from manager.core.revisions import revisions_of
 from manager.core.rollout.events import has_progressed
-from manager.core.rollout.reasons import is_halted, sanitize_line
+from manager.core.rollout.reasons import is_halted
 from manager.core.store.additions import FIELDS
 from manager.core.store.transaction import Transaction
 from manager.notifications.core.labels import find_webhook_labels
+from process.printable import sanitize_line
 
 MAX_QUEUED: Final = 20
 

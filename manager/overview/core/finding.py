@@ -8,7 +8,7 @@ from typing import Final
 from msgspec import Struct
 
 from api.types.overview import Finding, FindingLevel
-from manager.core.rollout.reasons import sanitize_line
+from process.printable import sanitize_line
 
 _RECENT_NS: Final = 24 * 3600 * 10**9
 _MAX_NAMES: Final = 3

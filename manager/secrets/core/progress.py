@@ -20,7 +20,7 @@ from manager.core.orchestrator.defaults import SECOND_NS, update_policy
 from manager.core.orchestrator.updater import get_blocked_reason, is_update_paused, is_updating
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout, describe, stable_service
-from manager.core.rollout.reasons import is_halted, sanitize_line
+from manager.core.rollout.reasons import is_halted
 from manager.core.store.query import View
 from manager.drain.core.lifecycle import is_healthy
 from manager.events.core.updates import get_node_name
@@ -28,6 +28,7 @@ from manager.secrets.core.references import uses_any
 from manager.secrets.core.usage import is_active, list_services_using
 from manager.secrets.reload.core.progress import get_reload_error, is_reloading, list_notified_ids
 from manager.stacks.core.slots import count_wanted_tasks
+from process.printable import sanitize_line
 
 OBSTACLE_TIMEOUT_NS: Final = 30 * SECOND_NS
 """How long an update may stand still for a known reason, such as a task without a node."""

@@ -23,13 +23,14 @@ from manager.core.orchestrator.updater import is_update_paused, is_updating
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout, describe
 from manager.core.rollout.failures import died_with_node
-from manager.core.rollout.reasons import is_halted, sanitize_line
+from manager.core.rollout.reasons import is_halted
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.secrets.reload.core.progress import get_ready_ns, is_reloading
 from manager.stacks.core.diff import is_same_release
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
+from process.printable import sanitize_line
 
 NO_NODE_NS: Final = 30 * SECOND_NS
 """How long a task may wait for a node."""

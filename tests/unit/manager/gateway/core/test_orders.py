@@ -91,7 +91,7 @@ def test_chain_for_another_key_or_name_is_a_refusal():
 
 
 def test_reason_is_one_short_line():
-    assert str(AcmeError("a\n\x1b[2J" + "b" * 9999)) == "a  [2J" + "b" * 494
+    assert str(AcmeError("a\n\x1b[2J" + "b" * 9999)) == "a [2J" + "b" * 494 + "..."
 
 
 def test_repr_hides_keys():
