@@ -17,7 +17,6 @@ from msgspec.structs import replace
 
 from agent.core.assignments import Assignments, AssignmentsMessage
 from agent.core.step import is_terminal
-from agent.core.task_files import TaskFile, build_task_files
 from agent.core.task_to_container import (
     TaskContainer,
     TemplateNodeInfo,
@@ -33,6 +32,7 @@ from agent.ports.task_files import TaskFiles
 from agent.ports.task_logs import TaskLogReader
 from agent.ports.task_records import TaskRecord, TaskRecordStore
 from agent.secrets.credentials import TaskCredentials
+from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv
 from agent.tasks.controller import ControllerEnv, TaskController
 from agent.tasks.disk_watch import DiskMonitor
@@ -88,13 +88,11 @@ class TaskWorker:
         self._assignments = Assignments()
         self._reporter = Reporter()
         self._task_changed = Notifier()
-        self._assignments_changed = Notifier()
         self._runners: dict[str, TaskRunner] = {}
         self.log_publisher = LogPublisher(env.logs, self._runners.get, self._task_changed)
         self._runner_tasks: dict[str, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
         self._restored = asyncio.Event()
-        self._has_secrets = asyncio.Event()  # set by the first assignments
         self._disk = DiskMonitor(env.records, env.clock)
         # Received but not stored yet, because the session broke or the disk failed.
         self._unsaved_task_ids: set[str] = set()
@@ -102,17 +100,22 @@ class TaskWorker:
         self._credentials = TaskCredentials(
             env.credential_files, env.clock, env.random, self._on_notice
         )
+        self._file_builder = TaskFileBuilder(env.node, self._credentials, self._on_resolved)
         self._controller_env = ControllerEnv(
             executor=env.executor,
             files=env.files,
             credentials=self._credentials,
             build_container=self._build_container,
-            build_files=self._build_files,
+            build_files=self._file_builder.build,
             wait_for_drain=self._wait_for_drain,
             pin_networks=self._pin_networks,
         )
         self._reloader_env = ReloaderEnv(
-            env.executor, env.files, env.clock, self._build_files, self._wait_for_secrets
+            env.executor,
+            env.files,
+            env.clock,
+            self._file_builder.build,
+            self._file_builder.wait_for_secrets,
         )
 
     @property
@@ -157,8 +160,7 @@ class TaskWorker:
         """
         previous, current = self._assignments, self._assignments.apply(messages)
         self._assignments = current
-        self._has_secrets.set()
-        self._assignments_changed.notify()
+        self._file_builder.set_assignments(current)
         for task in current.tasks.values():
             if previous.tasks.get(task.ID) != task:
                 self._add_or_update(task)
@@ -353,6 +355,10 @@ class TaskWorker:
         if runner is not None and not is_terminal(runner.status.State):
             self._reporter.report(task_id, self._credentials.annotate(task_id, runner.status))
 
+    def _on_resolved(self, task_id: str) -> None:
+        if runner := self._runners.get(task_id):
+            self._follow_credentials(runner)  # a reload may have brought the task's first lease
+
     def _follow_credentials(self, runner: TaskRunner) -> None:
         switch_files = None if runner.reloader is None else runner.reloader.refresh
         self._credentials.follow(runner.task, runner.status.State, switch_files)
@@ -376,20 +382,6 @@ class TaskWorker:
         ids = (attachment.NetworkID for attachment in task.Networks)
         return self._env.networks.pin_networks([networks[id_] for id_ in ids if id_ in networks])
 
-    async def _wait_for_secrets(self, task: AssignedTask) -> None:
-        spec = task.Spec.ContainerSpec
-        ids = {reference.SecretID for reference in spec.Secrets} if spec is not None else set()
-        await self._assignments_changed.wait_for(lambda: ids <= self._assignments.secrets.keys())
-
-    async def _build_files(self, task: AssignedTask) -> Sequence[TaskFile]:
-        if _has_files(task):
-            await self._has_secrets.wait()
-        assignments, node = self._assignments, self._env.node()
-        secrets = await self._credentials.resolve(task, node, assignments.secrets)
-        if runner := self._runners.get(task.ID):
-            self._follow_credentials(runner)  # a reload may have brought the task's first lease
-        return build_task_files(task, node, secrets, assignments.configs)
-
 
 def _must_report(status: TaskStatus, known: TaskStatus) -> bool:
     """Return whether the managers lack a task's state, its reload, or a change of its notices."""
@@ -399,13 +391,8 @@ def _must_report(status: TaskStatus, known: TaskStatus) -> bool:
     return status.State is known.State is TaskState.RUNNING and has_other_notice
 
 
-def _has_files(task: AssignedTask) -> bool:
-    spec = task.Spec.ContainerSpec
-    return spec is not None and bool(spec.Secrets or spec.Configs)
-
-
 def _may_reload(task: AssignedTask) -> bool:
-    return _has_files(task) and is_reloadable(task.ServiceLabels)
+    return has_files(task) and is_reloadable(task.ServiceLabels)
 
 
 async def _run_supervised(runner: TaskRunner) -> None:
