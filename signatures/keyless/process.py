@@ -71,7 +71,10 @@ class SigstoreRunner:
         )
         try:
             async with self._keep_child(), asyncio.timeout(_TIMEOUT_S), self._child_lock:
-                response = await self._send(request)
+                try:
+                    response = await self._send(request)
+                except ChildProcessError:  # it may have been killed while it was idle
+                    response = await self._send(request)
         except Unsupported as error:
             raise VerificationUnavailable(error.message) from error
         except TimeoutError as error:
@@ -107,7 +110,7 @@ class SigstoreRunner:
                 await self._stop_child()
 
     async def _start_child(self) -> Process:
-        if self._child is None or self._child.returncode is not None:
+        if self._child is None:
             check_installed()
             self._child = await _start_worker()
         return self._child
