@@ -154,7 +154,7 @@ async def test_values_are_dropped_with_their_tasks(harness: Harness) -> None:
 @pytest.mark.parametrize(
     ("mode", "reason"),
     [
-        ("refuse", "access denied  (request 1)"),
+        ("refuse", "access denied (request 1)"),
         ("empty", "the value must be larger than 0 and less than 512000 bytes"),
         ("huge", "the response is larger than 1048576 bytes"),
         ("not-base64", "the response to SecretProvider.GetSecret is not the protocol's JSON"),
