@@ -25,7 +25,7 @@ from tests.integration.cluster.services import (
     wait_for_tasks,
 )
 from tests.integration.cluster.steady_client import steady_load
-from tests.integration.cluster.swarm import create_swarm, wait_for_node_state
+from tests.integration.cluster.swarm import create_swarm, leader_of, wait_for_node_state
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
@@ -210,6 +210,7 @@ def test_older_nodes_keep_limited_ports_closed_and_drain_as_before(tmp_path):
         manager.skep("node", "activate", "host2")
 
         old_manager.change_release(None)
+        leader_of([manager])  # two managers have none while one restarts
         wait_for_node_state(manager, old_manager, "Ready")
         limited = f"--label={ADDRESS}={LOOPBACK}"
         command = "service", "create", "-d", "--name=mesh", limited, "-p8081:80", "web:1"
