@@ -18,6 +18,7 @@ from api.types.trust import TrustPolicy
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.ports.records import RecordChange, Records
+from process.tasks import cancel
 
 if TYPE_CHECKING:  # a node without a policy does not import the verifier
     from engine.trust.checker import ImageChecker
@@ -67,8 +68,7 @@ class TrustEnforcer:
     async def close(self) -> None:
         """Stop the process that verifies keyless signatures."""
         if self._standby is not None:
-            self._standby.cancel()
-            await asyncio.wait([self._standby])
+            await cancel(self._standby)
 
     async def set_swarm_policy(self, document: bytes) -> None:
         """Apply and store the swarm's policy, in JSON; b"" removes it.

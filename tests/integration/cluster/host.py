@@ -9,11 +9,10 @@ import subprocess
 import sys
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 from agent.adapters.unix_http import send_request
-from tests.integration.cluster.lan import Lan, descendants, kill_all, run
+from tests.integration.cluster.lan import Lan, descendants, kill_all, read_cmdline, run
 from tests.integration.node.node import Node
 
 _CHUNK = 1 << 16
@@ -84,10 +83,8 @@ class Host(Node):
         """Return the PID of the local manager, or None if none runs."""
         assert self.process is not None
         for pid in descendants([self.process.pid]):
-            with suppress(FileNotFoundError, ProcessLookupError):
-                args = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-                if b"manager" in args:
-                    return pid
+            if b"manager" in read_cmdline(pid).split(b"\0"):
+                return pid
         return None
 
     def kill_manager(self) -> None:

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from tests.integration.cluster.host import Host
-from tests.integration.cluster.lan import run
+from tests.integration.cluster.lan import read_cmdline, run
 
 
 def find_leftovers(name: str) -> dict[str, list[str]]:
@@ -16,19 +16,16 @@ def find_leftovers(name: str) -> dict[str, list[str]]:
         "links": run("ip", "-o", "link").splitlines(),
         "tables": run("nft", "list", "tables").splitlines(),
         "mounts": Path("/proc/self/mountinfo").read_text().splitlines(),
-        "processes": [_read_cmdline(pid) for pid in os.listdir("/proc") if pid.isdecimal()],
+        "processes": [
+            read_cmdline(int(pid)).replace(b"\0", b" ").decode()
+            for pid in os.listdir("/proc")
+            if pid.isdecimal()
+        ],
         "groups": [str(path) for path in Path("/sys/fs/cgroup").glob(f"*/*{name}*")],
         "directories": os.listdir("/tmp"),
     }
     matches = {kind: [line for line in lines if name in line] for kind, lines in resources.items()}
     return {kind: lines for kind, lines in matches.items() if lines}
-
-
-def _read_cmdline(pid: str) -> str:
-    try:
-        return Path("/proc", pid, "cmdline").read_bytes().replace(b"\0", b" ").decode()
-    except (FileNotFoundError, ProcessLookupError):
-        return ""
 
 
 def find_swarm_leftovers(host: Host) -> list[str]:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from api.errors import Unsupported
 from api.types.signers import SigstoreInstance
 from process.clock import SystemClock
+from process.tasks import cancel
 from signatures.core.errors import NotSigned, VerificationUnavailable
 from signatures.core.proof import SignatureFormat, Verified
 from signatures.keyless.process import check_installed
@@ -165,8 +166,7 @@ async def ready(tmp_path):
     standby = asyncio.create_task(verifier.keep_ready())
     await asyncio.to_thread(wait_until, lambda: find_sigstore_pids(os.getpid()), "the child")
     yield verifier, *find_sigstore_pids(os.getpid())
-    standby.cancel()
-    await asyncio.wait([standby])
+    await cancel(standby)
     assert find_sigstore_pids(os.getpid()) == []
 
 
@@ -195,8 +195,7 @@ async def test_verdict_of_a_cancelled_request_does_not_answer_the_next_one(ready
     os.kill(pid, signal.SIGSTOP)
     valid = asyncio.create_task(verifier.verify_proof(SIGSTORE.sign(BUNDLE), IMAGE, [SIGNER]))
     await asyncio.to_thread(wait_for_unread_input, pid)
-    valid.cancel()
-    await asyncio.wait([valid])
+    await cancel(valid)
     with suppress(ProcessLookupError):
         os.kill(pid, signal.SIGCONT)
 
