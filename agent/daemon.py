@@ -9,6 +9,7 @@ import signal
 import sys
 from collections.abc import Callable, Iterable
 from dataclasses import replace
+from functools import partial
 
 import structlog
 import uvloop
@@ -22,8 +23,11 @@ from agent.startup.remapping import apply_userns_remap
 from agent.startup.root_cgroup import leave_root_cgroup
 from agent.startup.system_stop import should_stop_containers
 from agent.swarm.resume import resume
+from api.access.control import AccessControl
+from api.access.request import AccessRequest, OwnedObject
 from api.errors import SkepError
 from api.http.app import Api, build_default_headers
+from api.http.enforcer import PolicyEnforcer
 from api.http.listeners import Listener, listen, socket_paths
 from api.http.server import ApiServer
 from engine.settings import LiveSettings, Settings
@@ -104,7 +108,10 @@ async def _serve(
     metrics_listeners = swarm_wiring.open_metrics_listeners(config)
     swarm = swarm_wiring.prepare(config)
     engine = await start(live_settings, swarm.view)
-    app = Api()
+    enforcer = PolicyEnforcer(swarm.access, partial(_find_owner, engine))
+    swarm.access.on_change.append(enforcer.end_revoked_streams)
+    app = Api(AccessControl(enforcer))
+    app.state.enforcer = enforcer
     swarm_wiring.install_networks(swarm, app, engine)
     engine.install(app)
     swarm_env = swarm_wiring.install(swarm, app, engine)
@@ -137,6 +144,12 @@ async def _serve(
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
+
+
+def _find_owner(engine: Engine, request: AccessRequest) -> OwnedObject:
+    from agent.access.targets import find_owner  # noqa: PLC0415 - off in most clusters
+
+    return find_owner(engine, request)
 
 
 async def _stop_engine(engine: Engine, live_settings: LiveSettings) -> None:

@@ -11,6 +11,7 @@ from types import ModuleType
 
 from fastapi import FastAPI
 
+from agent.access.replica import AccessReplica
 from agent.adapters.interfaces import find_source_address, list_interfaces
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_process import SubprocessLauncher
@@ -52,6 +53,7 @@ class SwarmWiring:
     membership: SwarmMembership
     socket: Path
     manager: ManagerHttp
+    access: AccessReplica
 
     @property
     def view(self) -> SwarmView:
@@ -70,7 +72,7 @@ class SwarmWiring:
 def prepare(config: DaemonConfig) -> SwarmWiring:
     """Create the swarm's components for a daemon that is not in a swarm yet."""
     socket = config.settings.exec_root / "manager.sock"
-    return SwarmWiring(config, SwarmMembership(), socket, ManagerHttp(socket))
+    return SwarmWiring(config, SwarmMembership(), socket, ManagerHttp(socket), AccessReplica())
 
 
 def create_shortcut(swarm: SwarmWiring) -> ManagerShortcut:

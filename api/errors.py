@@ -44,6 +44,13 @@ class Forbidden(SkepError):
     grpc = "PERMISSION_DENIED"
 
 
+class PermissionDenied(Forbidden):
+    """The access policy refuses the request. The audit log records these errors as refusals."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"permission denied: {reason}")
+
+
 class NotFound(SkepError):
     """There is no such object: 404."""
 

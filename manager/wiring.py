@@ -15,8 +15,9 @@ from typing import TYPE_CHECKING
 
 import grpc.aio
 
-from api.access.control import ALLOW_ALL, AccessControl
+from api.access.control import AccessControl
 from api.addresses import local_address
+from manager.access.source import ManagerAccess
 from manager.adapters.backup_file import AesGcmBackupCodec
 from manager.adapters.external_issuer import CfsslIssuer
 from manager.adapters.host_probe import is_host_up
@@ -41,6 +42,7 @@ from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
 from manager.ports.issuer import Issuer
+from manager.routes import access as access_routes
 from manager.routes import (
     autoscalers,
     claims,
@@ -97,6 +99,7 @@ if TYPE_CHECKING:
     from manager.unlock.auto_unlock import AutoUnlock, UnlockKeyCipher
 
 ROUTES = (
+    access_routes,
     autoscalers,
     claims,
     cluster,
@@ -127,25 +130,29 @@ async def run(
     init_config: InitConfig,
     on_ready: Callable[[ReadyNotice], None],
     stop: asyncio.Event,
-    access: AccessControl = ALLOW_ALL,
+    access: AccessControl | None = None,
     on_unlock_attempt: Callable[[str], None] = lambda _: None,
 ) -> None:
-    """Run a manager with the real adapters until `stop` is set. Errors: as `run_process`."""
+    """Run a manager with the real adapters until `stop` is set. Errors: as `run_process`.
+
+    access: replaces the enforcement of the cluster's access policy.
+    """
     limit_malloc_arenas()
     clock = SystemClock()
     state = StateDirectory(options.state_dir, Keys(options.state_dir, clock.now_s))
     auto_unlock = _create_auto_unlock(options, state, clock)
+    manager_access = ManagerAccess.create(access)
     await run_process(
         options,
         init_config,
         state=state,
         clock=clock,
-        open_manager=partial(_open_manager, state, clock, access, auto_unlock),
+        open_manager=partial(_open_manager, state, clock, manager_access, auto_unlock),
         auto_unlock=auto_unlock,
         on_unlock_attempt=on_unlock_attempt if auto_unlock else lambda _: None,
         on_ready=on_ready,
         stop=stop,
-        access=access,
+        access=manager_access.control,
     )
 
 
@@ -173,7 +180,7 @@ def _create_auto_unlock(
 async def _open_manager(
     state: StateDirectory,
     clock: Clock,
-    access: AccessControl,
+    access: ManagerAccess,
     auto_unlock: AutoUnlock | None,
     options: ManagerOptions,
     init_config: InitConfig,
@@ -195,7 +202,7 @@ def _wire(
     credentials: Credentials,
     issuer: Issuer,
     clock: Clock,
-    access: AccessControl,
+    access: ManagerAccess,
     auto_unlock: AutoUnlock | None,
 ) -> ManagerComponents:
     def open_channel(address: str) -> grpc.aio.Channel:
@@ -203,7 +210,7 @@ def _wire(
         return tls.open_channel(local_address(options.listen) if is_self else address)
 
     node_id, raft_log = bootstrapped.identity.node_id, bootstrapped.log
-    store = ReplicatedStore(time.time_ns)
+    store = access.source.store = ReplicatedStore(time.time_ns)
     metrics = PrometheusMetrics(lambda: collect_gauges(consensus, store))
     client = ManagerClient(open_channel)
     tls = TlsState(bootstrapped.identity, credentials, state, store, client.reset)
@@ -278,6 +285,7 @@ def _wire(
         membership_client=MembershipClient(open_channel),
         open_channel=open_channel,
         app=app,
+        enforcer=access.enforcer,
         grpc_services=_create_grpc_services(
             cluster_env, consensus, status, leader, tls, app, tunnels, clock
         ),
@@ -313,9 +321,10 @@ def _create_app(
     manager_env: ManagerEnv,
     client: ManagerClient,
     tunnels: Tunnels,
-    access: AccessControl,
+    access: ManagerAccess,
 ) -> ManagerHttpApi:
-    app = ManagerHttpApi(manager_env.leadership, client, cluster_env.store, access)
+    app = ManagerHttpApi(manager_env.leadership, client, cluster_env.store, access.control)
+    app.state.enforcer = access.enforcer
     app.add_forwarder(lambda inner: TunnelForwarder(inner, tunnels, cluster_env.store.view))
     app.state.cluster_env = cluster_env
     app.state.manager_env = manager_env

@@ -14,6 +14,7 @@ Action = Literal[
     "logs",
     "export",  # read files, images or backups
     "reveal",  # read tokens, keys or a client's secrets
+    "use",  # refer to an object in a spec, as a service mounts a secret
     "create",
     "update",
     "control",  # start, stop, promote and the like, without a new spec
@@ -22,6 +23,8 @@ Action = Literal[
 ]
 
 Resource = Literal[
+    "access",  # the policy, users and their credentials
+    "audit",
     "build",
     "claim",
     "cluster",
@@ -79,6 +82,25 @@ class Transfer(Enum):
     HIJACK = auto()  # the connection carries raw bytes after the response's head
 
 
+class Reach(Enum):
+    """Where a user needs an operation's right. Administrators of the cluster need none."""
+
+    ADMIN = auto()
+    """No right suffices, since the operation gives control of the cluster or of a node."""
+    CLUSTER = auto()
+    """In the whole cluster."""
+    TARGET = auto()
+    """In the stack that owns the object in the path."""
+    FILTERED = auto()
+    """In any scope. The route limits its response or its effect to the user's stacks."""
+    SHARED = auto()
+    """In any scope, since the response holds nothing that a stack owns."""
+    SELF = auto()
+    """Nowhere: any known user may ask."""
+    PUBLIC = auto()
+    """Nowhere, and the client need not log in."""
+
+
 _BEHIND_DAEMON = Server.MANAGER | Server.MANAGER_LOCAL | Server.LEADER | Server.LEADER_IF_REACHABLE
 
 
@@ -95,6 +117,7 @@ class Operation(Struct, frozen=True):
     resource: Resource
     server: Server
     transfer: Transfer = Transfer.BUFFERED
+    reach: Reach = Reach.ADMIN
 
     @property
     def method(self) -> str:

@@ -19,7 +19,11 @@ class PrincipalKind(StrEnum):
 
     UNIX_USER = "unix-user"  # the kernel reported the peer of a Unix socket
     CERTIFICATE = "certificate"  # the client presented a verified certificate
-    ANONYMOUS = "anonymous"  # a TCP client without a certificate
+    LOGIN = "login"  # the client presented a certificate of the cluster's CA for users
+    TOKEN = "token"  # noqa: S105 - the client sent a bearer token
+    SERVICE = "service"  # a task connected to its limited socket
+    ANONYMOUS = "anonymous"  # a TCP client without a certificate, at a port that requires none
+    UNAUTHENTICATED = "unauthenticated"  # such a client, admitted only so that it can log in
     SYSTEM = "system"  # Skep's own request, such as a daemon's call to its manager
     UNVERIFIED = "unverified"  # a node of another release reported a name, but no known evidence
 
@@ -27,15 +31,28 @@ class PrincipalKind(StrEnum):
 class Principal(Struct, frozen=True, omit_defaults=True):
     """The sender of a request.
 
-    name:     `user@host`, a certificate's common name, or an anonymous client's address.
-    uid:      the user's id on that host, for a Unix user.
-    address:  the client's IP address, for a TCP client.
+    name:           `user@host`, a certificate's common name, a service's name, or an anonymous
+                    client's address.
+    uid:            the user's id on that host, for a Unix user.
+    address:        the client's IP address, for a TCP client.
+    groups:         a Unix user's groups, or a certificate's organizations.
+    credential_id:  the digest of a login's certificate or of a token.
+    role, scope:    the grant of a limited socket.
     """
 
     kind: PrincipalKind
     name: str = ""
     uid: int | None = None
     address: str = ""
+    groups: tuple[str, ...] = ()
+    credential_id: str = ""
+    role: str = ""
+    scope: str = ""
+
+    @property
+    def is_local_root(self) -> bool:
+        """Whether the kernel reported root as the peer of the API's socket."""
+        return self.uid == 0 and self.kind is PrincipalKind.UNIX_USER
 
     @property
     def author(self) -> str:

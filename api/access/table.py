@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.access.operation import Operation, Server, Transfer
+from api.access.operation import Operation, Reach, Server, Transfer
 from api.access.route_index import RouteIndex
 
 DAEMON: Final = Server.DAEMON
@@ -27,13 +27,19 @@ BUILDKIT: Final = Server.BUILDKIT
 BUILD_CLIENT: Final = Server.BUILD_CLIENT
 STREAM: Final = Transfer.STREAM
 HIJACK: Final = Transfer.HIJACK
+CLUSTER: Final = Reach.CLUSTER
+TARGET: Final = Reach.TARGET
+FILTERED: Final = Reach.FILTERED
+SHARED: Final = Reach.SHARED
+SELF: Final = Reach.SELF
+PUBLIC: Final = Reach.PUBLIC
 
 # fmt: off
 SKEP_OPERATIONS: Final = (
-    Operation("HealthLive", "GET /health/live", "inspect", "system", HEALTH_PORT),
-    Operation("HealthReady", "GET /health/ready", "inspect", "system", HEALTH_PORT),
-    Operation("Metrics", "GET /metrics", "inspect", "system", HEALTH_PORT | METRICS_PORT),
-    Operation("OpenApi", "GET /openapi.json", "inspect", "system", DAEMON | MANAGER_LOCAL),
+    Operation("HealthLive", "GET /health/live", "inspect", "system", HEALTH_PORT, reach=PUBLIC),
+    Operation("HealthReady", "GET /health/ready", "inspect", "system", HEALTH_PORT, reach=PUBLIC),
+    Operation("Metrics", "GET /metrics", "inspect", "system", HEALTH_PORT | METRICS_PORT, reach=PUBLIC),
+    Operation("OpenApi", "GET /openapi.json", "inspect", "system", DAEMON | MANAGER_LOCAL, reach=SELF),
 
     Operation("ClusterOverview", "GET /cluster/overview", "inspect", "cluster", LEADER_IF_REACHABLE),
     Operation("ClusterStatus", "GET /cluster/status", "inspect", "cluster", MANAGER_LOCAL),
@@ -45,8 +51,8 @@ SKEP_OPERATIONS: Final = (
 
     Operation("SigningKeyList", "GET /cluster/identity/keys", "inspect", "cluster", LEADER),
     Operation("SigningKeyRotate", "POST /cluster/identity/rotate", "update", "cluster", LEADER),
-    Operation("JsonWebKeySet", "GET /.well-known/jwks.json", "inspect", "system", HEALTH_PORT | METRICS_PORT),
-    Operation("OpenIdConfiguration", "GET /.well-known/openid-configuration", "inspect", "system", HEALTH_PORT | METRICS_PORT),
+    Operation("JsonWebKeySet", "GET /.well-known/jwks.json", "inspect", "system", HEALTH_PORT | METRICS_PORT, reach=PUBLIC),
+    Operation("OpenIdConfiguration", "GET /.well-known/openid-configuration", "inspect", "system", HEALTH_PORT | METRICS_PORT, reach=PUBLIC),
 
     Operation("NodeStatsList", "GET /cluster/stats/nodes", "list", "node", LEADER),
     Operation("ServiceStatsList", "GET /cluster/stats/services", "list", "service", LEADER),
@@ -55,7 +61,7 @@ SKEP_OPERATIONS: Final = (
 
     Operation("GatewayStatus", "GET /cluster/gateway", "inspect", "cluster", LEADER_IF_REACHABLE),
     Operation("TraefikConfiguration", "GET /cluster/traefik", "list", "service", MANAGER),
-    Operation("TraefikProvider", "GET /traefik", "list", "service", METRICS_PORT),
+    Operation("TraefikProvider", "GET /traefik", "list", "service", METRICS_PORT, reach=PUBLIC),
     Operation("NetworkDifferences", "GET /skep/networks/differences", "inspect", "network", DAEMON),
 
     Operation("NodeDrain", "POST /nodes/{id}/drain", "update", "node", LEADER),
@@ -64,6 +70,8 @@ SKEP_OPERATIONS: Final = (
 
     Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER),
     Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER),
+
+    Operation("AccessPolicyApply", "POST /cluster/access", "update", "access", LEADER),
 
     Operation("TrustPolicyInspect", "GET /cluster/trust", "inspect", "cluster", MANAGER),
     Operation("TrustPolicyApply", "POST /cluster/trust", "update", "cluster", LEADER),
@@ -109,10 +117,10 @@ SKEP_OPERATIONS: Final = (
 """Skep's additions to the API, which its OpenAPI document describes."""
 
 DOCKER_OPERATIONS: Final = (
-    Operation("SystemInfo", "GET /info", "inspect", "system", DAEMON | STANDALONE | MANAGER_LOCAL),
-    Operation("SystemVersion", "GET /version", "inspect", "system", DAEMON | STANDALONE),
-    Operation("SystemPing", "GET /_ping", "inspect", "system", DAEMON | STANDALONE),
-    Operation("SystemPingHead", "HEAD /_ping", "inspect", "system", DAEMON | STANDALONE),
+    Operation("SystemInfo", "GET /info", "inspect", "system", DAEMON | STANDALONE | MANAGER_LOCAL, reach=SHARED),
+    Operation("SystemVersion", "GET /version", "inspect", "system", DAEMON | STANDALONE, reach=SELF),
+    Operation("SystemPing", "GET /_ping", "inspect", "system", DAEMON | STANDALONE, reach=PUBLIC),
+    Operation("SystemPingHead", "HEAD /_ping", "inspect", "system", DAEMON | STANDALONE, reach=PUBLIC),
     Operation("SystemEvents", "GET /events", "watch", "system", DAEMON, STREAM),
     Operation("SystemDataUsage", "GET /system/df", "inspect", "system", DAEMON),
 
@@ -205,8 +213,8 @@ DOCKER_OPERATIONS: Final = (
     Operation("SwarmUnlockkey", "GET /swarm/unlockkey", "reveal", "cluster", MANAGER),
     Operation("SwarmUnlock", "POST /swarm/unlock", "control", "cluster", DAEMON | MANAGER_LOCAL),
 
-    Operation("NodeList", "GET /nodes", "list", "node", MANAGER),
-    Operation("NodeInspect", "GET /nodes/{id}", "inspect", "node", MANAGER),
+    Operation("NodeList", "GET /nodes", "list", "node", MANAGER, reach=SHARED),
+    Operation("NodeInspect", "GET /nodes/{id}", "inspect", "node", MANAGER, reach=SHARED),
     Operation("NodeDelete", "DELETE /nodes/{id}", "delete", "node", LEADER),
     Operation("NodeUpdate", "POST /nodes/{id}/update", "update", "node", LEADER),
 

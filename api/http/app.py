@@ -21,11 +21,12 @@ from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from api.access.control import ALLOW_ALL, AccessControl, PageNotFound
+from api.access.request import AccessRequest
 from api.errors import Forbidden, InvalidArgument, SkepError
 from api.http.bodies import BufferedResponse, EmptyResponse
 from api.http.dispatch import Dispatcher
 from api.http.hijack import get_connection
-from api.http.principals import get_principal
+from api.http.principals import ACCESS_KEY, get_principal
 from api.versions import CURRENT, format_version, split_version
 
 log = structlog.get_logger(__name__)
@@ -59,7 +60,7 @@ class Api(FastAPI):
         """Return the routes behind `ApiMiddleware`, the forwarders and the access check."""
         router = AsyncExitStackMiddleware(self.router)
         app: ASGIApp = Dispatcher(iter_route_contexts(self.routes), router)
-        if self.access.is_enabled:
+        if self.access is not ALLOW_ALL:
             app = AccessMiddleware(app, self.access)
         for wrap in self._forwarders:
             app = wrap(app)
@@ -138,8 +139,20 @@ class AccessMiddleware:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Errors: those of `AccessControl.check`, and of the route."""
-        async with self._access.check(get_principal(scope), scope["method"], scope["path"]):
+        principal = get_principal(scope)
+        if not self._access.is_needed(principal):
             await self._app(scope, receive, send)
+            return
+        async with self._access.check(principal, scope["method"], scope["path"]) as request:
+            scope["state"][ACCESS_KEY] = request
+            if request is not None and request.owned is not None and request.owned.id:
+                scope["path"] = _replace_target(scope["path"], request, request.owned.id)
+            await self._app(scope, receive, send)
+
+
+def _replace_target(path: str, request: AccessRequest, object_id: str) -> str:
+    start = request.operation.path.index("{")
+    return path[:start] + object_id + path[start + len(request.target) :]
 
 
 def _preprocess(scope: Scope) -> BufferedResponse | None:

@@ -14,7 +14,7 @@ import struct
 from collections.abc import Iterable
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from starlette.types import Scope
 
@@ -25,12 +25,19 @@ from api.access.principal import (
     decode_principal,
     encode_principal,
 )
+from api.access.request import AccessRequest
 from api.http.hijack import get_connection
+
+if TYPE_CHECKING:
+    from api.access.rights import Rights
 
 PRINCIPAL_KEY: Final = "principal"
 """The key in a scope's state for a principal that an authenticated hop has reported."""
 BEHIND_DAEMON_KEY: Final = "is_behind_daemon"
 """Set in a scope's state if the request arrived on the socket that the daemon forwards to."""
+
+ACCESS_KEY: Final = "access"
+"""The key in a scope's state for its `AccessRequest`, once the access check has allowed it."""
 
 Header = tuple[bytes, bytes]
 
@@ -43,6 +50,8 @@ _UCRED = struct.Struct("3i")
 def get_principal(scope: Scope) -> Principal:
     """Return the sender of a request."""
     state = scope["state"]
+    if (checked := get_access_request(scope)) is not None:
+        return checked.principal
     principal: Principal | None = state.get(PRINCIPAL_KEY)
     if principal is not None:
         return principal
@@ -52,6 +61,18 @@ def get_principal(scope: Scope) -> Principal:
     if BEHIND_DAEMON_KEY in state and connection.principal.uid in (0, os.geteuid()):
         return _parse_principal_headers(scope["headers"])
     return connection.principal
+
+
+def get_access_request(scope: Scope) -> AccessRequest | None:
+    """Return a request's entry in the access check; None if it needed none."""
+    request: AccessRequest | None = scope["state"].get(ACCESS_KEY)
+    return request
+
+
+def get_rights(scope: Scope) -> Rights | None:
+    """Return the rights that limit a request; None for an administrator, or without a policy."""
+    request = get_access_request(scope)
+    return None if request is None else request.rights
 
 
 def build_principal_headers(principal: Principal) -> list[Header]:

@@ -130,6 +130,7 @@ FEATURES: Final = (
     ),
     Feature(name="changes without a restart", schema=3, label="skep.secrets.change-mode"),
     Feature(name="signals after a change", schema=3, label="skep.secrets.change-signal"),
+    Feature(name="access policies", schema=3, routes=("/cluster/access", "/cluster/access/*")),
     Feature(name="trust policies", schema=3, routes=("/cluster/trust",)),
     Feature(name="delayed stops", schema=3, label="skep.stop-delay"),
     Feature(

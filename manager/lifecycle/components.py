@@ -13,6 +13,8 @@ import grpc.aio
 from starlette.types import ASGIApp
 
 from api.errors import Conflict, SkepError
+from api.http.enforcer import PolicyEnforcer
+from manager.access.source import end_revoked_streams
 from manager.adapters.lazy_image_verifier import LazyImageVerifier
 from manager.adapters.manager_client import ManagerClient
 from manager.adapters.membership_client import MembershipClient
@@ -81,6 +83,7 @@ class ManagerComponents:
     membership_client: MembershipClient
     open_channel: Callable[[str], grpc.aio.Channel]
     app: ASGIApp
+    enforcer: PolicyEnforcer
     grpc_services: GrpcServices
     start_term: Callable[[], TermLoops]
 
@@ -101,6 +104,7 @@ class ManagerComponents:
                 tasks += [
                     group.create_task(self.store.run(self.proposer)),
                     group.create_task(self.tls.run()),
+                    group.create_task(end_revoked_streams(self.store, self.enforcer)),
                     group.create_task(self.autolock.run()),
                     group.create_task(self._keep_unlock_file()),
                     group.create_task(watch_raft_config(self.store, self.consensus)),

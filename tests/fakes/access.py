@@ -6,10 +6,15 @@ import asyncio
 import os
 import pwd
 import socket
+from collections.abc import Callable
 
-from api.access.control import AccessControl, AccessRequest, AccessResult
+from api.access.control import AccessControl
+from api.access.grants import GrantIndex
 from api.access.principal import Principal, PrincipalKind
-from api.errors import Forbidden
+from api.access.request import AccessRequest, AccessResult
+from api.access.rights import Rights
+from api.errors import PermissionDenied
+from api.types.access import AccessPolicy
 from process.notifier import Notifier
 
 
@@ -28,10 +33,19 @@ class FakeAuditLog:
         self.access = AccessControl(self, self)
         self._recorded = Notifier()
 
-    async def authorize(self, request: AccessRequest) -> None:
+    def is_exempt(self, principal: Principal) -> bool:
+        return False
+
+    def is_enforced(self, principal: Principal) -> bool:
+        return True
+
+    def track(self, request: AccessRequest) -> Callable[[], None]:
+        return lambda: None
+
+    def authorize(self, request: AccessRequest) -> None:
         self.authorized.append(request)
         if request.operation.name in self.refused:
-            raise Forbidden(f"{request.principal.name} may not {request.operation.name}")
+            raise PermissionDenied(f"{request.principal.name} may not {request.operation.name}")
 
     def record(self, request: AccessRequest, result: AccessResult, error: Exception | None) -> None:
         self.records.append((request, result))
@@ -44,6 +58,11 @@ class FakeAuditLog:
                 await self._recorded.wait()
         records, self.records = self.records, []
         return [(r.operation.name, r.principal, r.target, result) for r, result in records]
+
+
+def build_rights(policy: AccessPolicy, name: str, *groups: str) -> Rights:
+    """Return the rights of the user `name` under a policy."""
+    return GrantIndex(policy).get_rights(name, groups)
 
 
 def local_user() -> Principal:

@@ -52,6 +52,9 @@ KINDS: Final[dict[str, int]] = {
     "sync_problem": 3,
     "stack_revision": 3,
     "acme_account": 3,
+    "access_settings": 3,
+    "user": 3,
+    "credential": 3,
 }
 """Added kinds of objects and their schemas."""
 

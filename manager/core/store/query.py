@@ -9,11 +9,13 @@ from typing import Any, Generic, Protocol, TypeVar
 from manager.core.objects.meta import StoredObject
 from manager.core.store.state import StoreState
 from manager.core.store.tables import (
+    ACCESS_SETTINGS,
     ACME_ACCOUNTS,
     CERTIFICATES,
     CLAIMS,
     CLUSTERS,
     CONFIGS,
+    CREDENTIALS,
     EXTENSIONS,
     ID_BUCKET_CHARACTERS,
     NETWORKS,
@@ -27,6 +29,7 @@ from manager.core.store.tables import (
     STACK_REVISIONS,
     SYNC_PROBLEMS,
     TASKS,
+    USERS,
     VOLUMES,
     T,
     Table,
@@ -176,6 +179,9 @@ class View:
     acme_accounts = _RowsAttribute(ACME_ACCOUNTS)
     signing_keys = _RowsAttribute(SIGNING_KEYS)
     sync_problems = _RowsAttribute(SYNC_PROBLEMS)
+    access_settings = _RowsAttribute(ACCESS_SETTINGS)
+    users = _RowsAttribute(USERS)
+    credentials = _RowsAttribute(CREDENTIALS)
 
     def __init__(self, state: StoreState) -> None:
         self._state = state

@@ -30,6 +30,7 @@ from api.cluster_errors import (
 from api.errors import NoSuchNetwork, NotFound
 from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
+from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser
 from manager.core.objects.certificate import AcmeAccount, Certificate
 from manager.core.objects.claim import Claim
 from manager.core.objects.cluster import Cluster
@@ -340,6 +341,18 @@ CERTIFICATES: Table[Certificate] = Table("certificate", Certificate, {})
 ACME_ACCOUNTS: Table[AcmeAccount] = Table("acme_account", AcmeAccount, {})
 SIGNING_KEYS: Table[SigningKey] = Table("signing_key", SigningKey, {})
 SYNC_PROBLEMS: Table[SyncProblem] = Table("sync_problem", SyncProblem, {})
+ACCESS_SETTINGS: Table[AccessSettings] = Table("access_settings", AccessSettings, {})
+USERS: Table[StoredUser] = Table(
+    "user",
+    StoredUser,
+    {"name": _name_index(lambda stored: stored.user.Name, "user")},
+    name=lambda stored: stored.user.Name,
+)
+CREDENTIALS: Table[StoredCredential] = Table(
+    "credential",
+    StoredCredential,
+    {"user": TableIndex(lambda stored: (stored.credential.UserID,), ("credential",))},
+)
 
 TABLES: Mapping[str, Table[Any]] = {
     table.kind: table
@@ -347,5 +360,6 @@ TABLES: Mapping[str, Table[Any]] = {
         CLUSTERS, NODES, SERVICES, TASKS, NETWORKS, CLAIMS,
         SECRETS, CONFIGS, VOLUMES, EXTENSIONS, RESOURCES, REVISIONS, ROLLOUTS,
         CERTIFICATES, ACME_ACCOUNTS, SIGNING_KEYS, SYNC_PROBLEMS, STACK_REVISIONS,
+        ACCESS_SETTINGS, USERS, CREDENTIALS,
     )
 }  # fmt: skip

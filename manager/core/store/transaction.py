@@ -19,11 +19,13 @@ from manager.core.store.command import Difference
 from manager.core.store.draft import StoreDraft, TableDraft
 from manager.core.store.query import Rows
 from manager.core.store.tables import (
+    ACCESS_SETTINGS,
     ACME_ACCOUNTS,
     CERTIFICATES,
     CLAIMS,
     CLUSTERS,
     CONFIGS,
+    CREDENTIALS,
     EXTENSIONS,
     NETWORKS,
     NODES,
@@ -36,6 +38,7 @@ from manager.core.store.tables import (
     STACK_REVISIONS,
     SYNC_PROBLEMS,
     TASKS,
+    USERS,
     VOLUMES,
     T,
     Table,
@@ -151,6 +154,9 @@ class Transaction:
     acme_accounts = _EditableRowsAttribute(ACME_ACCOUNTS)
     signing_keys = _EditableRowsAttribute(SIGNING_KEYS)
     sync_problems = _EditableRowsAttribute(SYNC_PROBLEMS)
+    access_settings = _EditableRowsAttribute(ACCESS_SETTINGS)
+    users = _EditableRowsAttribute(USERS)
+    credentials = _EditableRowsAttribute(CREDENTIALS)
 
     def __init__(self, draft: StoreDraft, now_ns: int) -> None:
         self._draft = draft

@@ -51,12 +51,12 @@ async def test_route_without_a_row_is_refused_only_under_access_control() -> Non
 
 
 async def test_broken_policy_allows_nothing() -> None:
-    class BrokenPolicy:
-        async def authorize(self, request: object) -> None:
+    class BrokenPolicy(FakeAuditLog):
+        def authorize(self, request: object) -> None:
             raise KeyError("grant")
 
     with pytest.raises(KeyError):
-        async with AccessControl(policy=BrokenPolicy()).check(ANN, "GET", "/info"):
+        async with AccessControl(authorizer=BrokenPolicy()).check(ANN, "GET", "/info"):
             pytest.fail("the request ran")
 
 

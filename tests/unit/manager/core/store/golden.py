@@ -11,6 +11,15 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from api.types.access import (
+    AccessPolicy,
+    AccessScope,
+    Credential,
+    CredentialKind,
+    Entitlement,
+    Grant,
+    User,
+)
 from api.types.cluster_networks import NetworkSpec
 from api.types.configs import ConfigSpec
 from api.types.contents import Cause
@@ -21,6 +30,7 @@ from api.types.signers import CosignSigner, Signer
 from api.types.swarm import SwarmSpec
 from api.types.tasks import TaskState, TaskStatus
 from api.types.trust import TrustPolicy, TrustRule
+from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser
 from manager.core.objects.certificate import (
     ACCOUNT_ID,
     AcmeAccount,
@@ -101,6 +111,14 @@ def _create(tx: Transaction, schema: int) -> None:
         record = VersionRecord(number=2, created_ns=1, author="root", cause=Cause.ROTATED)
         tx.configs.update(replace(tx.configs.require("config1"), records=[record]))
         _create_certificate(tx)
+        grant = Grant(User="ann", Role="viewer", Scope="shop", Entitlements=[Entitlement.DEVICES])
+        access_policy = AccessPolicy(Scopes=[AccessScope(Name="shop")], Grants=[grant])
+        tx.access_settings.create(AccessSettings(id="access", policy=access_policy))
+        tx.users.create(StoredUser(id="u1", user=User(ID="u1", Name="ann", Groups=["ops"])))
+        credential = Credential(
+            ID="c1", Kind=CredentialKind.TOKEN, UserID="u1", Created=1, Expires=2
+        )
+        tx.credentials.create(StoredCredential(id="c1", credential=credential))
         tx.sync_problems.create(SyncProblem(id="vault", reason="Vault is sealed"))
         _add_trust_policy(tx)
         tx.signing_keys.create(SigningKey(id="sk1", private_pem="KEY", public_jwk={"kty": "RSA"}))

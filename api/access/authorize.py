@@ -1,0 +1,91 @@
+"""Decide whether a request may run, by its operation's row and the rights of its principal."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from api.access.grants import GrantIndex
+from api.access.identity import AccessSource, identify
+from api.access.operation import Reach
+from api.access.principal import PrincipalKind
+from api.access.request import AccessRequest, OwnedObject
+from api.access.rights import AdminRequired, MissingRight, Rights
+from api.errors import Unauthenticated
+from api.types.access import AccessPolicy
+
+FindOwner = Callable[[AccessRequest], OwnedObject]
+"""Returns the object that a request's path names. Errors: those of the route, such as NotFound."""
+
+_NO_POLICY = AccessPolicy()
+
+
+class RoleCheck:
+    """Applies the current policy of a source to requests."""
+
+    def __init__(self, source: AccessSource, find_owner: FindOwner) -> None:
+        self._source = source
+        self._find_owner = find_owner
+        self._index = GrantIndex(_NO_POLICY)
+
+    @property
+    def index(self) -> GrantIndex:
+        """The current policy's grants. Without a policy, limited sockets use built-in roles."""
+        policy = self._source.get_policy() or _NO_POLICY
+        if self._index.policy is not policy:
+            self._index = GrantIndex(policy)
+        return self._index
+
+    def authorize(self, request: AccessRequest, now_s: float) -> None:
+        """Fill in the request's user, rights and object. Errors: Unauthenticated, Forbidden."""
+        try:
+            rights = self._authenticate(request, now_s)
+        except Unauthenticated:
+            if request.operation.reach is not Reach.PUBLIC:
+                raise
+            rights = self.index.sum_grants("", ())
+        if not rights.is_admin:
+            request.rights = rights
+            self._check(request, rights)
+
+    def is_still_allowed(self, request: AccessRequest, now_s: float) -> bool:
+        """Return whether the principal has kept the permissions with which a request began."""
+        try:
+            rights = self._authenticate(replace(request), now_s)
+        except Unauthenticated:
+            return False
+        if rights.is_admin or request.rights is None:
+            return rights.is_admin
+        if request.owned is None:
+            return rights.covers(request.rights)
+        stack = request.owned.stack
+        return rights.get_permissions(stack).covers(request.rights.get_permissions(stack))
+
+    def _authenticate(self, request: AccessRequest, now_s: float) -> Rights:
+        principal, index = request.principal, self.index
+        if index.policy is _NO_POLICY and principal.credential_id:
+            raise Unauthenticated("this cluster has no access policy, so it accepts no logins")
+        identity = identify(principal, self._source, now_s)
+        request.user, request.expires_s = identity.user, identity.expires_s
+        if principal.kind is PrincipalKind.SERVICE:
+            return index.get_service_rights(identity.user, principal.role, principal.scope)
+        if principal.credential_id:  # a token carries no name for histories
+            request.principal = replace(principal, name=identity.user)
+        return index.get_rights(identity.user, identity.groups)
+
+    def _check(self, request: AccessRequest, rights: Rights) -> None:
+        operation = request.operation
+        verb, kind = operation.action, operation.resource
+        match operation.reach:
+            case Reach.PUBLIC | Reach.SELF:
+                pass
+            case Reach.ADMIN:
+                raise AdminRequired(rights.user, f"'{verb} {kind}' ({operation.name})")
+            case Reach.CLUSTER:
+                rights.require(verb, kind, "")
+            case _ if not rights.allows_anywhere(verb, kind):
+                raise MissingRight(rights.user, verb, kind, "in any scope")
+            case Reach.TARGET:
+                request.owned = self._find_owner(request)
+                rights.require(verb, kind, request.owned.stack, request.target)

@@ -1,0 +1,76 @@
+"""Find the user behind a principal, by the names that grants use."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Protocol
+
+from msgspec import Struct
+
+from api.access.principal import Principal, PrincipalKind
+from api.errors import Unauthenticated
+from api.types.access import CredentialKind
+
+if TYPE_CHECKING:
+    from api.types.access import AccessPolicy, Credential, User
+
+UNIX_PREFIX: Final = "unix:"
+CERTIFICATE_PREFIX: Final = "cert:"
+SERVICE_PREFIX: Final = "service:"
+ANONYMOUS_USER: Final = "anonymous"
+
+_CREDENTIAL_KINDS: Final = {
+    PrincipalKind.LOGIN: CredentialKind.CERTIFICATE,
+    PrincipalKind.TOKEN: CredentialKind.TOKEN,
+}
+
+
+class AccessSource(Protocol):
+    """The policy, users and credentials that a process knows. The methods do not wait."""
+
+    def get_policy(self) -> AccessPolicy | None:
+        """Return the policy, as the same object until it changes; None if there is none."""
+        ...
+
+    def find_credential(self, credential_id: str) -> tuple[Credential, User] | None:
+        """Return a credential and its user; None if either does not exist."""
+        ...
+
+
+class Identity(Struct, frozen=True):
+    """A user's name and groups, and the expiry of the credential in seconds since the epoch."""
+
+    user: str
+    groups: tuple[str, ...] = ()
+    expires_s: int | None = None
+
+
+def identify(principal: Principal, source: AccessSource, now_s: float) -> Identity:
+    """Return the user behind a principal. Errors: Unauthenticated."""
+    match principal.kind:
+        case PrincipalKind.UNIX_USER:
+            return _add_prefix(UNIX_PREFIX, principal.name.rpartition("@")[0], principal.groups)
+        case PrincipalKind.LOGIN | PrincipalKind.TOKEN:
+            return _identify_by_credential(principal, source, now_s)
+        case PrincipalKind.CERTIFICATE:
+            return _add_prefix(CERTIFICATE_PREFIX, principal.name, principal.groups)
+        case PrincipalKind.SERVICE:
+            return Identity(SERVICE_PREFIX + principal.name)
+        case PrincipalKind.ANONYMOUS:
+            return Identity(ANONYMOUS_USER)
+        case _:
+            raise Unauthenticated("this request needs a login: run `skep login`")
+
+
+def _add_prefix(prefix: str, user: str, groups: tuple[str, ...]) -> Identity:
+    return Identity(prefix + user, tuple([prefix + group for group in groups]))
+
+
+def _identify_by_credential(principal: Principal, source: AccessSource, now_s: float) -> Identity:
+    kind = _CREDENTIAL_KINDS[principal.kind]
+    found = source.find_credential(principal.credential_id)
+    if found is None or found[0].Kind is not kind:
+        raise Unauthenticated(f"the {kind} is revoked, expired or unknown: log in again")
+    credential, user = found
+    if credential.Expires <= now_s:
+        raise Unauthenticated(f"the {kind} of {user.Name} has expired: log in again")
+    return Identity(user.Name, tuple(user.Groups), credential.Expires)

@@ -1,0 +1,152 @@
+"""A user's rights and entitlements in each scope, and the refusals that name a missing one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from msgspec import Struct
+
+from api.access.operation import Action, Resource
+from api.access.roles import Right
+from api.access.scopes import ScopeIndex
+from api.errors import PermissionDenied
+from api.types.access import AccessScope, Entitlement
+
+
+class Permissions(Struct, frozen=True):
+    """The sum of a user's grants in one scope."""
+
+    rights: frozenset[Right] = frozenset()
+    entitlements: frozenset[Entitlement] = frozenset()
+
+    def __or__(self, other: Permissions) -> Permissions:
+        return Permissions(self.rights | other.rights, self.entitlements | other.entitlements)
+
+    def covers(self, other: Permissions) -> bool:
+        """Return whether these permissions include all of `other`."""
+        return self.rights >= other.rights and self.entitlements >= other.entitlements
+
+
+NO_PERMISSIONS: Final = Permissions()
+
+
+class Requirement(Struct, frozen=True):
+    """A field of a spec, and its entitlement; None if only administrators may set the field."""
+
+    field: str
+    entitlement: Entitlement | None
+
+
+class MissingRight(PermissionDenied):
+    """The user has no role with a verb on a kind; `where` names the object or the scope."""
+
+    def __init__(self, user: str, verb: str, kind: str, where: str) -> None:
+        super().__init__(f"{user} lacks the right '{verb} {kind}' {where}")
+
+
+class AdminRequired(PermissionDenied):
+    """Only administrators of the whole cluster may do this."""
+
+    def __init__(self, user: str, purpose: str) -> None:
+        super().__init__(f"{user} lacks the role admin in the whole cluster, which {purpose} needs")
+
+
+class MissingEntitlement(PermissionDenied):
+    """A field needs an entitlement that the user lacks."""
+
+    def __init__(self, user: str, entitlement: Entitlement, field: str) -> None:
+        super().__init__(f"{user} lacks the entitlement '{entitlement}', which {field} needs")
+
+
+class Rights:
+    """The permissions of one user under one policy.
+
+    A `stack` is an object's owner, and "" for an object without one. Only a grant in the whole
+    cluster reaches such objects, and stacks that are in no scope.
+    """
+
+    __slots__ = ("_anywhere", "_stacks", "by_scope", "cluster", "is_admin", "scopes", "user")
+
+    def __init__(
+        self,
+        user: str,
+        scopes: ScopeIndex,
+        cluster: Permissions,
+        by_scope: Mapping[str, Permissions],
+        *,
+        is_admin: bool = False,
+    ) -> None:
+        self.user = user
+        self.scopes = scopes
+        self.cluster = cluster
+        self.by_scope = {name: permissions | cluster for name, permissions in by_scope.items()}
+        self.is_admin = is_admin
+        self._anywhere = cluster.rights.union(*{p.rights for p in by_scope.values()})
+        self._stacks: dict[Right, frozenset[str]] = {}
+
+    @property
+    def has_grant(self) -> bool:
+        """Whether the user has any right."""
+        return bool(self._anywhere)
+
+    def get_scope(self, stack: str) -> AccessScope | None:
+        """Return the scope of a stack, whose limits apply to the stack's objects."""
+        return self.scopes.by_stack.get(stack)
+
+    def get_permissions(self, stack: str) -> Permissions:
+        """Return the user's permissions on the objects of a stack."""
+        scope = self.scopes.by_stack.get(stack)
+        return self.cluster if scope is None else self.by_scope.get(scope.Name, self.cluster)
+
+    def allows(self, verb: Action, kind: Resource, stack: str) -> bool:
+        """Return whether the user has a right on the objects of a stack."""
+        return (verb, kind) in self.get_permissions(stack).rights
+
+    def allows_anywhere(self, verb: Action, kind: Resource) -> bool:
+        """Return whether the user has a right in at least one scope."""
+        return (verb, kind) in self._anywhere
+
+    def get_stacks(self, verb: Action, kind: Resource) -> frozenset[str] | None:
+        """Return the stacks in which the user has a right; None for the whole cluster."""
+        right = (verb, kind)
+        if right in self.cluster.rights:
+            return None
+        if right not in self._stacks:
+            self._stacks[right] = frozenset(
+                stack
+                for name, permissions in self.by_scope.items()
+                if right in permissions.rights
+                for stack in self.scopes.by_name[name].stacks
+            )
+        return self._stacks[right]
+
+    def is_entitled(self, entitlement: Entitlement, stack: str) -> bool:
+        """Return whether the user has an entitlement in a stack."""
+        return entitlement in self.get_permissions(stack).entitlements
+
+    def covers(self, other: Rights) -> bool:
+        """Return whether these rights include all of `other`, which may be of another policy."""
+        stacks = (stack for name in other.by_scope for stack in other.scopes.by_name[name].stacks)
+        return all(
+            self.get_permissions(stack).covers(other.get_permissions(stack))
+            for stack in ("", *stacks)
+        )
+
+    def require(self, verb: Action, kind: Resource, stack: str, name: str = "") -> None:
+        """Check a right on a stack's objects. Errors: MissingRight.
+
+        With the `name` of an existing object, the error names that and hides its owner.
+        """
+        if self.allows(verb, kind, stack):
+            return
+        where = f"in the stack {stack}" if stack else "in the whole cluster"
+        raise MissingRight(self.user, verb, kind, f"on {name}" if name else where)
+
+    def require_entitlements(self, stack: str, requirements: Iterable[Requirement]) -> None:
+        """Check the fields of a stack's object. Errors: MissingEntitlement, AdminRequired."""
+        for requirement in requirements:
+            if requirement.entitlement is None:
+                raise AdminRequired(self.user, requirement.field)
+            if not self.is_entitled(requirement.entitlement, stack):
+                raise MissingEntitlement(self.user, requirement.entitlement, requirement.field)

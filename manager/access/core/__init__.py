@@ -1,0 +1,1 @@
+"""Decisions of access control, without I/O."""

@@ -1,0 +1,71 @@
+"""Enforce the policy in a manager's own state."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from api.access.control import AccessControl
+from api.access.request import AccessRequest, OwnedObject
+from api.http.enforcer import PolicyEnforcer
+from api.types.access import AccessPolicy, Credential, User
+from manager.access.core.state import get_access_policy
+from manager.core.store.errors import LaggedBehind
+from manager.core.store.tables import ACCESS_SETTINGS, CREDENTIALS, USERS
+from manager.core.store.watch import WatchFilter
+from manager.store.replicated_store import ReplicatedStore
+
+ACCESS_CHANGES: Final = (WatchFilter(ACCESS_SETTINGS), WatchFilter(USERS), WatchFilter(CREDENTIALS))
+
+
+class StoreAccessSource:
+    """The `AccessSource` of a manager. It is empty until the manager has opened its store."""
+
+    def __init__(self) -> None:
+        self.store: ReplicatedStore | None = None
+
+    def get_policy(self) -> AccessPolicy | None:
+        """Return the policy, or None."""
+        return None if self.store is None else get_access_policy(self.store.view())
+
+    def find_credential(self, credential_id: str) -> tuple[Credential, User] | None:
+        """Return a credential and its user, or None."""
+        if self.store is None:
+            return None
+        view = self.store.view()
+        stored = view.credentials.get(credential_id)
+        owner = None if stored is None else view.users.get(stored.credential.UserID)
+        return None if stored is None or owner is None else (stored.credential, owner.user)
+
+    def find_owner(self, request: AccessRequest) -> OwnedObject:
+        """Return the object that a request's path names. Errors: NotFound."""
+        from manager.access.targets import find_owner  # noqa: PLC0415 - off in most clusters
+
+        assert self.store is not None
+        return find_owner(self.store.view(), request)
+
+
+@dataclass(frozen=True, slots=True)
+class ManagerAccess:
+    """The parts of a manager's access check."""
+
+    source: StoreAccessSource
+    enforcer: PolicyEnforcer
+    control: AccessControl
+
+    @staticmethod
+    def create(control: AccessControl | None = None) -> ManagerAccess:
+        """Return a check that enforces the stored policy, unless `control` replaces it."""
+        source = StoreAccessSource()
+        enforcer = PolicyEnforcer(source, source.find_owner)
+        return ManagerAccess(source, enforcer, control or AccessControl(enforcer))
+
+
+async def end_revoked_streams(store: ReplicatedStore, enforcer: PolicyEnforcer) -> None:
+    """Check the open streams after each change of the policy or a credential, until cancelled."""
+    while True:
+        with store.watch(*ACCESS_CHANGES) as changes, suppress(LaggedBehind):
+            enforcer.end_revoked_streams()
+            async for _ in changes:
+                enforcer.end_revoked_streams()
