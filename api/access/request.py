@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from api.access.operation import Operation
 from api.access.principal import Principal
@@ -26,6 +26,24 @@ class OwnedObject(Struct, frozen=True):
     id: str = ""
 
 
+Detail = str | int | bool | list[str]
+
+
+class Annotations(Struct):
+    """The facts that a route adds to a request's audit record. They must hold no secret.
+
+    name, stack:  the object's name and owner, if the path does not tell them.
+    user:         the user who tries to log in.
+    error:        a failure that the route reports inside a successful response.
+    """
+
+    name: str = ""
+    stack: str = ""
+    user: str = ""
+    error: str = ""
+    details: dict[str, Detail] = field(default_factory=dict)
+
+
 class AccessRequest(Struct):
     """A principal's request for an operation. The authorizer fills in the fields after `target`.
 
@@ -34,6 +52,7 @@ class AccessRequest(Struct):
     rights:      None if nothing restricts the request: for an administrator, or without a policy.
     expires_s:   when the principal's credential expires, in seconds since the epoch.
     is_revoked:  the request was cancelled because the principal lost its rights.
+    annotations: None unless the audit log is on.
     """
 
     operation: Operation
@@ -44,6 +63,16 @@ class AccessRequest(Struct):
     owned: OwnedObject | None = None
     expires_s: int | None = None
     is_revoked: bool = False
+    annotations: Annotations | None = None
+
+    def annotate(
+        self, *, name: str = "", stack: str = "", user: str = "", error: str = "", **details: Detail
+    ) -> None:
+        """Add facts to the audit record, if there is one. Empty values are left out."""
+        if (known := self.annotations) is not None:
+            known.name, known.stack = name or known.name, stack or known.stack
+            known.user, known.error = user or known.user, error or known.error
+            known.details |= {key: value for key, value in details.items() if value not in ("", [])}
 
 
 class AccessResult(StrEnum):

@@ -25,7 +25,7 @@ from api.access.principal import (
     decode_principal,
     encode_principal,
 )
-from api.access.request import AccessRequest
+from api.access.request import AccessRequest, Detail
 from api.http.hijack import get_connection
 
 if TYPE_CHECKING:
@@ -73,6 +73,20 @@ def get_rights(scope: Scope) -> Rights | None:
     """Return the rights that limit a request; None for an administrator, or without a policy."""
     request = get_access_request(scope)
     return None if request is None else request.rights
+
+
+def annotate(
+    scope: Scope,
+    *,
+    name: str = "",
+    stack: str = "",
+    user: str = "",
+    error: str = "",
+    **details: Detail,
+) -> None:
+    """Add facts to a request's audit record, if it has one: see `Annotations`."""
+    if (request := get_access_request(scope)) is not None:
+        request.annotate(name=name, stack=stack, user=user, error=error, **details)
 
 
 def build_principal_headers(principal: Principal) -> list[Header]:
