@@ -1,0 +1,1 @@
+"""The decisions of a login with an ID token, without I/O."""

@@ -1,0 +1,111 @@
+"""Validate the providers of an access policy, and apply their defaults."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+from urllib.parse import urlsplit
+
+from api.access.identity import CERTIFICATE_PREFIX, SERVICE_PREFIX, UNIX_PREFIX
+from api.errors import InvalidArgument
+from api.label_values import parse_duration
+from api.oidc import LOOPBACK_HOSTS, is_secure_url
+from api.types.providers import LoginProvider, Provider
+from manager.access.oidc.core.job_rules import find_rule_problem
+from process.printable import sanitize_line
+
+_NAME: Final = re.compile(r"[a-z0-9][a-z0-9_.-]{0,31}")
+_SCOPE: Final = re.compile(r"[!#-\[\]-~]{1,256}")  # RFC 6749, section 3.3
+_RESERVED_PREFIXES: Final = (UNIX_PREFIX, CERTIFICATE_PREFIX, SERVICE_PREFIX)
+_DEFAULT_SCOPES: Final = ("profile", "email")
+_DEFAULT_REDIRECT_URI: Final = "http://127.0.0.1/callback"
+_PERSON_LIFETIME_S: Final = 8 * 3600
+_JOB_LIFETIME_S: Final = 3600
+_MIN_LIFETIME_S: Final = 60
+_MAX_LIFETIME_S: Final = 30 * 24 * 3600
+_MAX_RULES: Final = 1000
+
+
+def validate_provider(provider: Provider) -> None:
+    """Check a provider's settings, without contacting it. Errors: InvalidArgument."""
+    problem = _find_common_problem(provider) or (
+        _find_client_problem(provider) if provider.ClientID else _find_job_problem(provider)
+    )
+    if problem:
+        raise InvalidArgument(sanitize_line(f"provider {provider.Name[:64]}: {problem}"))
+
+
+def get_lifetime_s(provider: Provider) -> int:
+    """Return the lifetime of a login's certificate; 0 if the setting is invalid."""
+    if not provider.Lifetime:
+        return _PERSON_LIFETIME_S if provider.ClientID else _JOB_LIFETIME_S
+    return (parse_duration(provider.Lifetime) or 0) // 10**9
+
+
+def describe_provider(provider: Provider) -> LoginProvider:
+    """Return the settings that anybody may read, with their defaults. The rules stay private."""
+    if not provider.ClientID:
+        return LoginProvider(Name=provider.Name, Issuer=provider.Issuer, Audience=provider.Audience)
+    return LoginProvider(
+        Name=provider.Name,
+        Issuer=provider.Issuer,
+        CA=provider.CA,
+        ClientID=provider.ClientID,
+        PublicClientSecret=provider.PublicClientSecret,
+        Scopes=list(dict.fromkeys(["openid", *(provider.Scopes or _DEFAULT_SCOPES)])),
+        RedirectURI=provider.RedirectURI or _DEFAULT_REDIRECT_URI,
+    )
+
+
+def _find_common_problem(provider: Provider) -> str:
+    if not _NAME.fullmatch(provider.Name):
+        return "a name has up to 32 lowercase letters, digits, dots, hyphens and underscores"
+    if f"{provider.Name}:" in _RESERVED_PREFIXES:
+        return "this name is reserved for other users: choose another"
+    if not is_secure_url(provider.Issuer) or re.search("[?#]", provider.Issuer):
+        return "issuer must be an HTTPS address without a user, query or fragment"
+    if provider.CA and (
+        "-----BEGIN CERTIFICATE-----" not in provider.CA or "PRIVATE KEY" in provider.CA
+    ):
+        return "ca must hold certificates in PEM format, and no private key"
+    if not _MIN_LIFETIME_S <= get_lifetime_s(provider) <= _MAX_LIFETIME_S:
+        return "lifetime must be a duration from 1m to 30d, such as 8h"
+    return ""
+
+
+def _find_client_problem(provider: Provider) -> str:
+    if provider.Audience or provider.Rules:
+        return "client-id is for people, and audience and rules for CI jobs: define two providers"
+    if not all(_SCOPE.fullmatch(scope) for scope in provider.Scopes):
+        return "scopes must be a list of single words, such as [profile, groups]"
+    if provider.RedirectURI and not _is_loopback_redirect(provider.RedirectURI):
+        return "redirect-uri must be a loopback address, such as http://localhost:8250/callback"
+    return ""
+
+
+def _find_job_problem(provider: Provider) -> str:
+    if not (provider.Audience and provider.Rules):
+        return "set client-id for people, or audience and rules for CI jobs"
+    client_settings = {
+        "public-client-secret": provider.PublicClientSecret,
+        "scopes": provider.Scopes,
+        "redirect-uri": provider.RedirectURI,
+        "name-claim": provider.NameClaim,
+        "groups-claim": provider.GroupsClaim,
+    }
+    for key, value in client_settings.items():
+        if value:
+            return f"{key} applies only to a provider with a client-id"
+    if len(provider.Rules) > _MAX_RULES:
+        return f"it has more than {_MAX_RULES} rules"
+    for number, rule in enumerate(provider.Rules, 1):
+        if problem := find_rule_problem(rule):
+            return f"rule {number}: {problem}"
+    return ""
+
+
+def _is_loopback_redirect(url: str) -> bool:
+    if not is_secure_url(url) or re.search("[?#]", url):
+        return False
+    parts = urlsplit(url)
+    return parts.scheme == "http" and parts.hostname in LOOPBACK_HOSTS
