@@ -14,9 +14,11 @@ from api.types.tasks import TaskSpec
 from api.wire_version import required_version
 
 TASK_LABELS: Final[Mapping[str, int]] = {
+    "skep.host.": 2,
     "skep.identity.": 2,
     "skep.secrets.change-": 2,
     "skep.secrets.env.": 2,
+    "skep.socket.": 2,
 }
 """The prefixes of task labels, each with the first wire version whose nodes read them."""
 

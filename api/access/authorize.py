@@ -6,19 +6,16 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from api.access.grants import GrantIndex
+from api.access.grants import NO_POLICY, GrantIndex
 from api.access.identity import AccessSource, identify
 from api.access.operation import Reach
 from api.access.principal import PrincipalKind
 from api.access.request import AccessRequest, OwnedObject
 from api.access.rights import AdminRequired, MissingRight, Rights
 from api.errors import Unauthenticated
-from api.types.access import AccessPolicy
 
 FindOwner = Callable[[AccessRequest], OwnedObject]
 """Returns the object that a request's path names. Errors: those of the route, such as NotFound."""
-
-_NO_POLICY = AccessPolicy()
 
 
 class RoleCheck:
@@ -27,12 +24,12 @@ class RoleCheck:
     def __init__(self, source: AccessSource, find_owner: FindOwner) -> None:
         self._source = source
         self._find_owner = find_owner
-        self._index = GrantIndex(_NO_POLICY)
+        self._index = GrantIndex(NO_POLICY)
 
     @property
     def index(self) -> GrantIndex:
         """The current policy's grants. Without a policy, limited sockets use built-in roles."""
-        policy = self._source.get_policy() or _NO_POLICY
+        policy = self._source.get_policy() or NO_POLICY
         if self._index.policy is not policy:
             self._index = GrantIndex(policy)
         return self._index
@@ -64,7 +61,7 @@ class RoleCheck:
 
     def _authenticate(self, request: AccessRequest, now_s: float) -> Rights:
         principal, index = request.principal, self.index
-        if index.policy is _NO_POLICY and principal.credential_id:
+        if index.policy is NO_POLICY and principal.credential_id:
             raise Unauthenticated("this cluster has no access policy, so it accepts no logins")
         identity = identify(principal, self._source, now_s)
         request.user, request.expires_s = identity.user, identity.expires_s

@@ -7,10 +7,14 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final
 
+from api.access.principal import STACK_SCOPE_PREFIX
 from api.access.rights import NO_PERMISSIONS, Permissions, Rights
 from api.access.roles import ADMIN, ALL, BUILT_IN_ROLES, expand_role
 from api.access.scopes import ScopeIndex
-from api.types.access import AccessPolicy, Entitlement, Grant
+from api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
+
+NO_POLICY: Final = AccessPolicy()
+"""Stands in for the policy of a cluster that has none."""
 
 _CACHED_USERS: Final = 4096
 
@@ -50,10 +54,20 @@ class GrantIndex:
             earlier = by_scope.get(grant.Scope)
             by_scope[grant.Scope] = permissions if earlier is None else earlier | permissions
         cluster = by_scope.pop(ALL, NO_PERMISSIONS)
-        return Rights(user, self.scopes, cluster, by_scope, is_admin=is_admin)
+        return Rights(user, self.scopes, cluster, by_scope, roles=self._roles, is_admin=is_admin)
 
     def _compute_rights(self, user: str, groups: tuple[str, ...]) -> Rights:
         return self.sum_grants(user, self.list_grants(user, groups))
 
     def _compute_service_rights(self, user: str, role: str, scope: str) -> Rights:
-        return self.sum_grants(user, [Grant(User=user, Role=role, Scope=scope)])
+        """Return the rights of a limited socket. Without a policy, each stack is a scope."""
+        stack = scope.removeprefix(STACK_SCOPE_PREFIX)
+        if stack and stack != scope:
+            if self.policy is NO_POLICY:
+                index = GrantIndex(AccessPolicy(Scopes=[AccessScope(Name=scope, Stacks=[stack])]))
+            else:
+                index = self
+            own_scope = index.scopes.by_stack.get(stack)
+            grants = [Grant(Role=role, Scope=own_scope.Name)] if own_scope else []
+            return index.sum_grants(user, grants)
+        return self.sum_grants(user, [Grant(Role=role, Scope=scope)])

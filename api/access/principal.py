@@ -11,6 +11,9 @@ from urllib.parse import quote, unquote
 import msgspec
 from msgspec import Struct
 
+STACK_SCOPE_PREFIX: Final = "stack:"
+"""A limited socket's scope `stack:NAME` is whichever scope has that stack."""
+
 _UNPRINTABLE = re.compile(r"[^ -~]")
 
 

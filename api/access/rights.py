@@ -8,10 +8,10 @@ from typing import Final
 from msgspec import Struct
 
 from api.access.operation import Action, Resource
-from api.access.roles import Right
+from api.access.roles import ADMIN, ALL, Right
 from api.access.scopes import ScopeIndex
 from api.errors import PermissionDenied
-from api.types.access import AccessScope, Entitlement
+from api.types.access import AccessScope, Entitlement, Grant
 
 
 class Permissions(Struct, frozen=True):
@@ -32,10 +32,15 @@ NO_PERMISSIONS: Final = Permissions()
 
 
 class Requirement(Struct, frozen=True):
-    """A field of a spec, and its entitlement; None if only administrators may set the field."""
+    """A field of a spec, and its entitlement; None if only administrators may set the field.
+
+    socket: the grant of a limited socket, with the scope "" for the object's own. The field then
+            needs the rights of that grant instead.
+    """
 
     field: str
     entitlement: Entitlement | None
+    socket: Grant | None = None
 
 
 class MissingRight(PermissionDenied):
@@ -66,7 +71,16 @@ class Rights:
     cluster reaches such objects, and stacks that are in no scope.
     """
 
-    __slots__ = ("_anywhere", "_stacks", "by_scope", "cluster", "is_admin", "scopes", "user")
+    __slots__ = (
+        "_anywhere",
+        "_roles",
+        "_stacks",
+        "by_scope",
+        "cluster",
+        "is_admin",
+        "scopes",
+        "user",
+    )
 
     def __init__(
         self,
@@ -75,8 +89,10 @@ class Rights:
         cluster: Permissions,
         by_scope: Mapping[str, Permissions],
         *,
+        roles: Mapping[str, frozenset[Right]],
         is_admin: bool = False,
     ) -> None:
+        self._roles = roles
         self.user = user
         self.scopes = scopes
         self.cluster = cluster
@@ -146,7 +162,27 @@ class Rights:
     def require_entitlements(self, stack: str, requirements: Iterable[Requirement]) -> None:
         """Check the fields of a stack's object. Errors: MissingEntitlement, AdminRequired."""
         for requirement in requirements:
-            if requirement.entitlement is None:
+            if requirement.socket is not None:
+                self._require_grant(requirement.socket, stack, requirement.field)
+            elif requirement.entitlement is None:
                 raise AdminRequired(self.user, requirement.field)
-            if not self.is_entitled(requirement.entitlement, stack):
+            elif not self.is_entitled(requirement.entitlement, stack):
                 raise MissingEntitlement(self.user, requirement.entitlement, requirement.field)
+
+    def _require_grant(self, grant: Grant, stack: str, field: str) -> None:
+        """Check that the user has every right of a grant.
+
+        A role or scope that does not exist may be defined later, so it counts as the widest one.
+        """
+        if (grant.Role, grant.Scope) == (ADMIN, ALL) and not self.is_admin:
+            raise AdminRequired(self.user, field)
+        if grant.Scope:
+            held = self.by_scope.get(grant.Scope, self.cluster)
+            where = "the whole cluster" if grant.Scope == ALL else f"the scope {grant.Scope}"
+        else:
+            held = self.get_permissions(stack)
+            where = f"the stack {stack}" if stack else "the whole cluster"
+        if missing := self._roles.get(grant.Role, self._roles[ADMIN]) - held.rights:
+            if grant.Role not in self._roles:
+                raise PermissionDenied(f"{field} names the role {grant.Role}, which does not exist")
+            raise MissingRight(self.user, *min(missing), f"in {where}, which {field} needs")

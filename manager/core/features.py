@@ -140,6 +140,8 @@ FEATURES: Final = (
     Feature(name="drain orders", schema=3, label="skep.drain.order"),
     Feature(name="disruption budgets", schema=3, label="skep.max-unavailable"),
     Feature(name="ports on one address", schema=3, label="skep.publish.address"),
+    Feature(name="privileges of services", schema=3, label="skep.host"),
+    Feature(name="limited sockets", schema=3, label="skep.socket"),
     Feature(name="HTTP routes", schema=3, label="skep.http"),
     Feature(name="ACME settings", schema=3, label="skep.acme", spec_types=(SwarmSpec,)),
     Feature(name="secret variables", schema=3, label="skep.secrets.env"),

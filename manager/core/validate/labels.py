@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
-from api import change_mode, identity_labels
+from api import change_mode, host_labels, identity_labels, socket_labels
 from api.cluster_errors import InvalidSpec
 from api.labels import LabelScope, check_labels
 from api.types.services import ServiceSpec
@@ -44,6 +44,8 @@ _VALIDATORS: Mapping[str, Callable[[ServiceSpec], object]] = {
     change_mode.MODE_LABEL: check_mode_label,
     change_mode.SIGNAL_LABEL: check_signal_label,
     identity_labels.PREFIX: identity_labels.check_identity_labels,
+    host_labels.PREFIX: host_labels.check_host_labels,
+    socket_labels.PREFIX: socket_labels.check_socket_labels,
     "skep.http.": check_http_labels,
     "skep.rollout.": _check_rollout_http_labels,
 }
