@@ -108,16 +108,19 @@ async def _serve(
     metrics_listeners = swarm_wiring.open_metrics_listeners(config)
     swarm = swarm_wiring.prepare(config)
     engine = await start(live_settings, swarm.view)
+    await swarm.access.load(engine.records)
     enforcer = PolicyEnforcer(swarm.access, partial(_find_owner, engine))
     swarm.access.on_change.append(enforcer.end_revoked_streams)
     app = Api(AccessControl(enforcer))
     app.state.enforcer = enforcer
+    app.state.access_replica = swarm.access
     swarm_wiring.install_networks(swarm, app, engine)
     engine.install(app)
     swarm_env = swarm_wiring.install(swarm, app, engine)
     await resume(swarm_env)
     if not swarm.membership.status.in_swarm:  # an operator may have removed the swarm's directory
         await engine.containers.trust.set_swarm_policy(b"")
+        await swarm.access.set_enabled(is_enabled=False)
     app.prepare()
     headers = build_default_headers(installed_version())
     server = ApiServer(app, listeners, headers, swarm_wiring.create_shortcut(swarm))

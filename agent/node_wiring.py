@@ -14,6 +14,8 @@ from random import SystemRandom
 import structlog
 from starlette.types import ASGIApp
 
+from agent.access.replica import AccessReplica
+from agent.access.sync import AccessSync
 from agent.adapters.ca_client import GrpcCaClient
 from agent.adapters.certificate_files import DiskCertificates
 from agent.adapters.credential_tmpfs import TmpfsCredentialFiles
@@ -64,6 +66,7 @@ def new_node(
     describe: Callable[[], Awaitable[NodeDescription]],
     engine: Engine,
     app: ASGIApp,
+    access: AccessReplica,
 ) -> SwarmNode:
     """Create a node with this state, without starting it. `app` serves tunnelled requests."""
     random = SystemRandom().random
@@ -112,6 +115,7 @@ def new_node(
             serve_tunnel=partial(serve_tunnel, TunnelServer(app)),
             overlays=overlays,
             usage=UsageSampler(counters.read, clock),
+            access=AccessSync(access),
             set_trust_policy=engine.containers.trust.set_swarm_policy,
         ),
         state,

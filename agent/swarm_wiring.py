@@ -125,6 +125,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
             describe=describe_node,
             engine=engine,
             app=app,
+            access=swarm.access,
         )
         return node
 
@@ -137,6 +138,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
     async def remove_tasks(node_id: str) -> None:
         node_wiring = await asyncio.to_thread(_import_node_wiring)
         await node_wiring.remove_tasks(engine, node_id)
+        await swarm.access.set_enabled(is_enabled=False)
 
     env = SwarmEnv(
         membership=swarm.membership,

@@ -124,6 +124,7 @@ class Engine:
     build: BuildEnv
     build_server: LazyBuildServer
     system: SystemEnv
+    records: Records
     resources: AsyncExitStack
 
     def install(self, app: FastAPI) -> None:
@@ -205,7 +206,9 @@ async def _create_engine(
         usages=create_usage_providers(containers_env, build_env),
         cluster=cluster,
     )
-    return Engine(containers_env, overlay, build_env, LazyBuildServer(build_env), system, resources)
+    return Engine(
+        containers_env, overlay, build_env, LazyBuildServer(build_env), system, records, resources
+    )
 
 
 def _create_images_env(

@@ -17,6 +17,7 @@ import grpc.aio
 
 from api.access.control import AccessControl
 from api.addresses import local_address
+from manager.access.rpc import AccessService
 from manager.access.source import ManagerAccess
 from manager.adapters.backup_file import AesGcmBackupCodec
 from manager.adapters.external_issuer import CfsslIssuer
@@ -251,6 +252,7 @@ def _wire(
         open_image_verifier=image_verifier.open,
         rollout_monitor=leader.create_getter(lambda term: term.monitor),
         stats=leader.create_getter(lambda term: term.stats),
+        access_feed=leader.create_getter(lambda term: term.access_feed),
         vault=leader.create_getter(lambda term: term.vault),
         scaling_evaluations=leader.create_getter(lambda term: term.autoscaling.evaluations),
     )
@@ -365,6 +367,7 @@ def _create_grpc_services(
         ),
         tunnels=TunnelService(tunnels, leader.create_getter(lambda term: term.node_broker)),
         ca=CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
+        access=AccessService(leader.create_getter(lambda term: term.access_feed)),
         identity=IdentityService(env.store, consensus.read_barrier),
         logs=LogsService(
             leader.create_getter(lambda term: term.log_broker),

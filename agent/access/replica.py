@@ -1,33 +1,128 @@
-"""A node's copy of the cluster's policy, users and credentials."""
+"""A node's copy of the cluster's policy, users and credentials.
+
+The node keeps it on disk, and enforces it while no manager answers. A document that this release
+cannot read gives nobody any right.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
+
+import msgspec
+import structlog
+
+from api.access.documents import (
+    AUTHORITY_KEY,
+    CREDENTIAL_PREFIX,
+    EXCLUDED_SCOPES_KEY,
+    POLICY_KEY,
+    POLICY_WITHOUT_GRANTS,
+    USER_PREFIX,
+    AccessUpdate,
+)
+from api.errors import SkepError
+from engine.ports.records import RecordChange, Records
 
 if TYPE_CHECKING:
     from api.types.access import AccessPolicy, Credential, User
 
+log = structlog.get_logger(__name__)
+
+T = TypeVar("T")
+
 
 class AccessReplica:
-    """The `AccessSource` of a daemon. It calls `on_change` after each change.
-
-    authority: the CA that signs users' certificates, in PEM; "" if there is none.
-    """
+    """The `AccessSource` of a daemon. It calls `on_change` after each change."""
 
     def __init__(self) -> None:
-        self.authority = ""
         self.on_change: list[Callable[[], None]] = []
+        self._records: Records | None = None
+        self._documents: dict[str, bytes] = {}
+        self._unsaved_keys: set[str] = set()
         self._policy: AccessPolicy | None = None
-        self._users: dict[str, User] = {}
-        self._credentials: dict[str, Credential] = {}
+        self._excluded_scopes: frozenset[str] | None = frozenset()
+
+    @property
+    def authority(self) -> str:
+        """The CA that signs users' certificates, in PEM; "" if there is none."""
+        return self._documents.get(AUTHORITY_KEY, b"").decode()
 
     def get_policy(self) -> AccessPolicy | None:
         """Return the policy, or None."""
         return self._policy
 
+    def may_run(self, scope: str) -> bool:
+        """Return whether a scope may have containers and builds on this node."""
+        return self._excluded_scopes is not None and scope not in self._excluded_scopes
+
     def find_credential(self, credential_id: str) -> tuple[Credential, User] | None:
         """Return a credential and its user, or None."""
-        credential = self._credentials.get(credential_id)
-        user = None if credential is None else self._users.get(credential.UserID)
+        from api.types.access import Credential, User  # noqa: PLC0415 - off in most clusters
+
+        credential = self._decode(CREDENTIAL_PREFIX + credential_id, Credential)
+        user = None if credential is None else self._decode(USER_PREFIX + credential.UserID, User)
         return None if credential is None or user is None else (credential, user)
+
+    async def load(self, records: Records) -> None:
+        """Read the stored copy. Call this before the API serves."""
+        self._records = records
+        if documents := await records.load("access"):
+            self._set_documents(documents)
+
+    async def set_enabled(self, *, is_enabled: bool) -> None:
+        """Remove the copy, or refuse everybody but root until the cluster's policy arrives."""
+        if not is_enabled:
+            await self.apply(AccessUpdate(0, is_complete=True, documents={}))
+        elif self._policy is None:
+            documents = {POLICY_KEY: POLICY_WITHOUT_GRANTS}
+            await self.apply(AccessUpdate(0, is_complete=False, documents=documents))
+
+    async def apply(self, update: AccessUpdate) -> None:
+        """Enforce an update, then store it. If that fails, the next update stores it too."""
+        documents = update.documents
+        if update.is_complete:
+            documents = dict.fromkeys(self._documents, b"") | documents
+        changed = {k: v for k, v in documents.items() if v != self._documents.get(k, b"")}
+        if changed:
+            self._set_documents(changed)
+            self._unsaved_keys.update(changed)
+        if self._unsaved_keys:
+            await self._save()
+
+    def _set_documents(self, changed: dict[str, bytes]) -> None:
+        from api.types.access import AccessPolicy  # noqa: PLC0415 - off in most clusters
+
+        for key, document in changed.items():
+            if document:
+                self._documents[key] = document
+            else:
+                del self._documents[key]
+        if POLICY_KEY in changed:
+            is_enabled = POLICY_KEY in self._documents
+            policy = self._decode(POLICY_KEY, AccessPolicy)
+            self._policy = (policy or AccessPolicy()) if is_enabled else None
+            log.info("access.policy_changed", is_enabled=is_enabled)
+        if EXCLUDED_SCOPES_KEY in changed:
+            self._excluded_scopes = self._decode(EXCLUDED_SCOPES_KEY, frozenset[str])
+        for notify in self.on_change:
+            notify()
+
+    def _decode(self, key: str, kind: type[T]) -> T | None:
+        document = self._documents.get(key)
+        try:
+            return None if document is None else msgspec.json.decode(document, type=kind)
+        except msgspec.MsgspecError as error:
+            log.warning("access.document_unreadable", key=key, error=str(error))
+            return None
+
+    async def _save(self) -> None:
+        assert self._records is not None
+        changes = [RecordChange("access", k, self._documents.get(k)) for k in self._unsaved_keys]
+        try:
+            await self._records.apply(changes)
+        except SkepError as error:
+            log.warning("access.policy_not_stored", error=error.message)
+            return
+        # A document that changed during the write remains unsaved.
+        self._unsaved_keys -= {c.key for c in changes if c.document == self._documents.get(c.key)}

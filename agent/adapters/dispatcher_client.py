@@ -33,6 +33,7 @@ from agent.ports.dispatcher import (
     SessionMessage,
     SessionRequest,
 )
+from api.access.documents import AccessUpdate
 from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
@@ -49,6 +50,8 @@ from protos.overlay import attachment_from_wire, report_to_wire
 from protos.overlay import from_wire as update_from_wire
 from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1 import overlay_pb2 as overlay_wire
+from protos.skep.v1.access_pb2 import AccessConfirmRequest, AccessWatchRequest
+from protos.skep.v1.access_pb2_grpc import AccessStub
 from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
 from protos.skep.v1.identity_pb2 import IssueTokenRequest
 from protos.skep.v1.identity_pb2_grpc import IdentityStub
@@ -221,6 +224,26 @@ class _GrpcDispatcher:
         with _translate_unary_errors():
             await OverlayStub(self._channel).Keep(request, timeout=_UPDATE_TIMEOUT_S)
 
+    async def watch_access(self, session_id: str) -> AsyncIterator[AccessUpdate]:
+        """Yield the updates of the access policy, each joined from its messages."""
+        call = AccessStub(self._channel).Watch(AccessWatchRequest(session_id=session_id))
+        documents: dict[str, bytes] = {}
+        try:
+            with translate_rpc_errors():
+                async for message in call:
+                    documents.update(message.documents)
+                    if not message.has_more:
+                        yield AccessUpdate(message.sequence, message.is_complete, documents)
+                        documents = {}
+        finally:
+            call.cancel()
+
+    async def confirm_access(self, session_id: str, sequence: int) -> None:
+        """Acknowledge the updates of the access policy up to this sequence number."""
+        request = AccessConfirmRequest(session_id=session_id, sequence=sequence)
+        with _translate_unary_errors():
+            await AccessStub(self._channel).Confirm(request, timeout=_UPDATE_TIMEOUT_S)
+
     async def renew_keys(self, session_id: str) -> None:
         """Request new keys for encrypted networks."""
         request = overlay_wire.RenewKeysRequest(session_id=session_id)
@@ -336,6 +359,7 @@ def _session_from_wire(message: wire.SessionMessage) -> SessionMessage | LeaderR
         roots=message.root_certificates,
         renew_certificate=message.renew_certificate,
         trust_policy=message.trust_policy,
+        has_access_policy=message.has_access_policy,
     )
 
 

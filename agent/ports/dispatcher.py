@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 from agent.core.assignments import AssignmentsMessage
+from api.access.documents import AccessUpdate
 from api.errors import Unavailable
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
@@ -51,6 +52,7 @@ class SessionMessage:
     roots: bytes = b""  # the trusted root CA certificates, in PEM
     renew_certificate: bool = False
     trust_policy: bytes = b""  # in JSON
+    has_access_policy: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,6 +193,14 @@ class DispatcherClient(Protocol):
         self, session_id: str, attachments: Collection[tuple[str, str]]
     ) -> None:
         """Release the addresses of all attachments except these (container id, network id)."""
+        ...
+
+    def watch_access(self, session_id: str) -> AsyncIterator[AccessUpdate]:
+        """Yield the access policy, users and credentials: all of them first, then changes."""
+        ...
+
+    async def confirm_access(self, session_id: str, sequence: int) -> None:
+        """Confirm that this node enforces the updates up to this sequence number."""
         ...
 
     async def renew_keys(self, session_id: str) -> None:

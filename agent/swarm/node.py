@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, assert_never
 import msgspec
 import structlog
 
+from agent.access.sync import AccessSync
 from agent.core.addresses import split_host_port
 from agent.core.node_state import KnownManager, SavedNodeState
 from agent.core.peers import ManagerPeers
@@ -76,6 +77,7 @@ class NodeEnv:
     serve_tunnel: Callable[[str, Credentials], Awaitable[None]]
     overlays: OverlaySync
     usage: UsageSampler
+    access: AccessSync
     set_trust_policy: Callable[[bytes], Awaitable[None]]
 
 
@@ -323,6 +325,7 @@ class SwarmNode:
             self._env.worker.log_publisher.run(dispatcher, session_id, subscriptions),
             *self._env.overlays.session_loops(dispatcher, session_id),
             self._env.usage.run(),
+            self._env.access.run(dispatcher, session_id),
         ]
 
     async def _send_heartbeat(
@@ -357,6 +360,7 @@ class SwarmNode:
 
     async def _on_session_message(self, message: SessionMessage) -> None:
         # This comes first: the node must not count as joined while it enforces no policy.
+        await self._env.access.set_enabled(is_enabled=message.has_access_policy)
         await self._env.set_trust_policy(message.trust_policy)
         self._has_session = True
         self._membership_error = ""

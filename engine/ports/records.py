@@ -15,6 +15,7 @@ RecordKind = Literal[
     "blob",
     "signature",
     "trust policy",
+    "access",
     "network",
     "endpoint",
     "volume",
@@ -26,7 +27,7 @@ RecordKind = Literal[
 ]
 
 SYNCED_KINDS: Final[frozenset[RecordKind]] = frozenset(
-    {"container", "image", "reference", "index", "network", "volume", "trust policy"}
+    {"container", "image", "reference", "index", "network", "volume", "trust policy", "access"}
 )
 """The kinds of user-created objects, whose changes are fsynced.
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.gateway.core.monitor import RolloutMonitor
+from manager.ports.confirmations import NodeConfirmations
 from manager.ports.image_verifier import ImageVerifier
 from manager.ports.issuer import ExternalIssuer, Issuer
 from manager.ports.logs import ClusterLogs
@@ -21,7 +22,7 @@ class ClusterEnv:
     """The replicated store, Raft members, CAs and logs. `node_id` is this manager's own node.
 
     `on_unlock_key_shown` is called before a client is shown the unlock key.
-    `rollout_monitor`, `stats`, `vault` and `scaling_evaluations` return None except on the leader.
+    The getters from `rollout_monitor` on return None except on the leader.
     """
 
     node_id: str
@@ -33,6 +34,7 @@ class ClusterEnv:
     on_unlock_key_shown: Callable[[], None]
     open_image_verifier: Callable[[], Awaitable[ImageVerifier]]
     rollout_monitor: Callable[[], RolloutMonitor | None] = lambda: None
+    access_feed: Callable[[], NodeConfirmations | None] = lambda: None
     stats: Callable[[], StatsStore | None] = lambda: None
     vault: Callable[[], FieldSource | None] = lambda: None
     scaling_evaluations: Callable[[], Mapping[str, Evaluation] | None] = lambda: None

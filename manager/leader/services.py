@@ -8,6 +8,7 @@ from functools import partial
 from secrets import token_bytes
 from typing import TypeVar
 
+from manager.access.feed import AccessFeed
 from manager.autoscale.loop import AutoscaleLoop
 from manager.core.network_keys import SECRET_BYTES
 from manager.core.rollout.results import CheckResultCache
@@ -74,6 +75,7 @@ class LeaderServices:
 
     sessions: AgentSessions
     dispatch: DispatchLoop
+    access_feed: AccessFeed
     node_broker: NodeBroker
     log_broker: LogBroker
     overlays: OverlayLoop
@@ -112,6 +114,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     store, clock = env.store, env.clock
     sessions = AgentSessions(env.node_id, store, clock, env.unreachable_managers, env.is_host_up)
     dispatch = DispatchLoop(store, clock, sessions)
+    access_feed = AccessFeed(store, sessions)
     node_broker = NodeBroker(sessions)
     log_broker = LogBroker(store, clock, node_broker)
     overlays = OverlayLoop(store, clock, sessions)
@@ -125,6 +128,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     return LeaderServices(
         sessions=sessions,
         dispatch=dispatch,
+        access_feed=access_feed,
         node_broker=node_broker,
         log_broker=log_broker,
         overlays=overlays,
@@ -138,6 +142,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "roles": RoleLoop(env.node_id, store, env.members).run,
             "rotation": RootRotationLoop(store, env.issuer).run,
             "schema": SchemaLoop(store, env.members, env.statuses, clock).run,
+            "access feed": access_feed.run,
             "dispatch": dispatch.run,
             "secret drivers": partial(_run_secret_drivers, store, clock, dispatch),
             "stats": StatsLoop(store, clock, sessions.stats).run,

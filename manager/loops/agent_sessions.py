@@ -10,6 +10,7 @@ import structlog
 from api.errors import NotFound, SkepError
 from api.ids import new_object_id
 from api.types.usage import UsageReport
+from manager.access.core.state import get_access_policy
 from manager.core.dispatcher.node_status import (
     Registration,
     is_live,
@@ -33,7 +34,7 @@ from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.query import View
-from manager.core.store.tables import CLUSTERS, NODES
+from manager.core.store.tables import ACCESS_SETTINGS, CLUSTERS, NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.core.swarm_spec import DEFAULT_HEARTBEAT_NS
@@ -208,12 +209,17 @@ class AgentSessions:
         """Return the session info that all nodes share, cached until its inputs change."""
         cluster = _get_cluster_or_default(view)
         managers = view.nodes.by(membership="manager")
-        cache_key = [cluster.meta.version_index, *((node.id, node.manager) for node in managers)]
+        has_policy = get_access_policy(view) is not None
+        cache_key = [
+            cluster.meta.version_index,
+            has_policy,
+            *((node.id, node.manager) for node in managers),
+        ]
         cached_key, _ = self._cluster_info_cache or (None, None)
         if self._cluster_info_cache is None or cached_key != cache_key:
             self._cluster_info_cache = (
                 cache_key,
-                build_cluster_info(cluster, managers, self._node_id),
+                build_cluster_info(cluster, managers, self._node_id, has_access_policy=has_policy),
             )
         _, info = self._cluster_info_cache
         return info
@@ -226,7 +232,9 @@ class AgentSessions:
         """Notify the sessions of changes."""
         while True:
             try:
-                with self._store.watch(WatchFilter(NODES), WatchFilter(CLUSTERS)) as changes:
+                with self._store.watch(
+                    WatchFilter(NODES), WatchFilter(CLUSTERS), WatchFilter(ACCESS_SETTINGS)
+                ) as changes:
                     self._wake_all()
                     async for events in changes:
                         for event in events:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from api.http.bodies import EmptyResponse, body
 from api.http.openapi import describe
 from api.types.access import AccessPolicy
+from manager.access.propagation import wait_for_nodes
 from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.core.store.transaction import Transaction
 from manager.routes.envs import Cluster
@@ -30,4 +31,5 @@ async def post_access_policy(
         tx.access_settings.update(replace(settings, policy=policy))
 
     await env.store.update(change)
+    await wait_for_nodes(env)
     return EmptyResponse(200)

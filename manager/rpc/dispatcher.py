@@ -162,6 +162,7 @@ def _session_to_wire(info: SessionInfo, session_id: str, period_s: float) -> Ses
         root_certificates=cluster_info.roots.encode(),
         renew_certificate=info.renew,
         trust_policy=cluster_info.trust_policy,
+        has_access_policy=cluster_info.has_access_policy,
         availability=_AVAILABILITIES[Availability(info.availability)],
     )
 

@@ -36,6 +36,8 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Overlay/Attach": _NODES,
     "/skep.v1.Overlay/Keep": _NODES,
     "/skep.v1.Overlay/RenewKeys": _NODES,
+    "/skep.v1.Access/Watch": _NODES,
+    "/skep.v1.Access/Confirm": _NODES,
     "/skep.v1.Identity/IssueToken": _NODES,
     "/skep.v1.CA/GetRootCertificate": _ALL,
     "/skep.v1.CA/IssueNodeCertificate": _ALL,

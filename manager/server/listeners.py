@@ -20,6 +20,7 @@ from api.http.listeners import (
     parse_address,
 )
 from api.http.server import ApiServer
+from manager.access.rpc import AccessService
 from manager.identity.rpc import IdentityService
 from manager.rpc.ca import CAService
 from manager.rpc.control import ManagerControlService
@@ -32,6 +33,7 @@ from manager.server.tls_identity import TlsState
 from manager.tunnel.rpc import TunnelService
 from pki.channels import SERVER_OPTIONS
 from process.version import installed_version
+from protos.skep.v1.access_pb2_grpc import add_AccessServicer_to_server
 from protos.skep.v1.ca_pb2_grpc import add_CAServicer_to_server
 from protos.skep.v1.control_pb2_grpc import add_ControlServicer_to_server
 from protos.skep.v1.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
@@ -94,6 +96,7 @@ class GrpcServices:
         control: ManagerControlService,
         dispatcher: DispatcherService,
         ca: CAService,
+        access: AccessService,
         identity: IdentityService,
         logs: LogsService,
         tunnels: TunnelService,
@@ -104,6 +107,7 @@ class GrpcServices:
         self._control = control
         self._dispatcher = dispatcher
         self._ca = ca
+        self._access = access
         self._identity = identity
         self._logs = logs
         self._tunnels = tunnels
@@ -116,6 +120,7 @@ class GrpcServices:
         add_ControlServicer_to_server(self._control, server)
         add_DispatcherServicer_to_server(self._dispatcher, server)
         add_CAServicer_to_server(self._ca, server)
+        add_AccessServicer_to_server(self._access, server)
         add_IdentityServicer_to_server(self._identity, server)
         add_LogsServicer_to_server(self._logs, server)
         add_TunnelServicer_to_server(self._tunnels, server)

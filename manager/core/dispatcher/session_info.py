@@ -30,6 +30,7 @@ class ClusterSessionInfo(Struct, frozen=True):
     managers: tuple[WeightedPeer, ...]
     roots: str
     trust_policy: bytes = b""
+    has_access_policy: bool = False
 
 
 class SessionInfo(Struct, frozen=True):
@@ -42,7 +43,7 @@ class SessionInfo(Struct, frozen=True):
 
 
 def build_cluster_info(
-    cluster: Cluster, managers: Iterable[Node], leader_id: str
+    cluster: Cluster, managers: Iterable[Node], leader_id: str, *, has_access_policy: bool = False
 ) -> ClusterSessionInfo:
     """Return the information for all nodes, from the cluster and its managers' nodes."""
     root = cluster.root
@@ -61,6 +62,7 @@ def build_cluster_info(
         ),
         roots=roots,
         trust_policy=msgspec.json.encode(cluster.trust_policy) if cluster.trust_policy else b"",
+        has_access_policy=has_access_policy,
     )
 
 

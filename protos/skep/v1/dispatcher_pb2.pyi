@@ -65,7 +65,7 @@ class SessionRequest(_message.Message):
     def __init__(self, description: _Optional[_Union[ApiValue, _Mapping]] = ..., previous_session_id: _Optional[str] = ..., address: _Optional[str] = ..., manager_address: _Optional[str] = ..., data_path_address: _Optional[str] = ...) -> None: ...
 
 class SessionMessage(_message.Message):
-    __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy")
+    __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy", "has_access_policy")
     LEADER_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
@@ -75,6 +75,7 @@ class SessionMessage(_message.Message):
     RENEW_CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
     AVAILABILITY_FIELD_NUMBER: _ClassVar[int]
     TRUST_POLICY_FIELD_NUMBER: _ClassVar[int]
+    HAS_ACCESS_POLICY_FIELD_NUMBER: _ClassVar[int]
     leader: Manager
     session_id: str
     heartbeat_period_ms: int
@@ -84,7 +85,8 @@ class SessionMessage(_message.Message):
     renew_certificate: bool
     availability: NodeAvailability
     trust_policy: bytes
-    def __init__(self, leader: _Optional[_Union[Manager, _Mapping]] = ..., session_id: _Optional[str] = ..., heartbeat_period_ms: _Optional[int] = ..., managers: _Optional[_Iterable[_Union[Manager, _Mapping]]] = ..., role: _Optional[_Union[NodeRole, str]] = ..., root_certificates: _Optional[bytes] = ..., renew_certificate: _Optional[bool] = ..., availability: _Optional[_Union[NodeAvailability, str]] = ..., trust_policy: _Optional[bytes] = ...) -> None: ...
+    has_access_policy: bool
+    def __init__(self, leader: _Optional[_Union[Manager, _Mapping]] = ..., session_id: _Optional[str] = ..., heartbeat_period_ms: _Optional[int] = ..., managers: _Optional[_Iterable[_Union[Manager, _Mapping]]] = ..., role: _Optional[_Union[NodeRole, str]] = ..., root_certificates: _Optional[bytes] = ..., renew_certificate: _Optional[bool] = ..., availability: _Optional[_Union[NodeAvailability, str]] = ..., trust_policy: _Optional[bytes] = ..., has_access_policy: _Optional[bool] = ...) -> None: ...
 
 class Manager(_message.Message):
     __slots__ = ("node_id", "address", "weight")

@@ -27,6 +27,7 @@ from pki.ssl_context import load_credentials
 from pki.tokens import parse_join_token
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import (
+    access_pb2,
     ca_pb2,
     control_pb2,
     dispatcher_pb2,
@@ -45,6 +46,7 @@ from tests.integration.managers.process import ManagerProcess, ManagerResponse, 
 def all_rpc_methods() -> Iterator[str]:
     """Yield the full names of all gRPC methods of a manager."""
     modules = (
+        access_pb2,
         ca_pb2, control_pb2, dispatcher_pb2, identity_pb2, logs_pb2, membership_pb2, overlay_pb2,
         raft_pb2, tunnel_pb2,
     )  # fmt: skip

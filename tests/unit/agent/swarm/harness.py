@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Sequence
 from ipaddress import ip_address
 
+from agent.access.replica import AccessReplica
+from agent.access.sync import AccessSync
 from agent.core.addresses import HostInterfaces, Interface
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
@@ -90,6 +92,7 @@ class SwarmHarness:
                 worker=idle_worker(FakeClock()),
                 overlays=idle_overlays(FakeClock()),
                 usage=idle_sampler(FakeClock()),
+                access=AccessSync(AccessReplica()),
                 set_trust_policy=lambda _: asyncio.sleep(0),
             ),
             state,

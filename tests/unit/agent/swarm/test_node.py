@@ -8,6 +8,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from agent.access.replica import AccessReplica
+from agent.access.sync import AccessSync
 from agent.core.addresses import NodeAddresses
 from agent.core.node_state import PendingJoin, SavedNodeState, initial_state
 from agent.core.swarm_status import ManagerPhase, get_local_node_state, is_control_available
@@ -63,6 +65,7 @@ class NodeHarness:
                 worker=idle_worker(self.clock),
                 overlays=idle_overlays(self.clock),
                 usage=idle_sampler(self.clock),
+                access=AccessSync(AccessReplica()),
                 set_trust_policy=lambda _: asyncio.sleep(0),
             ),
             state,

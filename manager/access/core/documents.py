@@ -1,0 +1,47 @@
+"""Encode the stored state of access control as the documents that nodes keep."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import msgspec
+from msgspec.structs import replace
+
+from api.access.documents import AUTHORITY_KEY, CREDENTIAL_PREFIX, POLICY_KEY, USER_PREFIX
+from api.types.access import AccessPolicy
+from manager.access.core.nodes import may_run_on
+from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser
+from manager.core.objects.node import Node
+from manager.core.store.query import View
+
+AccessObject = AccessSettings | StoredUser | StoredCredential
+
+
+def encode_all(view: View) -> dict[str, bytes]:
+    """Return the documents that all nodes share."""
+    objects: Iterable[AccessObject] = (
+        *view.access_settings.scan(),
+        *view.users.scan(),
+        *view.credentials.scan(),
+    )
+    return {key: document for item in objects for key, document in encode_object(item).items()}
+
+
+def encode_object(item: AccessObject) -> dict[str, bytes]:
+    """Return an object's documents. A removed policy has none: session messages report that."""
+    match item:
+        case StoredUser():
+            return {USER_PREFIX + item.id: msgspec.json.encode(item.user)}
+        case StoredCredential():
+            return {CREDENTIAL_PREFIX + item.id: msgspec.json.encode(item.credential)}
+        case AccessSettings(policy=AccessPolicy() as policy):
+            return {
+                POLICY_KEY: msgspec.json.encode(replace(policy, Providers=[])),
+                AUTHORITY_KEY: item.authority_certificate.encode(),
+            }
+    return {}
+
+
+def encode_excluded_scopes(policy: AccessPolicy, node: Node) -> bytes:
+    """Return the document with the scopes that may not use a node."""
+    return msgspec.json.encode([s.Name for s in policy.Scopes if not may_run_on(s, node)])

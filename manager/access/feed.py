@@ -1,0 +1,177 @@
+"""The leader's feed of the access policy, users and credentials to the nodes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Collection
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from api.access.documents import (
+    EXCLUDED_SCOPES_KEY,
+    POLICY_KEY,
+    POLICY_WITHOUT_GRANTS,
+    AccessUpdate,
+)
+from api.errors import SkepError
+from manager.access.core.documents import encode_all, encode_excluded_scopes, encode_object
+from manager.access.core.state import get_access_policy
+from manager.access.source import ACCESS_CHANGES
+from manager.core.objects.node import Node
+from manager.core.store.apply import StoreEvent
+from manager.core.store.command import Action
+from manager.core.store.errors import LaggedBehind
+from manager.core.store.tables import ACCESS_SETTINGS, NODES
+from manager.core.store.watch import WatchFilter
+from manager.loops.agent_sessions import AgentSessions
+from manager.loops.on_demand import wait_for_object
+from manager.store.replicated_store import ReplicatedStore, StoreWatch
+from process.notifier import Notifier
+
+
+@dataclass(slots=True, eq=False)
+class _Subscriber:
+    """A node's stream. Changes merge in `pending`, so a slow node needs no more than the state."""
+
+    needs_all: bool = True
+    has_node_changed: bool = False
+    pending: dict[str, bytes] = field(default_factory=dict)
+    excluded_scopes: bytes = b""
+    confirmed: int = -1
+    error: SkepError | None = None
+    wakeup: Notifier = field(default_factory=Notifier)
+
+    def has_work(self) -> bool:
+        return bool(self.needs_all or self.has_node_changed or self.pending or self.error)
+
+    def close(self, error: SkepError) -> None:
+        self.error = error
+        self.wakeup.notify()
+
+
+class AccessFeed:
+    """Sends each node all documents, then their changes, and collects the confirmations."""
+
+    def __init__(self, store: ReplicatedStore, sessions: AgentSessions) -> None:
+        self._store = store
+        self._sessions = sessions
+        self._subscribers: dict[str, _Subscriber] = {}
+        self._progress = Notifier()
+        self._changes: StoreWatch | None = None
+        self._documents: dict[str, bytes] = {}
+        self._sequence = 0
+
+    async def run(self) -> None:
+        """Publish changes from the first policy on, until cancelled."""
+        await wait_for_object(self._store, ACCESS_SETTINGS, lambda _: True)
+        try:
+            while True:
+                changes = self._catch_up()
+                with suppress(LaggedBehind):
+                    self._publish(await anext(changes))
+        finally:
+            if self._changes is not None:
+                self._changes.close()
+
+    async def watch(self, node_id: str, session_id: str) -> AsyncGenerator[AccessUpdate, None]:
+        """Yield a node's updates while its session lasts. Errors: NoSession, NotLeader."""
+        subscriber = _Subscriber()
+        self._sessions.attach(node_id, session_id, subscriber.close)
+        self._catch_up()
+        self._subscribers[node_id] = subscriber
+        try:
+            while True:
+                await subscriber.wakeup.wait_for(subscriber.has_work)
+                if subscriber.error is not None:
+                    raise subscriber.error
+                if (update := self._take_update(node_id, subscriber)).documents:
+                    yield update
+        finally:
+            if self._subscribers.get(node_id) is subscriber:
+                del self._subscribers[node_id]
+                self._progress.notify()
+
+    def confirm(self, node_id: str, session_id: str, sequence: int) -> None:
+        """Record that a node enforces everything up to `sequence`. Errors: NoSession."""
+        self._sessions.attach(node_id, session_id)
+        if (subscriber := self._subscribers.get(node_id)) is not None:
+            subscriber.confirmed = sequence
+            self._progress.notify()
+
+    async def wait_confirmed(self, node_ids: Collection[str], timeout_s: float) -> list[str]:
+        """Wait until some nodes enforce the current state; return those that do not in time."""
+        self._catch_up()
+        sequence, behind = self._sequence, list(node_ids)
+        is_enabled = get_access_policy(self._store.view()) is not None
+
+        def is_current(node_id: str) -> bool:
+            subscriber = self._subscribers.get(node_id)
+            if subscriber is None:  # a node closes its stream when it learns of the removal
+                return not is_enabled
+            return is_enabled and subscriber.confirmed >= sequence
+
+        def are_all_current() -> bool:
+            while behind and is_current(behind[-1]):
+                behind.pop()
+            return not behind
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._progress.wait_for(are_all_current)
+        return [node_id for node_id in behind if not is_current(node_id)]
+
+    def _catch_up(self) -> StoreWatch:
+        """Publish everything that the store has committed; return the watch for later changes."""
+        if self._changes is not None:
+            try:
+                while events := self._changes.poll():
+                    self._publish(events)
+            except LaggedBehind:
+                self._changes.close()
+            else:
+                return self._changes
+        self._changes = self._store.watch(*ACCESS_CHANGES, WatchFilter(NODES))
+        self._documents = encode_all(self._store.view())
+        self._sequence += 1
+        for subscriber in self._subscribers.values():
+            subscriber.needs_all = True
+            subscriber.wakeup.notify()
+        return self._changes
+
+    def _publish(self, events: list[StoreEvent]) -> None:
+        changed: dict[str, bytes] = {}
+        for event in events:
+            if not isinstance(event.object, Node):
+                documents = encode_object(event.object)
+                is_removed = event.action is Action.REMOVE
+                changed |= dict.fromkeys(documents, b"") if is_removed else documents
+            elif (subscriber := self._subscribers.get(event.object.id)) is not None:
+                subscriber.has_node_changed = True
+                subscriber.wakeup.notify()
+        if not changed:
+            return
+        self._sequence += 1
+        for key, document in changed.items():
+            if document:
+                self._documents[key] = document
+            else:
+                self._documents.pop(key, None)
+        for subscriber in self._subscribers.values():
+            subscriber.pending |= changed
+            subscriber.wakeup.notify()
+
+    def _take_update(self, node_id: str, subscriber: _Subscriber) -> AccessUpdate:
+        self._catch_up()  # so that the documents and the node's scopes are of one policy
+        is_complete = subscriber.needs_all
+        documents = {**self._documents} if is_complete else subscriber.pending
+        may_scopes_differ = subscriber.has_node_changed or POLICY_KEY in documents
+        subscriber.needs_all, subscriber.has_node_changed, subscriber.pending = False, False, {}
+        view = self._store.view()
+        policy, node = get_access_policy(view), view.nodes.get(node_id)
+        if is_complete and POLICY_KEY not in documents:
+            documents[POLICY_KEY] = POLICY_WITHOUT_GRANTS  # only a session message ends enforcement
+        if may_scopes_differ and policy is not None and node is not None:
+            excluded = encode_excluded_scopes(policy, node)
+            if is_complete or excluded != subscriber.excluded_scopes:
+                documents[EXCLUDED_SCOPES_KEY] = subscriber.excluded_scopes = excluded
+        return AccessUpdate(self._sequence, is_complete, documents)

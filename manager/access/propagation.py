@@ -1,0 +1,33 @@
+"""Wait until the nodes enforce a change of the policy, of a user or of a credential."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from api.engineless import has_engine
+from api.types.nodes import NodeState
+from manager.cluster.env import ClusterEnv
+from manager.core.objects.node import Node
+from manager.overview.core.finding import join_names
+from manager.trust.core.checks import list_older_nodes
+
+_TIMEOUT_S: Final = 2.0
+
+
+async def wait_for_nodes(env: ClusterEnv) -> list[str]:
+    """Wait for the nodes' confirmations, on the leader; return a warning if some are missing."""
+    nodes = [node for node in env.store.view().nodes.scan() if _has_enforcing_daemon(node)]
+    behind = {node.id for node in nodes}
+    if (feed := env.access_feed()) is not None:
+        # A new leader has not heard from the nodes yet, but they register within moments.
+        live = [node.id for node in nodes if node.status.State is not NodeState.DOWN]
+        behind = behind.difference(live).union(await feed.wait_confirmed(live, _TIMEOUT_S))
+    if not behind:
+        return []
+    names = join_names([node.display_name for node in nodes if node.id in behind])
+    return [f"the change has not reached {names} yet: the earlier rights hold there until it does"]
+
+
+def _has_enforcing_daemon(node: Node) -> bool:
+    has_registered = bool(node.description.Engine.EngineVersion)
+    return has_registered and has_engine(node.description) and not list_older_nodes([node])

@@ -1,0 +1,63 @@
+"""The Access gRPC service: nodes follow the access policy, users and credentials."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import aclosing
+from typing import Any, Final
+
+import grpc.aio
+
+from api.access.documents import AccessUpdate
+from manager.access.feed import AccessFeed
+from manager.ports.outcomes import NotLeader
+from manager.rpc.auth import caller
+from protos.skep.v1 import access_pb2 as wire
+from protos.skep.v1.access_pb2_grpc import AccessServicer
+
+Context = grpc.aio.ServicerContext[Any, Any]
+# With the largest policy on top, a message stays below gRPC's limit of 4 MiB.
+_MESSAGE_BYTES: Final = 1 << 20
+
+
+class AccessService(AccessServicer):
+    """Serves only on the leader; `get_feed` returns None on a follower."""
+
+    def __init__(self, get_feed: Callable[[], AccessFeed | None]) -> None:
+        self._get_feed = get_feed
+
+    async def Watch(
+        self, request: wire.AccessWatchRequest, context: Context
+    ) -> AsyncIterator[wire.AccessMessage]:
+        """Send the caller's node all documents, then changes. Errors: NoSession, NotLeader."""
+        updates = self._require_feed().watch(caller().node_id, request.session_id)
+        async with aclosing(updates):
+            async for update in updates:
+                for message in split_access_update(update):
+                    yield message
+
+    async def Confirm(
+        self, request: wire.AccessConfirmRequest, context: Context
+    ) -> wire.AccessConfirmResponse:
+        """Record that the caller's node enforces its updates. Errors: NoSession, NotLeader."""
+        self._require_feed().confirm(caller().node_id, request.session_id, request.sequence)
+        return wire.AccessConfirmResponse()
+
+    def _require_feed(self) -> AccessFeed:
+        if (feed := self._get_feed()) is None:
+            raise NotLeader
+        return feed
+
+
+def split_access_update(update: AccessUpdate) -> Iterator[wire.AccessMessage]:
+    """Yield an update as messages of a limited size."""
+    message, size_bytes = wire.AccessMessage(has_more=True), 0
+    for key, document in update.documents.items():
+        if size_bytes >= _MESSAGE_BYTES:
+            yield message
+            message, size_bytes = wire.AccessMessage(has_more=True), 0
+        message.documents[key] = document
+        size_bytes += len(key) + len(document)
+    message.sequence, message.is_complete = update.sequence, update.is_complete
+    message.has_more = False
+    yield message
