@@ -41,7 +41,7 @@ test-environment:
 	@packaging/environment.sh dev
 	@packaging/docker_plugins.sh >/dev/null || echo "Without docker's plugins buildx and compose, tests of docker build are skipped." >&2
 	@packaging/other_builders.sh docker-26.1
-	@for part in traefik vault postgresql cosign notation; do \
+	@for part in traefik vault postgresql cosign notation oidc; do \
 		packaging/client_programs.sh $$part || echo "Without $$part, the tests that need it are skipped." >&2; \
 	done
 

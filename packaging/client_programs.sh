@@ -50,7 +50,7 @@ install_conda() { # Nomad's licence is not open source from 1.7 on
         opentofu=1.11.5 redis-server=8.8.0 syft=1.44.0 terraform-provider-docker=4.2.0 traefik=3.7.1
 }
 
-# `make test` needs only the next five parts.
+# `make test` needs only the next six parts.
 
 install_traefik() {
     conda_install "$PWD/env" traefik=3.7.1
@@ -74,6 +74,21 @@ install_notation() { # neither Debian nor conda-forge has it
     export GOTOOLCHAIN=local CGO_ENABLED=0 GOFLAGS=-buildvcs=false
     go mod download "$module"
     go build -C "$(go env GOMODCACHE)/$module" -o "$target" ./cmd/notation
+}
+
+install_oidc() { # npm's oidc-provider
+    install_node
+    mkdir -p env/bin
+    ln -s "$(command -v node)" env/bin/node
+}
+
+install_keycloak() { # for `make test-keycloak`
+    need_maven
+    mvn -q -B dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:26.4.0:tar.gz -DoutputDirectory=.
+    mkdir env
+    tar -xzf keycloak-*.tar.gz -C env --strip-components=1
+    rm keycloak-*.tar.gz
+    ln -s "$(command -v java)" env/bin/java
 }
 
 install_prometheus() { # the stable suite keeps this upstream version
