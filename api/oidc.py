@@ -13,15 +13,15 @@ from api.types.providers import ProviderMetadata
 from process.printable import sanitize_line
 
 MAX_TOKEN_BYTES: Final = 64 << 10
-MAX_RESPONSE_BYTES: Final = 1 << 20
-LOOPBACK_HOSTS: Final = ("127.0.0.1", "localhost")
+_LOOPBACK_HOSTS: Final = ("127.0.0.1", "localhost")
 
 
 class ProviderUnavailable(Unavailable):
     """A provider does not answer, or its response is invalid."""
 
     def __init__(self, provider: str, reason: str) -> None:
-        super().__init__(f"cannot use the provider {provider}: {sanitize_line(reason)}")
+        self.reason = sanitize_line(reason)
+        super().__init__(f"cannot use the provider {provider}: {self.reason}")
 
 
 def is_secure_url(url: str) -> bool:
@@ -34,7 +34,12 @@ def is_secure_url(url: str) -> bool:
         return False
     if not parts.hostname or "@" in parts.netloc:
         return False
-    return parts.scheme == "https" or (parts.scheme == "http" and parts.hostname in LOOPBACK_HOSTS)
+    return parts.scheme == "https" or (parts.scheme == "http" and parts.hostname in _LOOPBACK_HOSTS)
+
+
+def is_loopback_redirect(url: str) -> bool:
+    """Return whether `skep login` can receive a browser's redirect to a URL."""
+    return url.startswith("http://") and is_secure_url(url) and not {"?", "#"} & set(url)
 
 
 def build_discovery_url(issuer: str) -> str:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import re
 from typing import Final
-from urllib.parse import urlsplit
 
 from api.access.identity import CERTIFICATE_PREFIX, SERVICE_PREFIX, UNIX_PREFIX
 from api.errors import InvalidArgument
 from api.label_values import parse_duration
-from api.oidc import LOOPBACK_HOSTS, is_secure_url
+from api.oidc import is_loopback_redirect, is_secure_url
 from api.types.providers import LoginProvider, Provider
 from manager.access.oidc.core.job_rules import find_rule_problem
 from process.printable import sanitize_line
@@ -22,7 +21,7 @@ _DEFAULT_REDIRECT_URI: Final = "http://127.0.0.1/callback"
 _PERSON_LIFETIME_S: Final = 8 * 3600
 _JOB_LIFETIME_S: Final = 3600
 _MIN_LIFETIME_S: Final = 60
-_MAX_LIFETIME_S: Final = 30 * 24 * 3600
+_MAX_LIFETIME_S: Final = 24 * 3600
 _MAX_RULES: Final = 1000
 
 
@@ -45,7 +44,9 @@ def get_lifetime_s(provider: Provider) -> int:
 def describe_provider(provider: Provider) -> LoginProvider:
     """Return the settings that anybody may read, with their defaults. The rules stay private."""
     if not provider.ClientID:
-        return LoginProvider(Name=provider.Name, Issuer=provider.Issuer, Audience=provider.Audience)
+        return LoginProvider(
+            Name=provider.Name, Issuer=provider.Issuer, CA=provider.CA, Audience=provider.Audience
+        )
     return LoginProvider(
         Name=provider.Name,
         Issuer=provider.Issuer,
@@ -69,7 +70,7 @@ def _find_common_problem(provider: Provider) -> str:
     ):
         return "ca must hold certificates in PEM format, and no private key"
     if not _MIN_LIFETIME_S <= get_lifetime_s(provider) <= _MAX_LIFETIME_S:
-        return "lifetime must be a duration from 1m to 30d, such as 8h"
+        return "lifetime must be a duration from 1m to 24h, such as 8h"
     return ""
 
 
@@ -78,7 +79,7 @@ def _find_client_problem(provider: Provider) -> str:
         return "client-id is for people, and audience and rules for CI jobs: define two providers"
     if not all(_SCOPE.fullmatch(scope) for scope in provider.Scopes):
         return "scopes must be a list of single words, such as [profile, groups]"
-    if provider.RedirectURI and not _is_loopback_redirect(provider.RedirectURI):
+    if provider.RedirectURI and not is_loopback_redirect(provider.RedirectURI):
         return "redirect-uri must be a loopback address, such as http://localhost:8250/callback"
     return ""
 
@@ -102,10 +103,3 @@ def _find_job_problem(provider: Provider) -> str:
         if problem := find_rule_problem(rule):
             return f"rule {number}: {problem}"
     return ""
-
-
-def _is_loopback_redirect(url: str) -> bool:
-    if not is_secure_url(url) or re.search("[?#]", url):
-        return False
-    parts = urlsplit(url)
-    return parts.scheme == "http" and parts.hostname in LOOPBACK_HOSTS

@@ -1,0 +1,121 @@
+"""The client's requests to a provider. They use the proxies that the environment names."""
+
+from __future__ import annotations
+
+import ssl
+import urllib.request
+from collections.abc import Mapping
+from http import HTTPStatus
+from http.client import HTTPException
+from typing import Final, TypeVar
+from urllib.parse import urlencode, urlsplit
+
+import msgspec
+from msgspec import Struct
+
+from api.errors import Unauthenticated
+from api.oidc import ProviderUnavailable, build_discovery_url, decode_metadata, is_secure_url
+from api.trust import add_ca_certificates, allow_partial_chain
+from api.types.providers import LoginProvider, ProviderMetadata
+from process.printable import sanitize_line
+
+T = TypeVar("T")
+
+_TIMEOUT_S: Final = 30
+_MAX_RESPONSE_BYTES: Final = 1 << 20
+
+
+class ProviderRefused(Unauthenticated):
+    """A provider answered with an error of OAuth, such as `access_denied`."""
+
+    def __init__(self, provider: str, code: str, description: str) -> None:
+        reason = sanitize_line(f"{description} ({code})" if description else code)
+        super().__init__(f"the provider {provider} refused the login: {reason}")
+        self.code = code
+
+
+class _ErrorResponse(Struct):
+    error: str
+    error_description: str | None = None
+
+
+class _TokenResponse(Struct):
+    id_token: str
+
+
+class ProviderClient:
+    """Sends requests to one provider. Errors of all methods: ProviderUnavailable, ProviderRefused.
+
+    It follows no redirect, so that a code or token reaches no other host.
+    """
+
+    def __init__(self, provider: LoginProvider) -> None:
+        self.provider = provider
+        self._opener = urllib.request.OpenerDirector()
+        self._opener.add_handler(urllib.request.ProxyHandler())
+        self._opener.add_handler(urllib.request.HTTPHandler())
+        self._opener.add_handler(urllib.request.HTTPSHandler(context=_create_context(provider.CA)))
+        self._opener.add_handler(urllib.request.UnknownHandler())
+
+    def discover(self) -> ProviderMetadata:
+        """Return the provider's endpoints."""
+        content = self._send(build_discovery_url(self.provider.Issuer), None, {})
+        return decode_metadata(self.provider.Name, self.provider.Issuer, content)
+
+    def get(self, url: str, kind: type[T], headers: Mapping[str, str]) -> T:
+        """Return the JSON at a URL."""
+        return self._decode(url, self._send(url, None, headers), kind)
+
+    def post(self, url: str, kind: type[T], form: Mapping[str, str]) -> T:
+        """Send a form together with the client's id; return the response's JSON."""
+        fields = {"client_id": self.provider.ClientID, **form}
+        if self.provider.PublicClientSecret:
+            fields["client_secret"] = self.provider.PublicClientSecret
+        return self._decode(url, self._send(url, urlencode(fields).encode(), {}), kind)
+
+    def request_id_token(self, metadata: ProviderMetadata, form: Mapping[str, str]) -> str:
+        """Exchange a code for an ID token. The other tokens of the response are dropped."""
+        return self.post(metadata.token_endpoint, _TokenResponse, form).id_token
+
+    def _send(self, url: str, data: bytes | None, headers: Mapping[str, str]) -> bytes:
+        if not is_secure_url(url):
+            raise ProviderUnavailable(self.provider.Name, "an endpoint is missing, or not HTTPS")
+        headers = {"Accept": "application/json", "User-Agent": "skep", **headers}
+        request = urllib.request.Request(url, data, headers)  # noqa: S310 - checked above
+        try:
+            with self._opener.open(request, timeout=_TIMEOUT_S) as response:
+                status, content = response.status, response.read(_MAX_RESPONSE_BYTES + 1)
+        except OSError as error:
+            raise self._fail(url, str(getattr(error, "reason", None) or error)) from None
+        except (HTTPException, ValueError) as error:  # the text may quote a header
+            raise self._fail(url, f"invalid request or response ({type(error).__name__})") from None
+        if len(content) > _MAX_RESPONSE_BYTES:
+            raise self._fail(url, f"the response is larger than {_MAX_RESPONSE_BYTES} bytes")
+        if status == HTTPStatus.OK:
+            return bytes(content)
+        try:
+            refusal = msgspec.json.decode(content, type=_ErrorResponse)
+        except ValueError:
+            refusal = None
+        if refusal is None or data is None or status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            raise self._fail(url, f"status {status}")
+        raise ProviderRefused(self.provider.Name, refusal.error, refusal.error_description or "")
+
+    def _decode(self, url: str, content: bytes, kind: type[T]) -> T:
+        try:  # some providers send numbers as strings
+            return msgspec.json.decode(content, type=kind, strict=False)
+        except ValueError as error:
+            raise self._fail(url, f"invalid response ({error})") from None
+
+    def _fail(self, url: str, reason: str) -> ProviderUnavailable:
+        address = urlsplit(url)._replace(query="").geturl()
+        return ProviderUnavailable(self.provider.Name, f"{address}: {reason}")
+
+
+def _create_context(ca_pem: str) -> ssl.SSLContext:
+    if not ca_pem:
+        return ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    add_ca_certificates(context, ca_pem.encode())
+    allow_partial_chain(context)
+    return context

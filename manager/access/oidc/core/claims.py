@@ -1,0 +1,110 @@
+"""Derive a user's name and groups from the claims of a verified token."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from msgspec import Struct
+
+from api.errors import Unauthenticated
+from api.types.providers import Provider
+from manager.access.oidc.core.job_rules import REF_CLAIMS, REPOSITORY_CLAIMS, find_job_rule
+from manager.access.oidc.core.tokens import InvalidIdToken
+from process.printable import sanitize_line
+
+_DEFAULT_NAME_CLAIM: Final = "preferred_username"
+_DEFAULT_GROUPS_CLAIM: Final = "groups"
+_MAX_NAME_LENGTH: Final = 256
+_MAX_GROUPS: Final = 1000
+
+
+class ProviderUser(Struct, frozen=True, kw_only=True):
+    """The user that a token stands for. `name` and `groups` begin with the provider's name.
+
+    subject:  the provider's id for a person; the rule's user for a CI job.
+    """
+
+    name: str
+    groups: list[str]
+    issuer: str
+    subject: str
+
+
+class GroupOverage(Unauthenticated):
+    """The provider left the groups out of a token, as Entra ID does above 200."""
+
+    def __init__(self, user: str) -> None:
+        super().__init__(
+            f"group overage: {user} is in too many groups, so the provider left them out of the ID "
+            "token; an administrator must make it send only the application's groups, or app roles"
+        )
+
+
+def derive_user(provider: Provider, claims: Mapping[str, Any]) -> ProviderUser:
+    """Return the person or CI job behind a token. Errors: Unauthenticated."""
+    if not provider.ClientID:
+        return _derive_job_user(provider, claims)
+    if not _is_valid_name(claims["sub"]):
+        raise InvalidIdToken("its claim sub is invalid")
+    name = f"{provider.Name}:{_read_name(provider, claims)}"
+    groups = [f"{provider.Name}:{group}" for group in _read_groups(provider, claims, name)]
+    return ProviderUser(name=name, groups=groups, issuer=provider.Issuer, subject=claims["sub"])
+
+
+def _derive_job_user(provider: Provider, claims: Mapping[str, Any]) -> ProviderUser:
+    rule = find_job_rule(provider.Rules, claims)
+    if rule is None:
+        names = (name for name in (*REPOSITORY_CLAIMS, *REF_CLAIMS) if claims.get(name))
+        job = ", ".join(f"{name}={claims[name]}" for name in names) or f"sub={claims['sub']}"
+        raise Unauthenticated(
+            f"no rule of the provider {provider.Name} admits this job ({sanitize_line(job)})"
+        )
+    name = f"{provider.Name}:{rule.User}"
+    return ProviderUser(name=name, groups=[], issuer=provider.Issuer, subject=rule.User)
+
+
+def _read_name(provider: Provider, claims: Mapping[str, Any]) -> str:
+    claim = provider.NameClaim or _DEFAULT_NAME_CLAIM
+    name = _find_claim(claims, claim)
+    if name is None:
+        raise InvalidIdToken(
+            f"it lacks the claim {claim}: check name-claim and scopes of the provider "
+            f"{provider.Name}; its claims are {', '.join(sorted(claims))}"
+        )
+    if not _is_valid_name(name):
+        raise InvalidIdToken(f"{claim} must be up to {_MAX_NAME_LENGTH} printable characters")
+    if claim == "email" and claims.get("email_verified", True) not in (True, "true"):
+        raise InvalidIdToken(f"the provider has not verified the address {name}")
+    return str(name)
+
+
+def _read_groups(provider: Provider, claims: Mapping[str, Any], user: str) -> list[str]:
+    claim = provider.GroupsClaim or _DEFAULT_GROUPS_CLAIM
+    value = _find_claim(claims, claim)
+    if value is None:
+        is_elsewhere = _find_claim(claims, f"_claim_names.{claim}") is not None
+        if is_elsewhere or (claim == _DEFAULT_GROUPS_CLAIM and claims.get("hasgroups")):
+            raise GroupOverage(user)
+        return []
+    groups = value if isinstance(value, list) else [value]
+    if len(groups) > _MAX_GROUPS or not all(map(_is_valid_name, groups)):
+        raise InvalidIdToken(
+            f"{claim} must be a list of up to {_MAX_GROUPS} names, "
+            f"each of up to {_MAX_NAME_LENGTH} printable characters"
+        )
+    return sorted(set(groups))
+
+
+def _find_claim(claims: Mapping[str, Any], path: str) -> object:
+    """Return a claim, which may be nested. A name may contain dots, as a URL does."""
+    if path in claims:
+        return claims[path]
+    for name, value in claims.items():
+        if isinstance(value, dict) and path.startswith(f"{name}."):
+            return _find_claim(value, path.removeprefix(f"{name}."))
+    return None
+
+
+def _is_valid_name(name: object) -> bool:
+    return isinstance(name, str) and 0 < len(name) <= _MAX_NAME_LENGTH and name.isprintable()

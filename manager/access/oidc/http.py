@@ -1,0 +1,25 @@
+"""Fetch a provider's public documents."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import Final
+
+from api.oidc import ProviderUnavailable
+from api.types.providers import Provider
+from manager.adapters.http_client import HttpRequestFailed, request
+from manager.core.credentials import HttpCredentials
+
+_TIMEOUT_S: Final = 5.0
+
+
+async def fetch_document(provider: Provider, url: str) -> bytes:
+    """Return up to a megabyte, without following redirects. Errors: ProviderUnavailable."""
+    credentials = HttpCredentials(ca_certificates=provider.CA)
+    try:
+        status, content = await request("GET", url, None, _TIMEOUT_S, credentials=credentials)
+    except HttpRequestFailed as error:
+        raise ProviderUnavailable(provider.Name, f"{url}: {error}") from error
+    if status != HTTPStatus.OK:
+        raise ProviderUnavailable(provider.Name, f"{url} answered with status {status}")
+    return content

@@ -1,0 +1,134 @@
+"""Fetch and cache the signing keys of providers."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+import structlog
+from joserfc import jwk
+from joserfc.errors import JoseError
+from msgspec import Struct
+
+from api.oidc import ProviderUnavailable, build_discovery_url, decode_metadata
+from api.types.providers import Provider
+from manager.access.oidc.core.tokens import IdToken, UnknownSigningKey, verify_id_token
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+FetchDocument = Callable[[Provider, str], Awaitable[bytes]]
+"""Returns the content at one of a provider's URLs. Errors: ProviderUnavailable."""
+
+MIN_FETCH_INTERVAL_S: Final = 2.0
+REFRESH_AFTER_S: Final = 300.0
+"""After this time, a key that the provider has withdrawn is no longer accepted."""
+MAX_KEY_AGE_S: Final = 3600.0
+"""The limit for keys that cannot be refreshed."""
+_MAX_KEYS: Final = 100
+
+
+class KeyCache:
+    """Verifies ID tokens, and fetches keys only when a login needs them."""
+
+    def __init__(self, clock: Clock, fetch: FetchDocument) -> None:
+        self._clock = clock
+        self._fetch = fetch
+        self._issuers: dict[tuple[str, str], _IssuerKeys] = {}
+
+    async def verify(self, text: str, provider: Provider) -> IdToken:
+        """Verify a provider's token. Errors: InvalidIdToken, ProviderUnavailable."""
+        key = (provider.Issuer, provider.CA)
+        if key not in self._issuers:
+            self._issuers[key] = _IssuerKeys(self._clock, self._fetch)
+        return await self._issuers[key].verify(text, provider)
+
+    def retain(self, providers: Iterable[Provider]) -> None:
+        """Forget the keys of all other providers."""
+        for key in self._issuers.keys() - {(p.Issuer, p.CA) for p in providers}:
+            del self._issuers[key]
+
+    def get_failure(self, provider: Provider) -> str:
+        """Return the reason why the last fetch of a provider's keys failed; "" if it did not."""
+        keys = self._issuers.get((provider.Issuer, provider.CA))
+        return "" if keys is None else keys.failure
+
+
+class _IssuerKeys:
+    """The keys of one issuer. Concurrent logins share a fetch, and wait if the last was recent."""
+
+    def __init__(self, clock: Clock, fetch: FetchDocument) -> None:
+        self.failure = ""
+        self._clock = clock
+        self._fetch = fetch
+        self._keys = jwk.KeySet([])
+        self._fetched_s = -math.inf
+        self._attempted_s = -math.inf
+        self._attempts = 0
+        self._lock = asyncio.Lock()
+
+    async def verify(self, text: str, provider: Provider) -> IdToken:
+        if self._age_s < REFRESH_AFTER_S:
+            with suppress(UnknownSigningKey):
+                return self._verify(text, provider)
+        await self._refresh(provider)
+        if not self.failure:
+            return self._verify(text, provider)
+        if self._age_s < MAX_KEY_AGE_S:
+            with suppress(UnknownSigningKey):
+                return self._verify(text, provider)
+        raise ProviderUnavailable(provider.Name, self.failure)
+
+    @property
+    def _age_s(self) -> float:
+        return self._clock.now_s() - self._fetched_s
+
+    def _verify(self, text: str, provider: Provider) -> IdToken:
+        return verify_id_token(text, provider, self._keys, self._clock.now_ns() // 10**9)
+
+    async def _refresh(self, provider: Provider) -> None:
+        attempts = self._attempts
+        async with self._lock:
+            if self._attempts != attempts:
+                return
+            if (delay_s := self._attempted_s + MIN_FETCH_INTERVAL_S - self._clock.now_s()) > 0:
+                await self._clock.sleep(delay_s)
+            self._attempted_s = self._clock.now_s()
+            try:
+                self._keys = await self._fetch_keys(provider)
+                self._fetched_s, self.failure = self._clock.now_s(), ""
+            except ProviderUnavailable as error:
+                if error.reason != self.failure:
+                    log.warning("provider.unavailable", provider=provider.Name, error=error.reason)
+                self.failure = error.reason
+            self._attempts += 1
+
+    async def _fetch_keys(self, provider: Provider) -> jwk.KeySet:
+        content = await self._fetch(provider, build_discovery_url(provider.Issuer))
+        url = decode_metadata(provider.Name, provider.Issuer, content).jwks_uri
+        keys = await asyncio.to_thread(_import_keys, await self._fetch(provider, url))
+        if not keys:
+            raise ProviderUnavailable(provider.Name, f"{url} has no public key for signatures")
+        return keys
+
+
+class _KeySetDocument(Struct):
+    keys: list[dict[str, Any]]
+
+
+def _import_keys(content: bytes) -> jwk.KeySet:
+    """Return a document's public keys for signatures. RFC 7517 says to skip unusable keys."""
+    try:
+        entries = msgspec.json.decode(content, type=_KeySetDocument).keys
+    except (ValueError, RecursionError):
+        entries = []
+    keys = []
+    for entry in entries[:_MAX_KEYS]:
+        with suppress(JoseError, ValueError, TypeError, KeyError):
+            if entry.get("use", "sig") == "sig" and not (key := jwk.import_key(entry)).is_private:
+                keys.append(key)
+    return jwk.KeySet(keys)

@@ -1,0 +1,56 @@
+"""A browser for login pages: it follows redirects, and submits each form that it is shown.
+
+    python browser.py CA_FILE ACCOUNT URL
+
+The account's name is also its password.
+"""
+
+from __future__ import annotations
+
+import ssl
+import sys
+import urllib.request
+from html.parser import HTMLParser
+from urllib.parse import urlencode, urljoin
+
+_MAX_PAGES = 10
+
+
+class _FirstForm(HTMLParser):
+    def __init__(self, page: str) -> None:
+        super().__init__()
+        self.actions: list[str] = []
+        self.fields: dict[str, str] = {}
+        self.feed(page)
+
+    def handle_starttag(self, tag: str, attrs: list) -> None:
+        attributes = dict(attrs)
+        if tag == "form":
+            self.actions.append(attributes.get("action", ""))
+        elif tag == "input" and len(self.actions) == 1 and attributes.get("type") != "submit":
+            self.fields[attributes.get("name", "")] = attributes.get("value") or ""
+
+
+def log_in(ca_file: str, account: str, url: str) -> str:
+    """Go through a provider's pages as an account; return the last page."""
+    context = ssl.create_default_context(cafile=ca_file)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    opener = urllib.request.build_opener(
+        urllib.request.ProxyHandler({}),
+        urllib.request.HTTPSHandler(context=context),
+        urllib.request.HTTPCookieProcessor(),
+    )
+    data = None
+    for _ in range(_MAX_PAGES):
+        with opener.open(url, data, timeout=60) as response:
+            page, url = response.read().decode(), response.url
+        form = _FirstForm(page)
+        if not form.actions:
+            return page
+        typed = {name: account for name in ("login", "username", "password") if name in form.fields}
+        url, data = urljoin(url, form.actions[0]), urlencode(form.fields | typed).encode()
+    raise AssertionError(f"the login does not end: {page}")
+
+
+if __name__ == "__main__":
+    log_in(*sys.argv[1:])
