@@ -1,0 +1,1 @@
+"""The entitlements that fields need, and the references that a scope allows."""

@@ -1,0 +1,80 @@
+"""Decide which objects, names and labels the objects of a stack may use."""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+from api.access.scopes import ScopeIndex
+from api.errors import PermissionDenied
+from api.types.access import AccessScope
+
+ListedKind = Literal["network", "volume", "secret", "config"]
+"""The kinds whose names a scope can list."""
+
+_RESERVED_LABEL_PREFIXES: Final = (
+    "com.docker.swarm.",
+    "internal.skep.",
+    "skep.claim",
+    "skep.socket.",
+)
+
+
+def get_listed_names(scope: AccessScope, kind: ListedKind) -> list[str]:
+    """Return the names of the objects outside a scope that it may use."""
+    names: list[str] = getattr(scope, _get_key(kind))
+    return names
+
+
+def may_refer(scopes: ScopeIndex, stack: str, kind: ListedKind, name: str, owner: str) -> bool:
+    """Return whether the scope of a stack owns or lists an object. Without a scope, all may."""
+    scope = scopes.by_stack.get(stack)
+    return (
+        scope is None
+        or scopes.by_stack.get(owner) is scope
+        or name in get_listed_names(scope, kind)
+    )
+
+
+def check_reference(
+    scopes: ScopeIndex, stack: str, kind: ListedKind, name: str, owner: str
+) -> None:
+    """Refuse an object that the scope of a stack may not use. Errors: PermissionDenied."""
+    if not may_refer(scopes, stack, kind, name, owner):
+        raise PermissionDenied(
+            f"the stack {stack} lacks the right 'use {kind}' on {name}, which its scope neither "
+            f"owns nor lists in {_get_key(kind)}"
+        )
+
+
+def check_unlisted(scopes: ScopeIndex, kind: ListedKind, name: str) -> None:
+    """Refuse a new object with a name that a scope lists. Errors: PermissionDenied."""
+    if any(name in get_listed_names(scope, kind) for scope in scopes.by_name.values()):
+        raise PermissionDenied(
+            f"a scope lists {name} in {_get_key(kind)}, so only an administrator may create it"
+        )
+
+
+def check_shared_name(scopes: ScopeIndex, stack: str, name: str, network: str) -> None:
+    """Refuse a DNS name on a shared network that could capture the traffic of other scopes.
+
+    These are names that another scope has reserved, and domain names. Errors: PermissionDenied.
+    """
+    reserving_stack = scopes.find_reserving_stack(name)
+    if reserving_stack:
+        is_allowed = scopes.by_stack[reserving_stack] is scopes.by_stack.get(stack)
+    else:
+        is_allowed = "." not in name
+    if not is_allowed:
+        raise PermissionDenied(
+            f"the name {name} on the shared network {network} could hide another scope's "
+            f"service or a domain: begin it with {stack}_"
+        )
+
+
+def is_reserved_label(key: str) -> bool:
+    """Return whether only Skep may set a label on a node's objects, since programs trust it."""
+    return key.startswith(_RESERVED_LABEL_PREFIXES)
+
+
+def _get_key(kind: ListedKind) -> str:
+    return f"{kind.capitalize()}s"
