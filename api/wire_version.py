@@ -15,6 +15,7 @@ from msgspec import Struct
 
 from api.additions import compute_min_version
 from api.types.assignments import AssignedSecret, AssignedTask
+from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import NodeDescription, PluginDescription
 from api.types.tasks import TaskStatus
 
@@ -22,10 +23,14 @@ VERSION: Final = 2
 
 ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     AssignedSecret: {"LeaseLabels": 2},
-    AssignedTask: {"ReloadNumber": 2},
+    AssignedTask: {"ReloadNumber": 2, "Owner": 1},
+    ClusterNetwork: {"Owner": 1},
     TaskStatus: {"Reload": 2},
 }
-"""The fields added after version 1, by Struct, with the version that introduced them."""
+"""The fields added after version 1, by Struct, with the oldest version that may receive them.
+
+That is 1 for an owner: older nodes enforce no policy, and lose nothing by ignoring it.
+"""
 
 _PLUGIN_TYPE: Final = "Skep"
 _PLUGIN_NAME: Final = "tasks.v"

@@ -289,7 +289,7 @@ def _wire(
         app=app,
         enforcer=access.enforcer,
         grpc_services=_create_grpc_services(
-            cluster_env, consensus, status, leader, tls, app, tunnels, clock
+            cluster_env, store, consensus, status, leader, tls, app, tunnels, clock
         ),
         start_term=leader.start_term,
     )
@@ -325,9 +325,11 @@ def _create_app(
     tunnels: Tunnels,
     access: ManagerAccess,
 ) -> ManagerHttpApi:
-    app = ManagerHttpApi(manager_env.leadership, client, cluster_env.store, access.control)
+    app = ManagerHttpApi(manager_env.leadership, client, manager_env.store, access.control)
     app.state.enforcer = access.enforcer
-    app.add_forwarder(lambda inner: TunnelForwarder(inner, tunnels, cluster_env.store.view))
+    app.add_forwarder(
+        lambda inner: TunnelForwarder(inner, tunnels, cluster_env.store.view, access.control)
+    )
     app.state.cluster_env = cluster_env
     app.state.manager_env = manager_env
     app.state.events_env = EventsEnv(
@@ -341,6 +343,7 @@ def _create_app(
 
 def _create_grpc_services(
     env: ClusterEnv,
+    store: ReplicatedStore,
     consensus: Consensus,
     status: RaftStatusView,
     leader: CurrentLeaderServices,
@@ -362,13 +365,13 @@ def _create_grpc_services(
             leader.create_getter(lambda term: term.overlays),
             leader.create_getter(lambda term: term.network_keys),
             leader.create_getter(lambda term: term.monitor.reports),
-            env.store,
+            store,
             clock,
         ),
         tunnels=TunnelService(tunnels, leader.create_getter(lambda term: term.node_broker)),
         ca=CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
         access=AccessService(leader.create_getter(lambda term: term.access_feed)),
-        identity=IdentityService(env.store, consensus.read_barrier),
+        identity=IdentityService(store, consensus.read_barrier),
         logs=LogsService(
             leader.create_getter(lambda term: term.log_broker),
             leader.create_getter(lambda term: term.node_broker),

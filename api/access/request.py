@@ -24,6 +24,7 @@ class OwnedObject(Struct, frozen=True):
 
     stack: str
     id: str = ""
+    name: str = ""
 
 
 Detail = str | int | bool | list[str]

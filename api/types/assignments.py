@@ -32,7 +32,8 @@ class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Status is the last status reported to the managers, for a node that has lost its local state.
     Ports are the service's published ports. RegistryAuth holds the image's registry credentials in
     the X-Registry-Auth format; nodes do not persist it. ReloadNumber changes when a running task is
-    to switch to the versions of secrets and configs that Spec now names.
+    to switch to the versions of secrets and configs that Spec now names. Owner is the stack that
+    owns the service.
     """
 
     ID: str
@@ -52,6 +53,7 @@ class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
     JobIteration: int | None = None
     RegistryAuth: str = ""
     ReloadNumber: int = 0
+    Owner: str = ""
 
 
 class AssignedSecret(Struct, frozen=True, kw_only=True, omit_defaults=True):

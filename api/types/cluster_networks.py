@@ -96,11 +96,15 @@ class NetworkSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class ClusterNetwork(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
-    """A swarm network: its spec, and the state that the allocator has assigned."""
+    """A swarm network: its spec, and the state that the allocator has assigned.
+
+    Owner is the stack that owns it. Only nodes are told.
+    """
 
     Spec: NetworkSpec = field(default_factory=NetworkSpec)
     DriverState: Driver = field(default_factory=Driver)
     IPAMOptions: IPAMOptions | None = None
+    Owner: str = ""
 
 
 class NetworkAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -15,6 +15,7 @@ from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import ACCESS_SETTINGS, CREDENTIALS, USERS
 from manager.core.store.watch import WatchFilter
 from manager.store.replicated_store import ReplicatedStore
+from manager.tunnel.core.references import TaskFinder
 
 ACCESS_CHANGES: Final = (WatchFilter(ACCESS_SETTINGS), WatchFilter(USERS), WatchFilter(CREDENTIALS))
 
@@ -24,6 +25,7 @@ class StoreAccessSource:
 
     def __init__(self) -> None:
         self.store: ReplicatedStore | None = None
+        self._finder = TaskFinder()
 
     def get_policy(self) -> AccessPolicy | None:
         """Return the policy, or None."""
@@ -43,7 +45,7 @@ class StoreAccessSource:
         from manager.access.targets import find_owner  # noqa: PLC0415 - off in most clusters
 
         assert self.store is not None
-        return find_owner(self.store.view(), request)
+        return find_owner(self.store.view(), request, self._finder)
 
 
 @dataclass(frozen=True, slots=True)

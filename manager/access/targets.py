@@ -2,11 +2,84 @@
 
 from __future__ import annotations
 
+from typing import Any, Final
+
+from msgspec.structs import replace
+
 from api.access.request import AccessRequest, OwnedObject
+from manager.access.core.view import list_shared_names
+from manager.claims.operations import resolve_claim
+from manager.cluster.refs import resolve
+from manager.cluster.services.refs import resolve_service
+from manager.cluster.tasks.refs import resolve_task
+from manager.core.objects.owners import get_owner
+from manager.core.objects.task import Task
 from manager.core.store.query import View
+from manager.core.store.tables import CONFIGS, NETWORKS, SECRETS, Table
+from manager.secrets.core.history import list_versions
+from manager.secrets.core.names import get_original_name
+from manager.tunnel.core.references import TaskFinder
+
+_OPERATIONS_ON_NAMES: Final = frozenset(
+    {"SecretVersions", "SecretUsage", "ConfigVersions", "ConfigUsage"}
+)
+"""These also accept a name whose current version has been removed."""
 
 
-def find_owner(view: View, request: AccessRequest) -> OwnedObject:
-    """Return the object that a request's path names. Errors: NotFound."""
-    del view, request
-    return OwnedObject("")
+def find_owner(view: View, request: AccessRequest, finder: TaskFinder) -> OwnedObject:
+    """Return the object that a request's path names. Errors: NotFound, AmbiguousRef."""
+    ref = request.target
+    match request.operation.path.partition("/{")[0]:
+        case "/services":
+            service = resolve_service(view.services, ref)
+            owned = OwnedObject(get_owner(service), service.id, service.spec.Name)
+        case "/tasks":
+            owned = _describe_task(view, resolve_task(view.tasks, ref))
+        case "/containers":
+            owned = _describe_task(view, finder.require(view, ref))
+        case "/exec":
+            owned = replace(_describe_task(view, finder.require_exec(view, ref)), id="")
+        case "/stacks":
+            owned = OwnedObject(ref, name=ref)
+        case "/secrets":
+            owned = _find_version(view, SECRETS, request)
+        case "/configs":
+            owned = _find_version(view, CONFIGS, request)
+        case "/networks":
+            network = resolve(NETWORKS, view.networks, ref)
+            owner = get_owner(network) or _find_sharing_stack(request, NETWORKS, network.spec.Name)
+            owned = OwnedObject(owner, network.id, network.spec.Name)
+        case "/cluster/claims":
+            claim = resolve_claim(view, ref)
+            owned = OwnedObject(get_owner(claim), name=claim.name)
+        case _:
+            owned = OwnedObject("")
+    return owned
+
+
+def _describe_task(view: View, task: Task) -> OwnedObject:
+    return OwnedObject(get_owner(view.services.get(task.service_id)), task.id, task.name)
+
+
+def _find_version(view: View, table: Table[Any], request: AccessRequest) -> OwnedObject:
+    """Return a secret or config. Its operations act on all versions of its name."""
+    rows, ref, operation = view.rows(table), request.target, request.operation
+    versions = list_versions(rows, ref) if operation.name in _OPERATIONS_ON_NAMES else []
+    version = versions[-1] if versions else resolve(table, rows, ref)
+    name = get_original_name(version)
+    owner = get_owner(version)
+    if request.rights is not None:
+        others = {get_owner(other) for other in (*list_versions(rows, name), *rows.by(name=name))}
+        for other_owner in others - {owner}:
+            request.rights.require(operation.action, operation.resource, other_owner, ref)
+    return OwnedObject(owner or _find_sharing_stack(request, table, name), version.id, name)
+
+
+def _find_sharing_stack(request: AccessRequest, table: Table[Any], name: str) -> str:
+    """Return a stack of the user whose scope lists an object, which lets the user inspect it."""
+    rights, operation = request.rights, request.operation
+    if rights is None or operation.action != "inspect":
+        return ""
+    stacks = sorted(rights.get_stacks("inspect", operation.resource) or ())
+    scopes = rights.scopes.by_stack
+    return next((s for s in stacks if name in list_shared_names(scopes[s], table.kind)), "")

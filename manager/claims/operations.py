@@ -70,6 +70,16 @@ async def release_claim(env: ClusterEnv, name: str) -> None:
     await env.store.update(lambda tx: tx.claims.remove(_vacate_slot(tx, name).id))
 
 
+def resolve_claim(state: View | Transaction, name: str) -> Claim:
+    """Return the claim with the name `SERVICE.SLOT`. Errors: NoSuchClaim."""
+    service_name, _, slot = name.rpartition(".")
+    is_slot = slot.isdecimal() and len(slot) <= _MAX_SLOT_DIGITS
+    claim = state.claims.get(claim_id(service_name, int(slot))) if is_slot else None
+    if claim is None:
+        raise NoSuchClaim(name)
+    return claim
+
+
 def render_claim(view: View, claim: Claim) -> ClaimStatus:
     """Return a claim with the state of its slot."""
     node = view.nodes.get(claim.node_id)
@@ -109,11 +119,7 @@ def _vacate_slot(tx: Transaction, name: str) -> Claim:
 
     Otherwise a task on a down node would continue there later, without its claim.
     """
-    service_name, _, slot = name.rpartition(".")
-    is_slot = slot.isdecimal() and len(slot) <= _MAX_SLOT_DIGITS
-    claim = tx.claims.get(claim_id(service_name, int(slot))) if is_slot else None
-    if claim is None:
-        raise NoSuchClaim(name)
+    claim = resolve_claim(tx, name)
     for task in filter(is_member, _list_tasks(tx, claim)):
         if has_container(task) and is_up(tx.nodes.get(task.node_id)):
             raise ClaimInUse(claim)

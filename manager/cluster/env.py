@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
+from manager.access.redactor import Redactor
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.ports.confirmations import NodeConfirmations
@@ -14,7 +16,10 @@ from manager.ports.logs import ClusterLogs
 from manager.ports.members import RaftMembers
 from manager.ports.vault import FieldSource
 from manager.stats.core.store import StatsStore
-from manager.store.replicated_store import ReplicatedStore
+from manager.store.interface import Store
+
+if TYPE_CHECKING:
+    from api.access.rights import Rights
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,10 +28,11 @@ class ClusterEnv:
 
     `on_unlock_key_shown` is called before a client is shown the unlock key.
     The getters from `rollout_monitor` on return None except on the leader.
+    A restricted user's request has its own `store`, `rights` and `redactor`: see access/store.py.
     """
 
     node_id: str
-    store: ReplicatedStore
+    store: Store
     members: RaftMembers
     issuer: Issuer
     external_issuer: ExternalIssuer
@@ -38,3 +44,5 @@ class ClusterEnv:
     stats: Callable[[], StatsStore | None] = lambda: None
     vault: Callable[[], FieldSource | None] = lambda: None
     scaling_evaluations: Callable[[], Mapping[str, Evaluation] | None] = lambda: None
+    rights: Rights | None = None
+    redactor: Redactor = field(default_factory=Redactor)

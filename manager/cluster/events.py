@@ -8,10 +8,12 @@ from itertools import chain
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from api.errors import Unavailable
 from manager.cluster.manager_env import ManagerEnv
 from manager.core.object_events import ObjectEvent
+from manager.core.objects.owners import get_owner
 from manager.core.store.apply import StoreEvent
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import (
@@ -76,11 +78,12 @@ async def _catch_up(env: ManagerEnv) -> None:
 
 
 def _encode(env: ManagerEnv, events: list[StoreEvent]) -> bytes:
-    api_events = filter(None, chain.from_iterable(_to_api_events(env, event) for event in events))
+    api_events = chain.from_iterable(_to_api_events(env, event) for event in events)
     return b"".join(msgspec.json.encode(event) + b"\n" for event in api_events)
 
 
-def _to_api_events(env: ManagerEnv, event: StoreEvent) -> list[ObjectEvent | None]:
+def _to_api_events(env: ManagerEnv, event: StoreEvent) -> list[ObjectEvent]:
     is_rollout = event.kind == ROLLOUTS.kind
     subject = env.store.view().services.get(event.object.id) if is_rollout else event.object
-    return to_object_events(event, subject)
+    events = filter(None, to_object_events(event, subject))
+    return [replace(object_event, Owner=get_owner(subject)) for object_event in events]

@@ -13,6 +13,7 @@ from typing import Any, Generic, TypeAlias
 
 from msgspec.structs import replace
 
+from api.access.operation import Resource
 from api.cluster_errors import OnlyLabelsChange, UsedByServices
 from api.filters import Filters
 from api.ids import new_object_id
@@ -23,6 +24,7 @@ from manager.cluster.env import ClusterEnv
 from manager.cluster.object_filters import NameFilters
 from manager.cluster.refs import resolve
 from manager.core.objects.config import Config
+from manager.core.objects.owners import get_owner
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.secret_labels import find_label_referrers
@@ -95,7 +97,7 @@ async def list_objects(
     """Return the matching objects. Errors: InvalidFilter."""
     name_filters = NameFilters(filters)
     return [
-        kind.to_api(stored)
+        _render(env, kind, stored)
         for stored in env.store.view().rows(kind.table)
         if not kind.is_hidden(stored)
         and name_filters.matches(stored.id, stored.spec.Name, stored.spec.Labels)
@@ -104,7 +106,12 @@ async def list_objects(
 
 async def inspect_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> ClusterObject:
     """Return an object. Errors: a NotFound subclass, AmbiguousRef."""
-    return kind.to_api(resolve(kind.table, env.store.view().rows(kind.table), ref))
+    return _render(env, kind, resolve(kind.table, env.store.view().rows(kind.table), ref))
+
+
+def _render(env: ClusterEnv, kind: SecretOrConfigKind[T], stored: T) -> ClusterObject:
+    resource: Resource = "secret" if isinstance(stored, Secret) else "config"
+    return env.redactor.hide(kind.to_api(stored), resource, get_owner(stored))
 
 
 async def update_object(

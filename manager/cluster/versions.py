@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from manager.core.store.tables import T, Table
-from manager.store.replicated_store import ReplicatedStore
+from manager.store.interface import Store
 
 
 def effective_version(
-    store: ReplicatedStore,
+    store: Store,
     table: Table[T],
     current: T,
     version: int,

@@ -6,6 +6,7 @@ from api.types.cluster_networks import ClusterNetwork
 from api.types.objects import ObjectVersion
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.objects.network import Network
+from manager.core.objects.owners import get_owner
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from process.times import to_api_time
@@ -26,4 +27,5 @@ def network_to_api(network: Network) -> ClusterNetwork:
         Spec=network.spec,
         DriverState=network.driver_state,
         IPAMOptions=network.ipam,
+        Owner=get_owner(network),
     )

@@ -21,13 +21,14 @@ from manager.core.store.command import Action
 _ACTIONS = {Action.CREATE: "create", Action.UPDATE: "update", Action.REMOVE: "remove"}
 
 
-class ObjectEvent(Struct, frozen=True):
-    """An event of a node, service, network, secret or config."""
+class ObjectEvent(Struct, frozen=True, omit_defaults=True):
+    """An event of a node, service, network, secret or config. Owner is the object's stack."""
 
     Type: str
     Action: str
     ID: str
     Attributes: dict[str, str]
+    Owner: str = ""
 
 
 def to_object_event(event: StoreEvent) -> ObjectEvent | None:

@@ -9,10 +9,10 @@ from manager.core.store.transaction import Transaction
 from manager.identity.core.documents import describe_keys
 from manager.identity.core.keyring import find_key, publish_key, rotate_keys
 from manager.identity.signing import generate_key
-from manager.store.replicated_store import ReplicatedStore
+from manager.store.interface import Store
 
 
-async def ensure_active_key(store: ReplicatedStore) -> SigningKey:
+async def ensure_active_key(store: Store) -> SigningKey:
     """Return the key that signs. The leader creates the first key when it is first needed.
 
     Errors:  FeatureUnavailable, NotLeader.
@@ -30,15 +30,13 @@ async def ensure_active_key(store: ReplicatedStore) -> SigningKey:
     return await store.update(change)
 
 
-async def list_keys(store: ReplicatedStore) -> list[SigningKeyStatus]:
+async def list_keys(store: Store) -> list[SigningKeyStatus]:
     """Return the public keys; there is at least one. Errors: as `ensure_active_key`."""
     await ensure_active_key(store)
     return describe_keys(store.view())
 
 
-async def rotate_key(
-    store: ReplicatedStore, *, is_now: bool, is_revoking: bool
-) -> list[SigningKeyStatus]:
+async def rotate_key(store: Store, *, is_now: bool, is_revoking: bool) -> list[SigningKeyStatus]:
     """Publish the next key, or with a flag activate it; return the keys. Errors: Conflict."""
     new_key = await generate_key()
     await store.update(lambda tx: rotate_keys(tx, new_key, is_now=is_now, is_revoking=is_revoking))

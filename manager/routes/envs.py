@@ -8,6 +8,8 @@ from typing import Annotated, Any
 
 from fastapi import Depends, Request
 
+from api.access.operation import Operation, Reach
+from api.http.principals import get_access_request
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
 from manager.events.env import EventsEnv
@@ -23,7 +25,23 @@ def _create_dependency(name: str) -> Callable[[Request], Awaitable[Any]]:
     return get_env
 
 
-Cluster = Annotated[ClusterEnv, Depends(_create_dependency("cluster_env"))]
+async def _get_cluster_env(request: Request) -> ClusterEnv:
+    env: ClusterEnv = request.app.state.cluster_env
+    checked = get_access_request(request.scope)
+    if checked is None or checked.rights is None or not _concerns_stacks(checked.operation):
+        return env
+    from manager.access.store import restrict_env  # noqa: PLC0415 - off in most clusters
+
+    return restrict_env(env, checked.rights, checked.operation)
+
+
+def _concerns_stacks(operation: Operation) -> bool:
+    """Return False for logins, grants and the like, whose routes apply rules of their own."""
+    is_open = operation.reach in (Reach.PUBLIC, Reach.SELF)
+    return not is_open and operation.resource not in ("access", "audit")
+
+
+Cluster = Annotated[ClusterEnv, Depends(_get_cluster_env)]
 Events = Annotated[EventsEnv, Depends(_create_dependency("events_env"))]
 Manager = Annotated[ManagerEnv, Depends(_create_dependency("manager_env"))]
 

@@ -8,7 +8,9 @@ from fastapi import APIRouter, Request
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from api.access.request import OwnedObject
 from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.principals import get_access_request
 from api.http.query import Query
 from api.types.networks import NetworkCreateRequest
 from api.versions import get_api_version
@@ -41,13 +43,28 @@ async def post_network(
 @router.get("/networks/{ref}")
 async def get_network(ref: str, env: Cluster, query: Query, request: Request) -> JsonResponse:
     """Inspect a swarm-scoped network. `Status` is included from API 1.52."""
-    network = await inspect_network(env, ref, is_verbose=query.boolean("verbose"))
+    network = await inspect_network(
+        env, _authorize(request, ref), is_verbose=query.boolean("verbose")
+    )
     has_status = get_api_version(request) >= _STATUS_SINCE
     return JsonResponse(network if has_status else replace(network, Status=UNSET))
 
 
 @router.delete("/networks/{ref}")
-async def delete_network(ref: str, env: Cluster) -> EmptyResponse:
+async def delete_network(ref: str, env: Cluster, request: Request) -> EmptyResponse:
     """Remove a swarm-scoped network: 400 while services use it."""
-    await remove_network(env, ref)
+    await remove_network(env, _authorize(request, ref))
     return EmptyResponse()
+
+
+def _authorize(request: Request, ref: str) -> str:
+    """Check the user's right on a network, and return its id. Errors: NotFound, MissingRight.
+
+    The table cannot ask for this check: these rows also pass daemons, which know no owners.
+    """
+    checked = get_access_request(request.scope)
+    if checked is None or checked.rights is None:
+        return ref
+    owned: OwnedObject = request.app.state.enforcer.source.find_owner(checked)
+    checked.rights.require(checked.operation.action, "network", owned.stack, ref)
+    return owned.id

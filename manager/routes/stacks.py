@@ -52,7 +52,7 @@ async def get_stack_revisions(name: str, env: Cluster) -> JsonResponse:
 async def post_stack_plan(name: str, env: Cluster, deploy: _DeployBody) -> JsonResponse:
     """Show the changes and faults of a deploy, without changing anything."""
     _check_name(name, deploy)
-    return JsonResponse(await plan_stack(env, deploy))
+    return JsonResponse(env.redactor.hide(await plan_stack(env, deploy), "service", name))
 
 
 @router.post("/stacks/{name}/deploy", openapi_extra=describe(StackDeployResponse))
@@ -61,7 +61,8 @@ async def post_stack_deploy(
 ) -> JsonResponse:
     """Start a deploy: 400 with all faults if there are any, 409 during another deploy."""
     _check_name(name, deploy)
-    return JsonResponse(await deploy_stack(env, deploy, get_principal(request.scope)))
+    response = await deploy_stack(env, deploy, get_principal(request.scope))
+    return JsonResponse(env.redactor.hide(response, "service", name))
 
 
 @router.post("/stacks/{name}/rollback", openapi_extra=describe(StackDeployResponse))
@@ -69,7 +70,8 @@ async def post_stack_rollback(
     name: str, env: Cluster, request: Request, rollback: _RollbackBody
 ) -> JsonResponse:
     """Deploy an earlier revision again, or undo the deploy in progress."""
-    return JsonResponse(await roll_back_stack(env, name, rollback, get_principal(request.scope)))
+    response = await roll_back_stack(env, name, rollback, get_principal(request.scope))
+    return JsonResponse(env.redactor.hide(response, "service", name))
 
 
 def _check_name(name: str, deploy: StackDeployRequest) -> None:

@@ -11,7 +11,9 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.types.objects import Driver
 from api.types.secrets import SecretSpec
+from api.types.stacks import NAMESPACE_LABEL
 from manager.cluster.env import ClusterEnv
+from manager.core.objects.owners import get_owner
 from manager.core.objects.secret import Secret
 from manager.secrets.sources import find_source
 
@@ -31,7 +33,20 @@ async def complete_spec(env: ClusterEnv, spec: SecretSpec, current: Secret | Non
         spec = replace(spec, Labels=labels, Driver=Driver(spec.Driver.Name))
     if current is not None and keeps_value(current, spec):
         return spec
-    return replace(spec, Data=await source.fetch(env, Secret(id="", spec=spec)))
+    secret = Secret(id="", spec=spec, owner=_predict_owner(env, spec, current))
+    return replace(spec, Data=await source.fetch(env, secret))
+
+
+def _predict_owner(env: ClusterEnv, spec: SecretSpec, current: Secret | None) -> str:
+    """Return the field `owner` that the secret will have, since Vault is read with its identity."""
+    if env.rights is None:
+        return "" if current is None else current.owner
+    if current is not None:
+        env.rights.require("update", "secret", get_owner(current), spec.Name)
+        return get_owner(current)
+    from api.access.ownership import choose_owner  # noqa: PLC0415 - off in most clusters
+
+    return choose_owner(env.rights, "secret", spec.Name, spec.Labels.get(NAMESPACE_LABEL, ""))
 
 
 def keeps_value(current: Secret, spec: SecretSpec) -> bool:

@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from api.filters import Filters
 from api.types.cluster_stats import NodeStats, ServiceStats, StatsPage, StatsT, TaskStats
-from api.types.stacks import NAMESPACE_LABEL
 from manager.cluster.object_filters import NameFilters
 from manager.cluster.refs import resolve
 from manager.cluster.services.refs import resolve_service
+from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.store.query import View
@@ -96,7 +96,7 @@ def _select_services(cluster: View, filters: Filters) -> Iterator[Service]:
     services: Iterable[Service] = {service.id: service for service in named}.values()
     stacks = filters.get("stack", ())
     for service in services or cluster.services:
-        is_in_stacks = not stacks or service.spec.Labels.get(NAMESPACE_LABEL) in stacks
+        is_in_stacks = not stacks or get_owner(service) in stacks
         if is_in_stacks and not service.is_removed:
             yield service
 

@@ -12,13 +12,16 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from api.access.control import ALLOW_ALL, AccessControl
 from api.access.operation import Operation, Transfer
 from api.access.table import find_operation
-from api.errors import Conflict, NoSuchContainer, NoSuchExec, SkepError, Unavailable
+from api.errors import Conflict, NoSuchContainer, SkepError, Unavailable
+from api.http.app import AccessMiddleware
 from api.http.bodies import EncodedJsonResponse, JsonResponse, while_connected
-from api.ids import get_exec_container_prefix
+from api.http.principals import get_access_request, get_rights
 from api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
 from api.types.nodes import NodeState
+from manager.access.redactor import Redactor
 from manager.cluster.tasks.render import to_api
 from manager.core.dispatcher.member_names import get_container_id
 from manager.core.objects.task import Task
@@ -34,11 +37,18 @@ class TunnelForwarder:
     """ASGI middleware that serves the tunnelled operations, and passes on all others.
 
     It reads this manager's state without a read barrier, so that a missing container is a prompt
-    404 even without a leader.
+    404 even without a leader. It authorizes and records a request, and the node does so again.
     """
 
-    def __init__(self, app: ASGIApp, tunnels: Tunnels, get_view: Callable[[], View]) -> None:
+    def __init__(
+        self,
+        app: ASGIApp,
+        tunnels: Tunnels,
+        get_view: Callable[[], View],
+        access: AccessControl = ALLOW_ALL,
+    ) -> None:
         self._app = app
+        self._checked_app = AccessMiddleware(self._forward, access)
         self._tunnels = tunnels
         self._get_view = get_view
         self._finder = TaskFinder()
@@ -47,15 +57,21 @@ class TunnelForwarder:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Errors: NoSuchContainer, NoSuchExec, Unavailable, Conflict."""
         match = find_operation(scope["method"], scope["path"])
-        if match is None or not match[0].is_tunnelled:
-            await self._app(scope, receive, send)
-            return
-        operation, ref = match
+        is_tunnelled = match is not None and match[0].is_tunnelled
+        await (self._checked_app if is_tunnelled else self._app)(scope, receive, send)
+
+    async def _forward(self, scope: Scope, receive: Receive, send: Send) -> None:
+        # The access check may have replaced the client's reference by the id of its task.
+        match = find_operation(scope["method"], scope["path"])
+        assert match is not None
+        operation, resolved_ref = match
+        checked = get_access_request(scope)
+        ref = resolved_ref if checked is None else checked.target
         request, path = Request(scope, receive), scope["path"]
         if path.startswith("/exec/"):
             task = self._find_exec(operation, ref)
         else:
-            task = self._find_container(ref)
+            task = self._find_container(resolved_ref, ref)
             path = f"/containers/{get_container_id(task)}/{path.rpartition('/')[2]}"
         head = await build_request_head(request, path)
         if operation.name == "ContainerInspect" and is_task_reference(task, ref):
@@ -76,10 +92,8 @@ class TunnelForwarder:
             )
             await response(scope, receive, send)
 
-    def _find_container(self, ref: str) -> Task:
-        task = self._finder.find(self._get_view(), ref)
-        if task is None:
-            raise NoSuchContainer(ref)
+    def _find_container(self, resolved_ref: str, ref: str) -> Task:
+        task = self._finder.require(self._get_view(), resolved_ref)
         if not get_container_id(task):
             state, reason = task.status.State.name.lower(), task.status.Err or "it has no container"
             raise NoSuchContainer(f"{ref}: its task is {state}: {reason}")
@@ -88,10 +102,7 @@ class TunnelForwarder:
     def _find_exec(self, operation: Operation, exec_id: str) -> Task:
         if operation.name == "ExecInspect" and exec_id in self._interrupted_execs:
             raise ExecInterrupted
-        task = self._finder.find(self._get_view(), get_exec_container_prefix(exec_id))
-        if task is None:
-            raise NoSuchExec(exec_id)
-        return task
+        return self._finder.require_exec(self._get_view(), exec_id)
 
     async def _inspect_task(self, request: Request, task: Task, head: RequestHead) -> Response:
         """Return a response with the fields of both the container and the task.
@@ -113,7 +124,8 @@ class TunnelForwarder:
             raise NoSuchContainer(task.id)
         # Go ignores the case of keys, and takes the last: the Docker CLI sees the task's `ID`.
         fields = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
-        for name, value in msgspec.to_builtins(to_api(task, self._get_view())).items():
+        rendered = to_api(task, self._get_view(), Redactor(get_rights(request.scope)))
+        for name, value in msgspec.to_builtins(rendered).items():
             fields.setdefault(name, value)
         return JsonResponse(fields)
 

@@ -15,6 +15,7 @@ from api.types.nodes import DrainRequest, DrainStatus, NodeDescription
 from api.types.resources import ResourceObject, ResourceRequirements
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import UNHEALTHY, Placement, TaskState
+from manager.access.redactor import Redactor
 from manager.cluster.nodes.inspect import inspect_node
 from manager.cluster.nodes.update import update_node
 from manager.cluster.services.create import create_service
@@ -325,7 +326,9 @@ def test_blocked_update_says_so_until_it_stops_first(
     (warning,) = cluster.update(with_container(cluster.service().spec, Image="b"))
     cluster.wait(0.1)
     message = cluster.service().update_status.Message
-    (error,) = filter(None, (to_api(task, cluster.view).Status.Err for task in cluster.view.tasks))
+    (error,) = filter(
+        None, (to_api(task, cluster.view, Redactor()).Status.Err for task in cluster.view.tasks)
+    )
     cluster.update(replace(cluster.service().spec, UpdateConfig=UpdateConfig(Parallelism=1)))
     cluster.wait(15)
 

@@ -22,6 +22,7 @@ from api.types.tasks import TaskState
 from manager.claims.core.labels import is_stateful_task, list_slot_volumes
 from manager.core.dispatcher.network_members import is_member
 from manager.core.objects.claim import Claim, claim_id
+from manager.core.objects.owners import get_owner
 from manager.core.objects.task import Task
 from manager.core.store.additions import KINDS
 from manager.core.store.query import View
@@ -105,6 +106,7 @@ def _new_claim(tx: Transaction, task: Task) -> Claim:
         slot=task.slot,
         node_id=task.node_id,
         hostname=task.node_id if node is None else node.description.Hostname,
+        owner=get_owner(tx.services.get(task.service_id)),
     )
 
 

@@ -6,11 +6,12 @@ from api.types.services import Service
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.services.render import to_api
+from manager.core.objects.owners import get_owner
 
 
 async def inspect_service(env: ClusterEnv, ref: str, *, insert_defaults: bool) -> Service:
     """Return the service with this id, name or id prefix. Errors: NoSuchService, AmbiguousRef."""
     view = env.store.view()
-    return to_api(
-        resolve_service(view.services, ref), view.networks, insert_defaults=insert_defaults
-    )
+    service = resolve_service(view.services, ref)
+    rendered = to_api(service, view.networks, insert_defaults=insert_defaults)
+    return env.redactor.hide(rendered, "service", get_owner(service))

@@ -8,6 +8,8 @@ from api.types.tasks import RuntimeType
 from manager.cluster.env import ClusterEnv
 from manager.cluster.object_filters import NameFilters
 from manager.cluster.services.render import compute_service_status, to_api
+from manager.core.objects.owners import get_owner
+from manager.core.objects.service import Service as StoredService
 
 
 async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool) -> list[Service]:
@@ -19,14 +21,16 @@ async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool)
     modes = filters.get("mode", ())
     runtimes = filters.get("runtime", ()) or (RuntimeType.CONTAINER.value,)
     view = env.store.view()
+
+    def render(service: StoredService) -> Service:
+        status = None
+        if with_status:
+            status = compute_service_status(service, view.tasks.by(service=service.id), view.nodes)
+        rendered = to_api(service, view.networks, status=status)
+        return env.redactor.hide(rendered, "service", get_owner(service))
+
     return [
-        to_api(
-            service,
-            view.networks,
-            status=compute_service_status(service, view.tasks.by(service=service.id), view.nodes)
-            if with_status
-            else None,
-        )
+        render(service)
         for service in view.services
         if not service.is_removed
         and name_filters.matches(service.id, service.spec.Name, service.spec.Labels)

@@ -29,6 +29,7 @@ from manager.cluster.services.refs import resolve_service
 from manager.cluster.versions import effective_version
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dependencies import check_cycles
+from manager.core.objects.owners import get_owner
 from manager.core.objects.service import JobRun, Service
 from manager.core.orchestrator.blocked_update import explain_blocked_update
 from manager.core.port_addresses import list_address_warnings
@@ -72,7 +73,8 @@ async def update_service(
              OldNetworksChange; ReferencesMissing, PublishedPortTaken, NoSuchNetwork;
              UntrustedImage.
     """
-    sent, spec = spec, normalize_spec(spec)
+    sent = _restore_hidden_values(env, ref, spec)
+    spec = normalize_spec(sent)
     warnings = check_service_spec(spec, _list_stored_specs(env, ref))
     current = await find_current_service(env, ref)
     auth = _select_registry_auth(current, registry_auth)
@@ -99,6 +101,17 @@ async def update_service(
 
     warnings += await env.store.update(change)
     return ServiceUpdateResponse(Warnings=warnings or None)
+
+
+def _restore_hidden_values(env: ClusterEnv, ref: str, spec: ServiceSpec) -> ServiceSpec:
+    """Undo the redaction of an inspected spec, which `docker service scale` sends back."""
+    if env.rights is None:
+        return spec
+    from manager.access.core.redaction import restore_values  # noqa: PLC0415 - off in most clusters
+
+    service = resolve_service(env.store.view().services, ref)
+    is_revealed = env.rights.allows("reveal", "service", get_owner(service))
+    return spec if is_revealed else restore_values(spec, service.spec)
 
 
 def store_update(

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
 
-from api.types.swarm import ClusterInfo, PeerNode, Swarm, SwarmInfo
+from api.types.swarm import ClusterInfo, JoinTokens, PeerNode, Swarm, SwarmInfo
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.cluster.swarm.render import to_info, to_swarm
@@ -17,8 +18,11 @@ TWO_MANAGERS_WARNING = (
 
 
 async def inspect_swarm(env: ClusterEnv) -> Swarm:
-    """Return the swarm with its tokens."""
-    return to_swarm(get_cluster(env.store.view().clusters))
+    """Return the swarm. Only administrators get its join tokens."""
+    swarm = to_swarm(get_cluster(env.store.view().clusters))
+    if env.rights is None:
+        return swarm
+    return env.redactor.hide(replace(swarm, JoinTokens=JoinTokens()), "cluster", "")
 
 
 async def describe_swarm(env: ClusterEnv) -> SwarmInfo:
@@ -40,6 +44,6 @@ async def describe_swarm(env: ClusterEnv) -> SwarmInfo:
         ],
         Nodes=len(view.nodes),
         Managers=len(managers),
-        Cluster=cluster,
+        Cluster=env.redactor.hide(cluster, "cluster", ""),
         Warnings=[TWO_MANAGERS_WARNING] if len(managers) == _FRAGILE_MANAGER_COUNT else UNSET,
     )

@@ -19,6 +19,7 @@ from api.types.cluster_networks import ClusterNetwork, PortConfig
 from api.types.tasks import TaskSpec, TaskState
 from api.wire_version import VERSION
 from manager.core.cluster_network import find_network, network_to_api
+from manager.core.objects.owners import get_owner
 from manager.core.objects.task import Task, TaskNetwork
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.command import Action
@@ -92,7 +93,7 @@ class NodeAssignments:
             if task is not None and new is not None:
                 self._sent[task_id] = new
                 if old is None or _needs_resend(old, new):
-                    items.append(_to_assigned_task(task, _get_registry_auth(task, view)))
+                    items.append(_to_assigned_task(task, view))
             elif old is not None:
                 del self._sent[task_id]
                 removed.append((AssignedTask, task_id))
@@ -221,7 +222,7 @@ def _get_registry_auth(task: Task, view: View) -> str:
     return service.previous_registry_auth if is_previous else service.registry_auth
 
 
-def _to_assigned_task(task: Task, registry_auth: str) -> AssignedTask:
+def _to_assigned_task(task: Task, view: View) -> AssignedTask:
     return AssignedTask(
         ID=task.id,
         ServiceID=task.service_id,
@@ -246,8 +247,9 @@ def _to_assigned_task(task: Task, registry_auth: str) -> AssignedTask:
         GenericResources=task.generic_resources,
         Volumes=task.volumes,
         JobIteration=task.job_iteration,
-        RegistryAuth=registry_auth,
+        RegistryAuth=_get_registry_auth(task, view),
         ReloadNumber=get_reload_number(task),
+        Owner=get_owner(view.services.get(task.service_id)),
     )
 
 

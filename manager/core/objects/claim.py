@@ -19,6 +19,7 @@ class Claim(StoredObject, frozen=True, kw_only=True):
 
     hostname:  the node's name, kept for messages after the node has been removed.
     volumes:   the volumes that the slot's containers have mounted; empty before the first one.
+    owner:     the stack of the service, which the claim outlives.
     """
 
     service_name: str = ""
@@ -26,6 +27,7 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     node_id: str = ""
     hostname: str = ""
     volumes: list[str] = field(default_factory=list)
+    owner: str = ""
 
     @property
     def name(self) -> str:

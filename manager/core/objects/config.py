@@ -10,8 +10,9 @@ from manager.core.objects.version_record import VersionRecord
 
 
 class Config(StoredObject, frozen=True, kw_only=True):
-    """A config. Its versions are numbered like those of a `Secret`."""
+    """A config. Its versions are numbered and owned like those of a `Secret`."""
 
     spec: ConfigSpec = field(default_factory=ConfigSpec)
     records: list[VersionRecord] = field(default_factory=list)
     last_removed_number: int = 0
+    owner: str = ""

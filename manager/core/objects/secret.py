@@ -18,12 +18,14 @@ class Secret(StoredObject, frozen=True, kw_only=True):
     is_internal: the managers created it for their own use, and it is hidden from users.
     records: its lines in the history of its name, oldest first.
     last_removed_number: the number of a later version that was removed, and is not given again.
+    owner: read it with `get_owner`. A new version inherits it.
     """
 
     spec: SecretSpec = field(default_factory=SecretSpec)
     is_internal: bool = False
     records: list[VersionRecord] = field(default_factory=list)
     last_removed_number: int = 0
+    owner: str = ""
 
     def __repr__(self) -> str:
         return f"Secret(id={self.id!r}, name={self.spec.Name!r})"  # omits the secret data

@@ -61,3 +61,5 @@ class Service(StoredObject, frozen=True, kw_only=True):
     """The autoscaler's last changes of the replica count, oldest first."""
     image_checks: list[ImageCheck] = field(default_factory=list)
     """The results for the service's last images, oldest first."""
+    owner: str = ""
+    """Read it with `get_owner`."""

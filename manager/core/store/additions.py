@@ -15,6 +15,7 @@ from api.additions import Additions, compute_min_version
 from api.types.tasks import TaskStatus
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.config import Config
+from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Analysis, Rollout
 from manager.core.objects.secret import Secret
@@ -34,9 +35,10 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     },
     Cluster: {"trust_policy": 3},
     JobRun: {"is_waiting": 2, "considered_ns": 2},
-    Service: {"image_checks": 3, "scaling_decisions": 3},
-    Secret: {"records": 3, "last_removed_number": 3},
-    Config: {"records": 3, "last_removed_number": 3},
+    Service: {"image_checks": 3, "scaling_decisions": 3, "owner": 3},
+    Secret: {"records": 3, "last_removed_number": 3, "owner": 3},
+    Config: {"records": 3, "last_removed_number": 3, "owner": 3},
+    Network: {"owner": 3},
     Node: {"gateway_networks": 3, "drain": 3},
     TaskStatus: {"Reload": 3},
     Task: {"drained_node_id": 3, "reload": 3, "ending_task_id": 3},

@@ -187,6 +187,11 @@ class View:
         self._state = state
 
     @property
+    def state(self) -> StoreState:
+        """The whole state, from which a filtered view is made."""
+        return self._state
+
+    @property
     def version(self) -> int:
         """The log index of the last change."""
         return self._state.version

@@ -38,6 +38,7 @@ from manager.core.objects.config import Config
 from manager.core.objects.meta import StoredObject
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
+from manager.core.objects.owners import get_owner
 from manager.core.objects.resource import Extension, Resource
 from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Rollout
@@ -173,9 +174,18 @@ def _annotated_labels(item: Any) -> Mapping[str, str]:
     return labels
 
 
+def _owner(item: StoredObject) -> tuple[str, ...]:
+    owner = get_owner(item)
+    return (owner,) if owner else ()
+
+
 _SPEC_INDEXES: dict[str, TableIndex[Any]] = {
     "name": _name_index(_spec_name, "spec"),
     "label": _label_index(_spec_labels, "spec"),
+}
+_OWNED_INDEXES: dict[str, TableIndex[Any]] = {
+    **_SPEC_INDEXES,
+    "owner": TableIndex(_owner, ("spec", "owner")),
 }
 _ANNOTATION_INDEXES: dict[str, TableIndex[Any]] = {
     "name": _name_index(_annotated_name, "annotations"),
@@ -259,7 +269,7 @@ SERVICES: Table[Service] = Table(
     "service",
     Service,
     {
-        **_SPEC_INDEXES,
+        **_OWNED_INDEXES,
         "name": TableIndex(_service_names, ("spec", "is_removed"), ignores_case=True),
         "runtime": TableIndex(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
         "content": TableIndex(_contents_of_service, ("spec", "previous_spec")),
@@ -287,12 +297,12 @@ TASKS: Table[Task] = Table(
     not_found_error=NoSuchTask,
 )
 NETWORKS: Table[Network] = Table(
-    "network", Network, _SPEC_INDEXES, name=_spec_name, not_found_error=NoSuchNetwork
+    "network", Network, _OWNED_INDEXES, name=_spec_name, not_found_error=NoSuchNetwork
 )
 SECRETS: Table[Secret] = Table(
     "secret",
     Secret,
-    _SPEC_INDEXES,
+    _OWNED_INDEXES,
     name=_spec_name,
     conflict_error=SecretExists,
     not_found_error=NoSuchSecret,
@@ -300,13 +310,13 @@ SECRETS: Table[Secret] = Table(
 CONFIGS: Table[Config] = Table(
     "config",
     Config,
-    _SPEC_INDEXES,
+    _OWNED_INDEXES,
     name=_spec_name,
     conflict_error=ConfigExists,
     not_found_error=NoSuchConfig,
 )
 VOLUMES: Table[Volume] = Table("volume", Volume, _ANNOTATION_INDEXES, name=_annotated_name)
-CLAIMS: Table[Claim] = Table("claim", Claim, {})
+CLAIMS: Table[Claim] = Table("claim", Claim, {"owner": _attribute_index("owner")})
 EXTENSIONS: Table[Extension] = Table(
     "extension", Extension, _ANNOTATION_INDEXES, name=_annotated_name
 )
@@ -340,7 +350,9 @@ ROLLOUTS: Table[Rollout] = Table("rollout", Rollout, {})
 CERTIFICATES: Table[Certificate] = Table("certificate", Certificate, {})
 ACME_ACCOUNTS: Table[AcmeAccount] = Table("acme_account", AcmeAccount, {})
 SIGNING_KEYS: Table[SigningKey] = Table("signing_key", SigningKey, {})
-SYNC_PROBLEMS: Table[SyncProblem] = Table("sync_problem", SyncProblem, {})
+SYNC_PROBLEMS: Table[SyncProblem] = Table(
+    "sync_problem", SyncProblem, {"stack": _attribute_index("stack")}
+)
 ACCESS_SETTINGS: Table[AccessSettings] = Table("access_settings", AccessSettings, {})
 USERS: Table[StoredUser] = Table(
     "user",

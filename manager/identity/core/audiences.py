@@ -37,7 +37,9 @@ def authorize_token(
             f"task {task.id} does not ask for tokens with the audience {json.dumps(audience[:64])}"
         )
     lifetime_s = min(lifetime_s or max_lifetime_s, max_lifetime_s)
-    return TokenRequest(describe_task(task, node.description.Hostname), audience, lifetime_s)
+    service = view.services.get(task.service_id)
+    subject = describe_task(task, service.owner if service else "", node.description.Hostname)
+    return TokenRequest(subject, audience, lifetime_s)
 
 
 def list_audiences(view: View, task: Task) -> dict[str, int]:

@@ -36,9 +36,9 @@ class TokenRequest(Struct, frozen=True):
     lifetime_s: int = LOGIN_LIFETIME_S
 
 
-def get_stack(labels: Mapping[str, str]) -> str:
-    """Return the claim `stack` of an object with these labels. Errors: InvalidArgument."""
-    stack = labels.get(NAMESPACE_LABEL, "")
+def get_stack(owner: str, labels: Mapping[str, str]) -> str:
+    """Return the claim `stack`, given an object's `owner` and labels. Errors: InvalidArgument."""
+    stack = owner or labels.get(NAMESPACE_LABEL, "")
     if stack and not _SAFE_NAME.fullmatch(stack):
         raise InvalidArgument(
             f"the stack {json.dumps(stack[:64])} cannot have an identity: its name must start with "
@@ -47,9 +47,9 @@ def get_stack(labels: Mapping[str, str]) -> str:
     return stack or NO_STACK
 
 
-def describe_task(task: Task, hostname: str) -> dict[str, str]:
+def describe_task(task: Task, owner: str, hostname: str) -> dict[str, str]:
     """Return the subject of a task's token. Errors: InvalidArgument."""
-    stack = get_stack(task.service_labels)
+    stack = get_stack(owner, task.service_labels)
     return {
         "sub": _format_subject("service", stack, task.service_name),
         "kind": "task",

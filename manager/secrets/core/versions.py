@@ -14,6 +14,7 @@ from api.types.contents import Cause
 from manager.core.objects.secret import Secret
 from manager.core.objects.version_record import VersionRecord
 from manager.core.store.additions import FIELDS
+from manager.core.store.query import Rows
 from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import T, get_last_number, list_versions
@@ -35,14 +36,15 @@ def make_current(
 ) -> T:
     """Give a new object or an older version the name, these labels and the next number.
 
-    The version that had the name is retired. Services are not updated.
+    The version that had the name is retired, and a new object inherits its owner.
+    Services are not updated.
     """
     rows, name = tx.rows(table), get_original_name(version)
     if (current := rows.find(name=name)) is not None:
         name = current.spec.Name
         retire_version(tx, table, current)
     last_number = _store_numbers(tx, table, name)
-    version = rows.get(version.id) or replace(version, records=[])
+    version = rows.get(version.id) or replace(version, records=[], owner=_find_owner(rows, name))
     if tx.schema >= RECORDS_SCHEMA:
         record = VersionRecord(
             number=last_number + 1,
@@ -89,6 +91,10 @@ def remove_version(tx: Transaction, table: Table[T], version: T) -> None:
     remaining = list_versions(rows, name)
     if remaining and tx.schema >= RECORDS_SCHEMA and get_last_number(remaining) < last_number:
         rows.update(replace(remaining[-1], last_removed_number=last_number))
+
+
+def _find_owner(rows: Rows[T], name: str) -> str:
+    return next((version.owner for version in reversed(list_versions(rows, name))), "")
 
 
 def _store_numbers(tx: Transaction, table: Table[T], name: str) -> int:

@@ -111,7 +111,7 @@ class SyncLoop:
         secret = view.secrets.find(name=name)  # this ignores case
         new = None
         if secret is not None and secret.spec.Name == name and is_current_synced(secret):
-            new = parse_member(secret.spec)
+            new = parse_member(secret)
         changed = []
         if old_group := self._groups.get(name):
             if new == (old_group, self._pollers[old_group].sources[name]):

@@ -35,7 +35,7 @@ class SyncOutdated(Conflict):
 
 async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
     """Return a synced secret's value in Vault. Errors: InvalidArgument, VaultError."""
-    group, source = parse_member(secret.spec)
+    group, source = parse_member(secret)
     fields = await _get_vault(env).read(*group, is_polling=False)
     return build_data(secret.spec, source, fields)
 
@@ -50,7 +50,7 @@ async def prepare_sync(
     name, view = secret.spec.Name, env.store.view()
     if not is_current_synced(secret):
         raise Conflict(f"secret {name} is an older version of a removed secret: create it again")
-    group, _ = parse_member(secret.spec)
+    group, _ = parse_member(secret)
     members = load_members(view, find_members(view, group))
     fields = await _get_vault(env).read(*group, is_polling=False)
     plan = plan_sync(view, members, fields, keeps_rollbacks=False)

@@ -14,9 +14,9 @@ from api.types.cluster_stats import (
     UsageHistory,
 )
 from api.types.nodes import NodeState
-from api.types.stacks import NAMESPACE_LABEL
 from api.types.usage import Usage
 from manager.core.objects.node import Node
+from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.store.query import View
@@ -74,7 +74,7 @@ def render_service(service: Service, tasks: TaskSum) -> ServiceStats:
         Reason=f"no data for {missing} of {tasks.task_count} tasks" if missing else "",
         Reservation=tasks.reservation,
         Limit=tasks.limit,
-        Stack=service.spec.Labels.get(NAMESPACE_LABEL, ""),
+        Stack=get_owner(service),
         Tasks=tasks.task_count,
         SampledTasks=tasks.sample_count,
     )
@@ -99,7 +99,7 @@ def render_task(view: StatsView, task: Task, sample: TimedSample | None) -> Task
         Limit=limit,
         Service=task.service_name,
         ServiceID=task.service_id,
-        Stack=task.service_labels.get(NAMESPACE_LABEL, ""),
+        Stack=get_owner(view.cluster.services.get(task.service_id)),
         Slot=task.api_slot,
         Node="" if node is None else node.description.Hostname,
         NodeID=task.node_id,

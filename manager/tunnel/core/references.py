@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from api.errors import AmbiguousPrefix
-from api.ids import EXEC_CONTAINER_DIGITS
+from api.errors import AmbiguousPrefix, NoSuchContainer, NoSuchExec
+from api.ids import EXEC_CONTAINER_DIGITS, get_exec_container_prefix
 from api.types.tasks import TaskState
 from manager.core.dispatcher.member_names import get_container_id
 from manager.core.objects.task import Task
@@ -40,6 +40,20 @@ class TaskFinder:
             if len(self._task_by_container) >= _CACHE_SIZE:
                 self._task_by_container.clear()
             self._task_by_container[container_id[:EXEC_CONTAINER_DIGITS]] = task.id
+        return task
+
+    def require(self, view: View, ref: str) -> Task:
+        """Return the task that `find` returns. Errors: NoSuchContainer, AmbiguousPrefix."""
+        task = self.find(view, ref)
+        if task is None:
+            raise NoSuchContainer(ref)
+        return task
+
+    def require_exec(self, view: View, exec_id: str) -> Task:
+        """Return the task in whose container an exec runs. Errors: NoSuchExec, AmbiguousPrefix."""
+        task = self.find(view, get_exec_container_prefix(exec_id))
+        if task is None:
+            raise NoSuchExec(exec_id)
         return task
 
     def _find_by_id(self, view: View, ref: str) -> Task | None:

@@ -34,16 +34,17 @@ def is_current_synced(secret: Secret) -> bool:
     return is_synced(secret.spec) and not is_older_version(secret)
 
 
-def parse_member(spec: SecretSpec) -> tuple[SyncGroup, VaultSource]:
+def parse_member(secret: Secret) -> tuple[SyncGroup, VaultSource]:
     """Return a synced secret's group and settings. Errors: InvalidArgument."""
-    source = parse_source_labels(collect_labels(spec))
-    return SyncGroup(get_stack(spec.Labels), source.role, source.path), source
+    source = parse_source_labels(collect_labels(secret.spec))
+    stack = get_stack(secret.owner, secret.spec.Labels)
+    return SyncGroup(stack, source.role, source.path), source
 
 
 def find_members(state: View | Transaction, group: SyncGroup) -> dict[str, VaultSource]:
     """Return the settings of a group's secrets, by name."""
     candidates = filter(is_current_synced, state.secrets.by(label=PATH))
-    parsed = ((secret.spec.Name, *parse_member(secret.spec)) for secret in candidates)
+    parsed = ((secret.spec.Name, *parse_member(secret)) for secret in candidates)
     return {name: source for name, own_group, source in parsed if own_group == group}
 
 
@@ -74,5 +75,5 @@ def _round_down(time_s: float, interval_s: float) -> float:
 
 
 def _select_value(spec: SecretSpec) -> tuple[str, ...]:
-    group, source = parse_member(spec)
+    group, source = parse_member(Secret(id="", spec=spec))
     return group.stack, source.path, source.field, source.template

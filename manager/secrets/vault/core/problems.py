@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from api.types.stacks import NAMESPACE_LABEL
+from manager.core.objects.owners import get_owner
 from manager.core.objects.secret import Secret
 from manager.core.objects.sync_problem import SyncProblem
 from manager.core.store.query import View
@@ -44,7 +44,7 @@ def describe_problems(secrets: Iterable[Secret], plan: SyncPlan) -> Problems:
                 reason=reason,
                 secret_id=secret.id,
                 secret_name=name,
-                stack=secret.spec.Labels.get(NAMESPACE_LABEL, ""),
+                stack=get_owner(secret),
                 is_rollback=name in plan.rollbacks,
             )
     return problems

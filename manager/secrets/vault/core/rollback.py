@@ -21,7 +21,7 @@ def list_rollback_siblings(tx: Transaction, current: Secret, target: Secret) -> 
         if record.number > target.records[-1].number
     )
     siblings = []
-    for other in sorted(find_members(tx, parse_member(current.spec)[0]).keys() - {name}):
+    for other in sorted(find_members(tx, parse_member(current)[0]).keys() - {name}):
         earlier = {
             record.number: version
             for version in list_versions(tx.secrets, other)

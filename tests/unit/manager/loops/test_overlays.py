@@ -27,6 +27,7 @@ from api.types.objects import Driver
 from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService
 from api.types.services import ServiceSpec
 from api.types.tasks import UNHEALTHY, TaskState, TaskStatus
+from manager.access.redactor import Redactor
 from manager.cluster.attachments import AttachmentRequest, NotAttachable, attach, prune_attachments
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.inspect import inspect_network
@@ -228,7 +229,9 @@ async def test_api_shows_one_address_on_ingress_and_counts_all() -> None:
         members = harness.views["w1"].networks[network.id][0]
 
         service = await inspect_service(env, service_id, insert_defaults=False)
-        (attachment,) = task_to_api(task, harness.cluster.store.view()).NetworksAttachments
+        (attachment,) = task_to_api(
+            task, harness.cluster.store.view(), Redactor()
+        ).NetworksAttachments
         status = (await inspect_network(env, "ingress", is_verbose=False)).Status
 
         assert [":" in vip.Addr for vip in service.Endpoint.VirtualIPs] == [False]

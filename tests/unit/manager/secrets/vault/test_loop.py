@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from api.access.principal import SYSTEM
 from api.types.services import UpdateConfig
 from api.types.tasks import TaskSpec, TaskState
+from manager.access.redactor import Redactor
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object
 from manager.cluster.services.update import roll_back_service, update_service
@@ -39,7 +40,7 @@ def list_running(cluster: Cluster) -> list[tuple[str, dict[str, int], str]]:
     """Return the id, the values and the displayed error of each running task."""
     view = cluster.view
     return [
-        (task.id, read_values(view, task.spec), to_api(task, view).Status.Err)
+        (task.id, read_values(view, task.spec), to_api(task, view, Redactor()).Status.Err)
         for task in view.tasks
         if task.status.State is TaskState.RUNNING
     ]

@@ -16,6 +16,7 @@ from api.types.nodes import NodeState
 from api.types.secrets import FileTarget, SecretReference, SecretSpec
 from api.types.services import ServiceMode, UpdateConfig, UpdateState
 from api.types.tasks import NODE_RESTARTED, UNHEALTHY, ReloadStatus, TaskState, TaskStatus
+from manager.access.redactor import Redactor
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.tasks.list import list_tasks
@@ -238,7 +239,7 @@ async def test_failure_pauses_after_the_first_batch(
     await web.wait_for(UpdateState.PAUSED)
     assert web.message.endswith(f"{first.id}: {reason}")
     view = web.cluster.store.view()
-    assert to_api(view.tasks.require(first.id), view).Status.Err == reason
+    assert to_api(view.tasks.require(first.id), view, Redactor()).Status.Err == reason
     await web.run_for(6)
     assert (web.ids[1:], web.numbers[1:]) == (web.first_ids[1:], [0, 0])
 

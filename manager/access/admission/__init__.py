@@ -1,0 +1,1 @@
+"""Admit or refuse the changes that a restricted user makes."""

@@ -1,0 +1,32 @@
+"""Decide which values of a response its reader may see."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from api.access.operation import Resource
+
+if TYPE_CHECKING:
+    from api.access.rights import Rights
+
+T = TypeVar("T")
+
+
+class Redactor:
+    """Hides values in the response to one request. Without rights, it hides nothing."""
+
+    def __init__(self, rights: Rights | None = None) -> None:
+        self._rights = rights
+        # Many tasks share one spec. The original is kept, so that its id stays unique.
+        self._hidden: dict[int, tuple[object, Any]] = {}
+
+    def hide(self, value: T, kind: Resource, owner: str) -> T:
+        """Return a part of a response, without the values that need `reveal` on its object."""
+        if self._rights is None or self._rights.allows("reveal", kind, owner):
+            return value
+        if id(value) not in self._hidden:
+            from manager.access.core.redaction import hide_values  # noqa: PLC0415 - mostly off
+
+            self._hidden[id(value)] = value, hide_values(value)
+        hidden: T = self._hidden[id(value)][1]
+        return hidden

@@ -1,0 +1,29 @@
+"""The stack that owns an object."""
+
+from __future__ import annotations
+
+from api.types.stacks import NAMESPACE_LABEL
+from manager.core.objects.claim import Claim
+from manager.core.objects.config import Config
+from manager.core.objects.network import Network
+from manager.core.objects.secret import Secret
+from manager.core.objects.service import Service
+from manager.core.objects.stack import StackRevision
+from manager.core.objects.sync_problem import SyncProblem
+
+
+def get_owner(item: object) -> str:
+    """Return the stack that owns an object; "" if none does.
+
+    The field `owner` is set when a restricted user creates the object, and never changes. Without
+    it, the object's label decides. Tasks, revisions and rollouts belong to their service.
+    """
+    match item:
+        case Service() | Secret() | Config() | Network():
+            return item.owner or item.spec.Labels.get(NAMESPACE_LABEL, "")
+        case Claim():
+            return item.owner
+        case StackRevision() | SyncProblem():
+            return item.stack
+        case _:
+            return ""
