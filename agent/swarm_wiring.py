@@ -33,6 +33,7 @@ from agent.swarm.info import SwarmView
 from agent.swarm.networks import NodeNetworksEnv
 from agent.swarm.node import SwarmNode
 from api.access.control import AccessControl
+from api.http import auth_routes
 from api.http.app import Api
 from api.http.listeners import Listener, ListenerAccess, listen
 from api.http.server import ApiServer
@@ -159,6 +160,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         find_digest,
     )
     app.include_router(swarm_routes.router)
+    app.include_router(auth_routes.router)
     app.include_router(openapi_routes.router)
     app.add_forwarder(lambda inner: ManagerProxy(inner, proxy_env))
     app.add_forwarder(lambda inner: TaskProxy(inner, proxy_env, engine.containers))

@@ -49,6 +49,7 @@ class PermissionDenied(Forbidden):
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"permission denied: {reason}")
+        self.reason = reason
 
 
 class NotFound(SkepError):

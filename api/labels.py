@@ -96,6 +96,7 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.overlay.key-rotation": Label((LabelScope.SWARM,)),
     "skep.overlay.port": Label((LabelScope.NETWORK_OPTIONS,)),
     "skep.publish.address": Label(),
+    "skep.join-token.ttl": Label((LabelScope.SWARM,)),
     "skep.rebalance": Label((LabelScope.SERVICE, LabelScope.SWARM), is_switch=True),
     "skep.replaced-at": Label((LabelScope.NODE,), is_internal=True),
     "skep.rollout.bake": Label(),

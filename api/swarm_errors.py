@@ -165,7 +165,7 @@ class MalformedJoinToken(InvalidArgument):
 
 
 class InvalidJoinToken(InvalidSpec):
-    """The token belongs to another cluster, or has been rotated."""
+    """The token belongs to another cluster, has been rotated, or has expired."""
 
     def __init__(self) -> None:
         super().__init__("A valid join token is necessary to join this cluster")

@@ -17,6 +17,7 @@ import grpc.aio
 
 from api.access.control import AccessControl
 from api.addresses import local_address
+from api.http import auth_routes
 from manager.access.rpc import AccessService
 from manager.access.source import ManagerAccess
 from manager.adapters.backup_file import AesGcmBackupCodec
@@ -101,6 +102,7 @@ if TYPE_CHECKING:
 
 ROUTES = (
     access_routes,
+    auth_routes,
     autoscalers,
     claims,
     cluster,

@@ -64,6 +64,13 @@ class AccessReplica:
         user = None if credential is None else self._decode(USER_PREFIX + credential.UserID, User)
         return None if credential is None or user is None else (credential, user)
 
+    def find_user(self, name: str) -> User | None:
+        """Return the user with a name, or None."""
+        from api.types.access import User  # noqa: PLC0415 - off in most clusters
+
+        users = (self._decode(key, User) for key in self._documents if key.startswith(USER_PREFIX))
+        return next((user for user in users if user is not None and user.Name == name), None)
+
     async def load(self, records: Records) -> None:
         """Read the stored copy. Call this before the API serves."""
         self._records = records

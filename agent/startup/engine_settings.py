@@ -108,13 +108,13 @@ def _parse_shm_size(value: str | int) -> int:
 
 def _read_trust_policy(path: str) -> TrustPolicy:
     """Read a policy file, with modules that a daemon without one does not import."""
-    from client.trust_file import read_policy_file  # noqa: PLC0415
+    from client.policy_file import read_policy_file  # noqa: PLC0415
     from signatures.validate import validate_installed_policy  # noqa: PLC0415
 
     if not Path(path).is_absolute():
         raise InvalidConfiguration(f"trust-policy: not an absolute path: {path}")
     try:
-        return validate_installed_policy(read_policy_file(path))
+        return validate_installed_policy(read_policy_file(path, TrustPolicy))
     except SkepError as error:
         raise InvalidConfiguration(f"trust-policy: {error.message}") from error
 

@@ -35,6 +35,10 @@ class AccessSource(Protocol):
         """Return a credential and its user; None if either does not exist."""
         ...
 
+    def find_user(self, name: str) -> User | None:
+        """Return the user with a name, or None. This may read all users."""
+        ...
+
 
 class Identity(Struct, frozen=True):
     """A user's name and groups, and the expiry of the credential in seconds since the epoch."""

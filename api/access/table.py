@@ -71,7 +71,14 @@ SKEP_OPERATIONS: Final = (
     Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER, reach=TARGET),
     Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER, reach=TARGET),
 
+    Operation("AccessPolicyInspect", "GET /cluster/access", "inspect", "access", MANAGER, reach=CLUSTER),
     Operation("AccessPolicyApply", "POST /cluster/access", "update", "access", LEADER),
+    Operation("AccessPolicyDelete", "DELETE /cluster/access", "update", "access", LEADER),
+    Operation("GrantList", "GET /cluster/access/grants", "list", "access", MANAGER, reach=FILTERED),
+    Operation("GrantCreate", "POST /cluster/access/grants/create", "create", "access", LEADER, reach=FILTERED),
+    Operation("GrantDelete", "POST /cluster/access/grants/remove", "delete", "access", LEADER, reach=FILTERED),
+    Operation("WhoAmI", "GET /access/whoami", "inspect", "access", DAEMON | MANAGER_LOCAL, reach=SELF),
+    Operation("CanI", "GET /access/can-i", "inspect", "access", DAEMON | MANAGER_LOCAL, reach=SELF),
 
     Operation("TrustPolicyInspect", "GET /cluster/trust", "inspect", "cluster", MANAGER, reach=SHARED),
     Operation("TrustPolicyApply", "POST /cluster/trust", "update", "cluster", LEADER),

@@ -28,9 +28,9 @@ def _add_apply_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _apply(args: argparse.Namespace) -> int:
-    from client.trust_file import read_policy_file  # noqa: PLC0415 - slow to import
+    from client.policy_file import read_policy_file  # noqa: PLC0415 - slow to import
 
-    policy, query = read_policy_file(args.file), {"dry-run": int(args.dry_run)}
+    policy, query = read_policy_file(args.file, TrustPolicy), {"dry-run": int(args.dry_run)}
     response = connect(args).post(_PATH, TrustPolicyResponse, body=policy, query=query)
     for warning in response.Warnings:
         print_warning(warning)

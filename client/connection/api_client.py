@@ -75,6 +75,10 @@ class ApiClient:
         """Send a POST request, and return the decoded response."""
         return self._decode(self.call("POST", path, **options), response_type)
 
+    def delete(self, path: str, response_type: type[T], **options: Unpack[RequestOptions]) -> T:
+        """Send a DELETE request, and decode the response."""
+        return self._decode(self.call("DELETE", path, **options), response_type)
+
     def call(self, method: str, path: str, **options: Unpack[RequestOptions]) -> bytes:
         """Send a request, and return the response's body."""
         with self.open(method, path, **options) as response:

@@ -40,6 +40,11 @@ class StoreAccessSource:
         owner = None if stored is None else view.users.get(stored.credential.UserID)
         return None if stored is None or owner is None else (stored.credential, owner.user)
 
+    def find_user(self, name: str) -> User | None:
+        """Return the user with a name, or None."""
+        stored = None if self.store is None else self.store.view().users.find(name=name)
+        return None if stored is None else stored.user
+
     def find_owner(self, request: AccessRequest) -> OwnedObject:
         """Return the object that a request's path names. Errors: NotFound."""
         from manager.access.targets import find_owner  # noqa: PLC0415 - off in most clusters

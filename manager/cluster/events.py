@@ -17,6 +17,7 @@ from manager.core.objects.owners import get_owner
 from manager.core.store.apply import StoreEvent
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import (
+    ACCESS_SETTINGS,
     CLUSTERS,
     CONFIGS,
     NETWORKS,
@@ -32,6 +33,7 @@ from manager.core.store.watch import WatchFilter
 from manager.events.core.changes import to_object_events
 
 EVENT_TABLES = (
+    ACCESS_SETTINGS,
     CLUSTERS,
     NODES,
     SERVICES,

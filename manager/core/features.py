@@ -72,6 +72,9 @@ IDENTITY: Final = Feature(
     spec_types=(ServiceSpec, SwarmSpec),
     routes=("/cluster/identity/*",),
 )
+EXPIRING_JOIN_TOKENS: Final = Feature(
+    name="join tokens that expire", schema=3, label="skep.join-token", spec_types=(SwarmSpec,)
+)
 _ROTATION_BY_SOURCE: Final = Feature(name="rotations without a file", schema=3)
 
 FEATURES: Final = (
@@ -131,6 +134,7 @@ FEATURES: Final = (
     Feature(name="changes without a restart", schema=3, label="skep.secrets.change-mode"),
     Feature(name="signals after a change", schema=3, label="skep.secrets.change-signal"),
     Feature(name="access policies", schema=3, routes=("/cluster/access", "/cluster/access/*")),
+    EXPIRING_JOIN_TOKENS,
     Feature(name="trust policies", schema=3, routes=("/cluster/trust",)),
     Feature(name="delayed stops", schema=3, label="skep.stop-delay"),
     Feature(

@@ -23,6 +23,7 @@ from manager.leader.run_loops import Loop, TermLoops
 from manager.leader.service_loops import create_service_loops
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
+from manager.loops.expire_join_tokens import JoinTokenLoop
 from manager.loops.log_broker import LogBroker
 from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.on_demand import run_on_demand
@@ -141,6 +142,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "sessions": sessions.run,
             "roles": RoleLoop(env.node_id, store, env.members).run,
             "rotation": RootRotationLoop(store, env.issuer).run,
+            "join tokens": JoinTokenLoop(store, clock, env.issuer).run,
             "schema": SchemaLoop(store, env.members, env.statuses, clock).run,
             "access feed": access_feed.run,
             "dispatch": dispatch.run,

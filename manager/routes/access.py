@@ -1,35 +1,120 @@
-"""Routes of the access policy. Not in Docker's API."""
+"""Routes of the access policy. Not in Docker's API.
+
+They import their operations at the first request, since most clusters have no policy.
+"""
 
 from __future__ import annotations
 
-from typing import Annotated
+import time
+from typing import TYPE_CHECKING, Annotated
 
-from fastapi import APIRouter
-from msgspec.structs import replace
+from fastapi import APIRouter, Request
 
-from api.http.bodies import EmptyResponse, body
+from api.http.bodies import JsonResponse, body
+from api.http.enforcer import PolicyEnforcer
 from api.http.openapi import describe
-from api.types.access import AccessPolicy
-from manager.access.propagation import wait_for_nodes
-from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
-from manager.core.store.transaction import Transaction
+from api.http.principals import annotate, get_principal, get_rights
+from api.http.query import Arguments, Query
+from api.types.access import AccessPolicy, Grant
+from api.types.access_status import AccessChange
 from manager.routes.envs import Cluster
+
+if TYPE_CHECKING:
+    from manager.access.policy import Requester
+
+# ruff: noqa: PLC0415 - see above
 
 router = APIRouter()
 
+_FORCE_QUERY = {"force": (bool, "Proceed even if the sender is no administrator afterwards.")}
+_APPLY_QUERY = {**_FORCE_QUERY, "dry-run": (bool, "Only return the changes and warnings.")}
 
-@router.post("/cluster/access", openapi_extra=describe(None))
-async def post_access_policy(
-    env: Cluster, policy: Annotated[AccessPolicy, body(AccessPolicy)]
-) -> EmptyResponse:
-    """Replace the access policy."""
 
-    def change(tx: Transaction) -> None:
-        settings = tx.access_settings.get(ACCESS_SETTINGS_ID) or tx.access_settings.create(
-            AccessSettings(id=ACCESS_SETTINGS_ID)
-        )
-        tx.access_settings.update(replace(settings, policy=policy))
+@router.get("/cluster/access", openapi_extra=describe(AccessPolicy))
+async def get_policy(env: Cluster) -> JsonResponse:
+    """Show the access policy: 404 if there is none."""
+    from manager.access.policy import inspect_policy
 
-    await env.store.update(change)
-    await wait_for_nodes(env)
-    return EmptyResponse(200)
+    return JsonResponse(inspect_policy(env))
+
+
+@router.post("/cluster/access", openapi_extra=describe(AccessChange, query=_APPLY_QUERY))
+async def post_policy(
+    env: Cluster,
+    query: Query,
+    request: Request,
+    policy: Annotated[AccessPolicy, body(AccessPolicy)],
+) -> JsonResponse:
+    """Replace the access policy, and wait until the nodes enforce it."""
+    from manager.access.policy import apply_policy
+
+    is_dry_run = query.strict_boolean("dry-run")
+    annotate(request.scope, name="policy", dry_run=is_dry_run)
+    change = await apply_policy(env, policy, _get_requester(request, query), is_dry_run=is_dry_run)
+    annotate(request.scope, changes=change.Changes)
+    return JsonResponse(change)
+
+
+@router.delete("/cluster/access", openapi_extra=describe(AccessChange))
+async def delete_policy(env: Cluster, request: Request) -> JsonResponse:
+    """Remove the access policy, so that everybody who reaches the API is an administrator."""
+    from manager.access.policy import remove_policy
+
+    annotate(request.scope, name="policy")
+    return JsonResponse(await remove_policy(env))
+
+
+@router.get("/cluster/access/grants", openapi_extra=describe(list[Grant]))
+async def get_grants(env: Cluster, request: Request) -> JsonResponse:
+    """List the grants in the scopes that the sender manages."""
+    from manager.access.policy import list_grants
+
+    return JsonResponse(list_grants(env, get_rights(request.scope)))
+
+
+@router.post("/cluster/access/grants/create", openapi_extra=describe(AccessChange))
+async def post_grant(
+    env: Cluster, request: Request, grant: Annotated[Grant, body(Grant)]
+) -> JsonResponse:
+    """Add a grant, or replace its entitlements. The sender must have all that it gives."""
+    from manager.access.policy import Requester, add_grant
+
+    _annotate_grant(request, grant)
+    return JsonResponse(await add_grant(env, grant, Requester(rights=get_rights(request.scope))))
+
+
+@router.post(
+    "/cluster/access/grants/remove", openapi_extra=describe(AccessChange, query=_FORCE_QUERY)
+)
+async def post_grant_removal(
+    env: Cluster, query: Query, request: Request, grant: Annotated[Grant, body(Grant)]
+) -> JsonResponse:
+    """Remove a grant, whatever its entitlements."""
+    from manager.access.policy import remove_grant
+
+    _annotate_grant(request, grant)
+    return JsonResponse(await remove_grant(env, grant, _get_requester(request, query)))
+
+
+def _get_requester(request: Request, query: Arguments) -> Requester:
+    from api.access.identity import identify
+    from manager.access.policy import Requester
+
+    enforcer: PolicyEnforcer = request.app.state.enforcer
+    principal, rights = get_principal(request.scope), get_rights(request.scope)
+    if query.strict_boolean("force") or enforcer.is_exempt(principal) or principal.role:
+        return Requester(rights=rights)
+    return Requester(identify(principal, enforcer.source, time.time()), rights)
+
+
+def _annotate_grant(request: Request, grant: Grant) -> None:
+    enforcer: PolicyEnforcer = request.app.state.enforcer
+    scope = enforcer.roles.index.scopes.by_name.get(grant.Scope)
+    annotate(
+        request.scope,
+        name=grant.User or grant.Group,
+        stack=scope.stacks[0] if scope else "",
+        role=grant.Role,
+        scope_name=grant.Scope,
+        entitlements=list(map(str, grant.Entitlements)),
+    )

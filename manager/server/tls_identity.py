@@ -13,6 +13,7 @@ from api.errors import SkepError
 from api.types.nodes import NodeRole
 from manager.adapters.tls import ServerTLS
 from manager.core.ca.signer import trusted_roots
+from manager.core.ca.tokens import list_join_tokens
 from manager.core.objects.node import Node
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS
@@ -108,11 +109,11 @@ class TlsState:
         pems, tokens = [self._credentials.roots], []
         if cluster is not None:
             pems += [pem.encode() for pem in trusted_roots(cluster.root)]
-            tokens = [cluster.root.worker_token, cluster.root.manager_token]
+            tokens = list(list_join_tokens(cluster.root))
         if (pems, tokens) != self._trust_inputs:
             self._trust_inputs = (pems, tokens)
             roots = dict.fromkeys(root for pem in pems for root in load_chain(pem))
-            token_cas = [derive_join_ca(parse_join_token(token)) for token in tokens if token]
+            token_cas = [derive_join_ca(parse_join_token(token)) for token in tokens]
             self._cached_trust = TrustStore(tuple(roots), tuple(token_cas))
         return self._cached_trust
 

@@ -61,7 +61,8 @@ def get_routes(process: str) -> list[tuple[str, str]]:
     if process == "standalone":
         routes = list_routes(DockerApiApp(Api(), lambda: False, ALLOW_ALL)._local_api.routes)
         return [route for route in routes if route[1] != "/{rest:path}"]  # it only responds 501
-    routers = find_routers("agent", "engine") if process == "daemon" else find_routers("manager")
+    packages = ("agent", "engine") if process == "daemon" else ("manager",)
+    routers = find_routers("api", *packages)
     return list_routes(route for router in routers for route in router.routes)
 
 

@@ -6,6 +6,7 @@ from typing import assert_never
 
 from msgspec.structs import replace
 
+from api.types.nodes import NodeRole
 from api.types.swarm import CAConfig
 from manager.core.ca.rotation import (
     CancelRotation,
@@ -51,7 +52,9 @@ def with_new_tokens(
         root = replace(root, worker_token=issuer.new_token(root.certificate))
     if manager:
         root = replace(root, manager_token=issuer.new_token(root.certificate))
-    return root
+    is_rotated = {NodeRole.WORKER: worker, NodeRole.MANAGER: manager}
+    kept = [entry for entry in root.expiring_tokens if not is_rotated[entry.role]]
+    return replace(root, expiring_tokens=kept)
 
 
 def normalise_ca_config(issuer: Issuer, config: CAConfig) -> CAConfig:

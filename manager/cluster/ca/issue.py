@@ -56,7 +56,7 @@ async def admit_node(
     """
     view = env.store.view()
     cluster = get_cluster(view.clusters)
-    role = verify_join_token(token, cluster.root)
+    role = verify_join_token(token, cluster.root, env.store.now_ns())
     verify_csr(csr)  # only to reject an invalid CSR
     if (existing := _find_node_by_csr(view, csr)) is not None:
         return await renew_certificate(env, csr, existing.id)
@@ -73,7 +73,7 @@ async def admit_node(
 
     def change(tx: Transaction) -> Cluster:
         current = get_cluster(tx.clusters)
-        verify_join_token(token, current.root)  # the token may have been rotated meanwhile
+        verify_join_token(token, current.root, tx.now_ns)  # it may have been rotated meanwhile
         tx.nodes.create(node)
         return current
 

@@ -17,6 +17,7 @@ from manager.cluster.ca.change import (
 )
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
+from manager.core.ca.token_expiry import check_ttl_label
 from manager.core.features import NOTIFICATIONS, FeatureUnavailable
 from manager.core.objects.cluster import Cluster
 from manager.core.secret_labels import check_named_secrets
@@ -53,6 +54,7 @@ async def update_swarm(
     check_and_log_labels(new_spec.Labels, LabelScope.SWARM, [cluster.spec.Labels])
     check_acme_labels(env.store.view(), new_spec.Labels)
     check_identity_labels(new_spec.Labels, cluster.spec.Labels)
+    check_ttl_label(new_spec.Labels, cluster.spec.Labels)
     check_vault_labels(env.store.view(), new_spec.Labels)
     ca_config = normalise_ca_config(env.issuer, new_spec.CAConfig)
     root = await apply_ca_config(env.issuer, env.external_issuer, cluster.root, ca_config)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
+from api.types.nodes import NodeRole
 from api.types.swarm import SwarmSpec
 from api.types.trust import TrustPolicy
 from manager.core.objects.meta import StoredObject
@@ -22,6 +23,17 @@ class RootRotation(Struct, frozen=True, kw_only=True):
         return "RootRotation(...)"  # keeps the private key out of logs
 
 
+class ExpiringToken(Struct, frozen=True):
+    """A join token, its role, and its expiry in nanoseconds since the epoch."""
+
+    token: str
+    role: NodeRole
+    expires_ns: int
+
+    def __repr__(self) -> str:
+        return f"ExpiringToken(role={self.role.value!r}, expires_ns={self.expires_ns})"
+
+
 class RootCA(Struct, frozen=True, kw_only=True):
     """The cluster's root CA, in PEM, and the join tokens.
 
@@ -29,6 +41,7 @@ class RootCA(Struct, frozen=True, kw_only=True):
     digest:       the digest of the certificate, which join tokens contain.
     rotation:     set while a root rotation is in progress.
     last_forced:  the last `ForceRotate` value of the spec that was applied.
+    expiring_tokens:  if tokens expire, the current ones and those before them.
     """
 
     certificate: str = ""
@@ -38,6 +51,7 @@ class RootCA(Struct, frozen=True, kw_only=True):
     manager_token: str = ""
     rotation: RootRotation | None = None
     last_forced: int = 0
+    expiring_tokens: list[ExpiringToken] = field(default_factory=list)
 
     def __repr__(self) -> str:
         return f"RootCA(digest={self.digest!r}, is_rotating={self.rotation is not None})"

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from api.additions import Additions, compute_min_version
 from api.types.tasks import TaskStatus
-from manager.core.objects.cluster import Cluster
+from manager.core.objects.cluster import Cluster, RootCA
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
@@ -34,6 +34,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "history": 3,
     },
     Cluster: {"trust_policy": 3},
+    RootCA: {"expiring_tokens": 3},
     JobRun: {"is_waiting": 2, "considered_ns": 2},
     Service: {"image_checks": 3, "scaling_decisions": 3, "owner": 3},
     Secret: {"records": 3, "last_removed_number": 3, "owner": 3},

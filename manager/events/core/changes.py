@@ -10,8 +10,10 @@ from msgspec.structs import replace
 from api.types.cluster_events import ClusterEvent
 from api.types.stacks import NAMESPACE_LABEL
 from api.types.tasks import TaskState
+from manager.access.core.findings import to_access_event
 from manager.autoscale.core.events import to_scaling_event
 from manager.core.object_events import ObjectEvent, to_object_event
+from manager.core.objects.access import AccessSettings
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Rollout
@@ -38,6 +40,7 @@ FindObject = Callable[[str, str], Any]
 
 _MAX_EVENTS_PER_CHANGE = 2
 _CONVERTERS: Mapping[type, Callable[[StoreEvent], ObjectEvent | None]] = {
+    AccessSettings: to_access_event,
     Cluster: to_policy_event,
     SigningKey: to_key_event,
     StackRevision: to_stack_event,
@@ -108,7 +111,7 @@ def _get_labels(subject: Any) -> Mapping[str, str]:
         case Task():
             container = subject.spec.ContainerSpec
             return {**((container and container.Labels) or {}), **subject.service_labels}
-        case SigningKey():
+        case AccessSettings() | SigningKey():
             return {}
         case StackRevision() | SyncProblem():
             return {NAMESPACE_LABEL: subject.stack} if subject.stack else {}

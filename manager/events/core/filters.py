@@ -10,6 +10,7 @@ from api.types.cluster_events import GAP, ClusterEvent
 
 _KEYS = ("type", "action", "service", "stack", "node", "label")
 _TYPES = (
+    "access",
     "config",
     "container",
     "network",

@@ -11,6 +11,7 @@ from api.types.autoscale import AutoscalerStatus
 from api.types.gateway import GatewayReport
 from api.types.overview import Finding, Overview
 from api.types.overview import FindingLevel as Level
+from manager.access.core.findings import check_access
 from manager.core.store.query import View
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.identity.core.status import check_signing_keys
@@ -68,6 +69,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     yield from check_versions(view)
     yield from check_root_rotation(view)
     yield from check_signing_keys(view)
+    yield from check_access(view)
     yield from check_nodes(view)
     yield from check_stacks(view, now_ns)
     yield from check_trust(view, observed.registry_mirrors, now_ns)

@@ -13,7 +13,8 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from api.references import parse_normalized
-from client.trust_file import read_policy_file
+from api.types.trust import TrustPolicy
+from client.policy_file import read_policy_file
 from engine.settings import LiveSettings, Settings
 from process.clock import SystemClock
 from registry.core.digest import digest_of
@@ -98,7 +99,7 @@ def read_tag(registry, tag):
 
 def read_signer(directory, policy):
     (directory / "trust.yaml").write_text(policy)
-    (signer,) = read_policy_file(str(directory / "trust.yaml")).Signers
+    (signer,) = read_policy_file(str(directory / "trust.yaml"), TrustPolicy).Signers
     return signer
 
 

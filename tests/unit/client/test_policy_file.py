@@ -4,7 +4,8 @@ import msgspec
 import pytest
 
 from api.errors import InvalidArgument
-from client.trust_file import read_policy_file
+from api.types.trust import TrustPolicy
+from client.policy_file import read_policy_file
 from signatures.core.policy import validate_policy
 from tests.signing import SigningCertificate, private_pem
 from tests.trust_policies import policy, signer
@@ -30,7 +31,7 @@ def read(tmp_path):
     def read_content(content):
         path = tmp_path / "trust.yaml"
         path.write_bytes(content if isinstance(content, bytes) else content.encode())
-        return read_policy_file(str(path))
+        return read_policy_file(str(path), TrustPolicy)
 
     return read_content
 

@@ -1,4 +1,4 @@
-"""Read a trust policy from a YAML or JSON file, with the keys and certificates that it names.
+"""Read a trust policy or an access policy from a YAML or JSON file, with the files that it names.
 
 The keys of the file are the fields of the API's types. Their case, hyphens and underscores do not
 matter, so `public-key` is `PublicKey`.
@@ -11,40 +11,47 @@ import difflib
 import re
 import textwrap
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 from msgspec import inspect
 
 from api.errors import InvalidArgument
-from api.types.trust import TrustPolicy
 from client.compose.core.report import Location
 from client.compose.core.scalars import resolve_scalar
 from client.compose.core.yaml_nodes import Node
 from client.compose.files import STDIN, Files
 
+T = TypeVar("T", bound=msgspec.Struct)
+
 _FILE_SUFFIX: Final = "file"
 _PEM_LABELS: Final = {
     "PublicKey": "PUBLIC KEY",
+    "CA": "CERTIFICATE",
     "Certificates": "CERTIFICATE",
     "RevocationLists": "X509 CRL",
 }
 _FILE_FIELDS: Final = (*_PEM_LABELS, "TUFRoot", "TrustedRoot")
 """The fields whose text may come from files, as in `public-key-file`."""
+_INTEGER: Final = re.compile(r"[0-9]{1,15}")
+_DECIMAL: Final = re.compile(r"[0-9]{1,15}(?:\.[0-9]{0,20})?|\.[0-9]{1,20}")
 _DER_SEQUENCE: Final = b"\x30"
-_WORD_BOUNDARY: Final = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
+_WORD_BOUNDARY: Final = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})")
 
 
-def read_policy_file(path: str) -> TrustPolicy:
+def read_policy_file(path: str, policy_type: type[T]) -> T:
     """Return the policy in a file, or in standard input for `-`. Errors: InvalidArgument."""
     files = Files(Path.cwd(), None)
     name = files.describe(path)
     documents = [node for node in files.read_yaml(path, Location("")) if not _is_null(node)]
     if len(documents) != 1:
-        raise InvalidArgument(f"{name}: expected one policy, with the keys signers and rules")
+        *keys, last_key = map(_to_key, policy_type.__struct_fields__)
+        raise InvalidArgument(
+            f"{name}: expected one policy, with the keys {', '.join(keys)} and {last_key}"
+        )
     reader = _PolicyReader(files, name, Path() if path == STDIN else Path(path).parent)
-    policy = reader.read(documents[0], inspect.type_info(TrustPolicy), "")
-    return msgspec.convert(policy, TrustPolicy)
+    policy = reader.read(documents[0], inspect.type_info(policy_type), "")
+    return msgspec.convert(policy, policy_type)
 
 
 class _PolicyReader:
@@ -57,15 +64,24 @@ class _PolicyReader:
 
     def read(self, node: Node, kind: inspect.Type, key: str) -> Any:
         match kind:
-            case (inspect.StructType() as struct) | inspect.UnionType(
-                types=(inspect.StructType() as struct, _)
-            ):
-                return self._read_struct(node, struct, key)
+            case inspect.UnionType(types=(inner, inspect.NoneType())):
+                return self.read(node, inner, key)
+            case inspect.StructType():
+                return self._read_struct(node, kind, key)
             case inspect.ListType(item_type=item_type):
                 return [self.read(item, item_type, key) for item in _list_items(node, item_type)]
             case inspect.DictType():
                 entries = self._read_mapping(node, key).items()
                 return {name: self._read_text(value, name) for name, (_, value) in entries}
+            case _:
+                return self._read_scalar(node, kind, key)
+
+    def _read_scalar(self, node: Node, kind: inspect.Type, key: str) -> str | float:
+        match kind:
+            case inspect.IntType():
+                return int(self._read_number(node, key, _INTEGER, "a whole number"))
+            case inspect.FloatType():
+                return float(self._read_number(node, key, _DECIMAL, "a number"))
             case inspect.BoolType():
                 return self._read_choice(node, key, ("true", "false")) == "true"
             case inspect.EnumType(cls=enum):
@@ -120,6 +136,11 @@ class _PolicyReader:
             raise self._error(node.line, key, "expected text")
         return node.content
 
+    def _read_number(self, node: Node, key: str, syntax: re.Pattern[str], noun: str) -> str:
+        if not isinstance(node.content, str) or not syntax.fullmatch(node.content):
+            raise self._error(node.line, key, f"expected {noun}")
+        return node.content
+
     def _read_choice(self, node: Node, key: str, choices: tuple[str, ...]) -> str:
         if (text := self._read_text(node, key).lower()) not in choices:
             raise self._error(node.line, key, f"expected one of {', '.join(choices)}")
@@ -140,6 +161,8 @@ def _list_items(node: Node, item_type: inspect.Type) -> list[Node]:
 
 
 def _with_name(item: Node, name: str, line: int) -> Node:
+    if _is_null(item):
+        item = Node({}, line)
     if not isinstance(item.content, dict):
         return item
     return Node({"Name": (line, Node(name, line)), **item.content}, line)

@@ -1,0 +1,139 @@
+"""Describe a user, and decide whether the user has a right, for `skep auth`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import cast
+
+from msgspec import Struct
+
+from api.access.grants import GrantIndex
+from api.access.identity import AccessSource, identify
+from api.access.operation import Action, Reach, Resource
+from api.access.principal import Principal, PrincipalKind
+from api.access.rights import AdminRequired, MissingRight, Requirement, Rights
+from api.access.roles import ALL, KINDS, VERBS
+from api.access.table import OPERATIONS
+from api.errors import InvalidArgument, PermissionDenied
+from api.types.access import Entitlement, Grant
+from api.types.access_status import AccessDecision, WhoAmI
+
+
+class AccessQuestion(Struct, frozen=True):
+    """A right and some entitlements, in a stack; in any scope if `stack` is ""."""
+
+    verb: Action
+    kind: Resource
+    stack: str = ""
+    entitlements: tuple[Entitlement, ...] = ()
+
+
+def parse_question(verb: str, kind: str, stack: str, entitlements: Iterable[str]) -> AccessQuestion:
+    """Return a question; the kind may be in the plural. Errors: InvalidArgument."""
+    kind = kind if kind in KINDS else kind.removesuffix("s")
+    check_choice("verb", verb, VERBS)
+    check_choice("kind", kind, KINDS)
+    names = list(entitlements)
+    for name in names:
+        check_choice("entitlement", name, Entitlement)
+    return AccessQuestion(
+        cast("Action", verb), cast("Resource", kind), stack, tuple(map(Entitlement, names))
+    )
+
+
+def check_choice(noun: str, text: str, choices: Iterable[str]) -> None:
+    """Reject a word that is not among the choices. Errors: InvalidArgument."""
+    if text not in (words := list(choices)):
+        raise InvalidArgument(f"unknown {noun} {text[:64]!r}: expected one of {', '.join(words)}")
+
+
+def decide(rights: Rights | None, question: AccessQuestion) -> AccessDecision:
+    """Return whether the rights suffice."""
+    try:
+        if rights is not None and not rights.is_admin:
+            _require(rights, question)
+    except PermissionDenied as error:
+        return AccessDecision(IsAllowed=False, Reason=error.reason)
+    return AccessDecision(IsAllowed=True)
+
+
+def choose_rights(
+    source: AccessSource, index: GrantIndex, own: Rights | None, user: str, groups: list[str]
+) -> Rights | None:
+    """Return the sender's rights, or those of the user and groups that an administrator names.
+
+    Errors:  AdminRequired.
+    """
+    if not (user or groups):
+        return own
+    if own is not None:
+        raise AdminRequired(own.user, "asking for another user")
+    if source.get_policy() is None:
+        return None
+    known = source.find_user(user)
+    all_groups = [*groups, *(known.Groups if known else ())]
+    return index.sum_grants(user or "a member", index.list_grants(user, all_groups))
+
+
+def describe_user(
+    principal: Principal,
+    source: AccessSource,
+    index: GrantIndex,
+    rights: Rights | None,
+    now_s: float,
+) -> WhoAmI:
+    """Describe the sender of a request, who has these rights. Errors: Unauthenticated."""
+    identity = identify(principal, source, now_s)
+    if principal.kind is PrincipalKind.SERVICE:
+        grants = [Grant(User=identity.user, Role=principal.role, Scope=principal.scope)]
+    else:
+        grants = index.list_grants(identity.user, identity.groups)
+    return WhoAmI(
+        User=identity.user,
+        Groups=list(identity.groups),
+        Method=principal.kind.value,
+        Expires=identity.expires_s or 0,
+        HasPolicy=source.get_policy() is not None,
+        IsUnrestricted=rights is None,
+        Grants=grants,
+        Rights={} if rights is None else _list_rights(rights),
+    )
+
+
+def _list_rights(rights: Rights) -> dict[str, dict[str, list[str]]]:
+    """Return the verbs on each kind, by scope."""
+    scopes = {ALL: rights.cluster, **rights.by_scope}
+    return {
+        scope: {
+            kind: verbs
+            for kind in KINDS
+            if (verbs := [verb for verb in VERBS if (verb, kind) in permissions.rights])
+        }
+        for scope, permissions in scopes.items()
+        if permissions.rights
+    }
+
+
+def _require(rights: Rights, question: AccessQuestion) -> None:
+    verb, kind = question.verb, question.kind
+    reaches = {row.reach for row in OPERATIONS if (row.action, row.resource) == (verb, kind)}
+    reaches -= {Reach.SELF, Reach.PUBLIC}
+    if reaches == {Reach.ADMIN}:
+        raise AdminRequired(rights.user, f"'{verb} {kind}'")
+    stacks = rights.get_stacks(verb, kind)
+    if reaches and reaches <= {Reach.ADMIN, Reach.CLUSTER}:
+        candidates = [""]
+    elif question.stack and reaches != {Reach.SHARED}:
+        candidates = [question.stack]
+    elif stacks is None:
+        candidates = ["", *rights.scopes.by_stack]
+    elif not (candidates := sorted(stacks)):
+        raise MissingRight(rights.user, verb, kind, "in any scope")
+    entitled = (
+        s for s in candidates if all(rights.is_entitled(e, s) for e in question.entitlements)
+    )
+    stack = next(entitled, candidates[0])
+    rights.require(verb, kind, stack)
+    rights.require_entitlements(
+        stack, [Requirement("the request", e) for e in question.entitlements]
+    )

@@ -1,0 +1,43 @@
+"""Describe the differences between two access policies."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from api.access.roles import ALL
+from api.types.access import AccessPolicy, Grant
+
+
+def list_changes(old: AccessPolicy | None, new: AccessPolicy) -> list[str]:
+    """Return a line for each difference."""
+    lines = list(_compare(_name_entries(old or AccessPolicy()), _name_entries(new)))
+    return lines if old is not None else ["+ access control", *lines]
+
+
+def describe_grant(grant: Grant) -> str:
+    """Return a grant in words, without its entitlements."""
+    subject = f"user {grant.User}" if grant.User else f"group {grant.Group}"
+    scope = "the whole cluster" if grant.Scope == ALL else grant.Scope
+    return f"grant of {grant.Role} in {scope} to {subject}"
+
+
+def _name_entries(policy: AccessPolicy) -> dict[str, object]:
+    entitlements: dict[str, set[str]] = {}
+    for grant in policy.Grants:
+        entitlements.setdefault(describe_grant(grant), set()).update(grant.Entitlements)
+    return {
+        **{f"scope {scope.Name}": scope for scope in policy.Scopes},
+        **{f"role {role.Name}": role for role in policy.Roles},
+        **{f"provider {provider.Name}": provider for provider in policy.Providers},
+        **entitlements,
+    }
+
+
+def _compare(old: Mapping[str, object], new: Mapping[str, object]) -> Iterator[str]:
+    yield from (f"- {name}" for name in old if name not in new)
+    for name, entry in new.items():
+        if old.get(name) != entry:
+            detail = (
+                f", with {', '.join(sorted(entry))}" if isinstance(entry, set) and entry else ""
+            )
+            yield f"{'~' if name in old else '+'} {name}{detail}"

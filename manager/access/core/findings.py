@@ -1,0 +1,40 @@
+"""Warnings, findings and events about the access policy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from api.types.overview import Finding, FindingLevel
+from manager.access.core.state import get_access_policy
+from manager.core.object_events import ObjectEvent
+from manager.core.objects.access import AccessSettings
+from manager.core.store.apply import StoreEvent
+from manager.core.store.query import View
+from manager.overview.core.finding import FindingSubject, join_names
+from manager.trust.core.checks import list_older_nodes
+
+
+def check_access(view: View) -> Iterator[Finding]:
+    """Report the nodes that cannot enforce the policy."""
+    if get_access_policy(view) is not None and (message := describe_unprotected_nodes(view)):
+        subject = FindingSubject("cluster")
+        yield subject.report(FindingLevel.WARNING, "access-not-enforced", message, "docker node ls")
+
+
+def describe_unprotected_nodes(view: View) -> str:
+    """Return a warning about the nodes whose release enforces no policy; "" if there are none."""
+    if not (names := list_older_nodes(view.nodes.scan())):
+        return ""
+    return (
+        f"the access policy is not enforced on {join_names(names)}, whose version of Skep is too "
+        "old: whoever reaches the API there is root on that node"
+    )
+
+
+def to_access_event(event: StoreEvent) -> ObjectEvent | None:
+    """Return the event for a changed or removed policy."""
+    settings: AccessSettings = event.object
+    if settings.policy == (event.old and event.old.policy):
+        return None
+    action = "remove" if settings.policy is None else "update"
+    return ObjectEvent("access", action, settings.id, {"name": "policy"})

@@ -1,0 +1,120 @@
+"""Validate an access policy before it is stored."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import Final
+
+import msgspec
+
+from api.access.identity import ANONYMOUS_USER, CERTIFICATE_PREFIX, UNIX_PREFIX
+from api.access.review import check_choice
+from api.access.roles import ALL, BUILT_IN_ROLES, KINDS, VERBS
+from api.access.scopes import MAX_STACK_NAME_LENGTH
+from api.errors import InvalidArgument
+from api.types.access import AccessPolicy, AccessRole, AccessScope, Grant
+from manager.access.oidc.core.providers import validate_provider
+
+MAX_POLICY_BYTES: Final = 1 << 20
+_MAX_SUBJECT_LENGTH: Final = 512
+_NAME: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]{{0,{MAX_STACK_NAME_LENGTH - 1}}}")
+_OWN_PREFIXES: Final = (UNIX_PREFIX, CERTIFICATE_PREFIX)
+
+
+def validate_policy(policy: AccessPolicy) -> None:
+    """Check a whole policy. Errors: InvalidArgument, which names the faulty entry."""
+    check_size(policy)
+    _check_names("scope", (scope.Name for scope in policy.Scopes))
+    _check_names("stack", (stack for scope in policy.Scopes for stack in scope.stacks))
+    _check_names("role", (role.Name for role in (*BUILT_IN_ROLES, *policy.Roles)))
+    _check_names("provider", (provider.Name for provider in policy.Providers))
+    for scope in policy.Scopes:
+        with _naming(f"scope {scope.Name}"):
+            _check_scope(scope)
+    for role in policy.Roles:
+        with _naming(f"role {role.Name}"):
+            _check_role(role)
+    for provider in policy.Providers:
+        validate_provider(provider)
+    validate_grants(policy, policy.Grants)
+
+
+def check_size(policy: AccessPolicy) -> None:
+    """Reject a policy that is too large for one entry of the Raft log. Errors: InvalidArgument."""
+    if len(msgspec.json.encode(policy)) > MAX_POLICY_BYTES:
+        raise InvalidArgument("the policy is larger than 1 MiB in JSON: grant roles to groups")
+
+
+def validate_grants(policy: AccessPolicy, grants: Iterable[Grant]) -> None:
+    """Check that grants name the policy's roles, scopes and providers. Errors: InvalidArgument."""
+    roles = dict.fromkeys(role.Name for role in (*BUILT_IN_ROLES, *policy.Roles))
+    scopes = {ALL, *(scope.Name for scope in policy.Scopes)}
+    prefixes = [*_OWN_PREFIXES, *(f"{provider.Name}:" for provider in policy.Providers)]
+    for grant in grants:
+        if bool(grant.User) == bool(grant.Group):
+            raise InvalidArgument(f"a grant of {grant.Role[:64]!r} needs either a user or a group")
+        subject = grant.User or grant.Group
+        with _naming(f"grant to {subject[:64]!r}"):
+            _check_subject(subject, prefixes)
+            if grant.Group == ANONYMOUS_USER:
+                raise InvalidArgument(f"{ANONYMOUS_USER} is a user, not a group")
+            if grant.Role not in roles:
+                check_choice("role", grant.Role, roles)
+            if grant.Scope not in scopes:
+                raise InvalidArgument(
+                    f"the policy has no scope {grant.Scope[:64]!r}; '*' is the whole cluster"
+                )
+
+
+@contextmanager
+def _naming(entry: str) -> Iterator[None]:
+    try:
+        yield
+    except InvalidArgument as error:
+        if error.message.startswith(entry):
+            raise
+        raise InvalidArgument(f"{entry}: {error.message}") from error
+
+
+def _check_names(noun: str, names: Iterable[str]) -> None:
+    """Names must differ in more than their case, as the names of a stack's objects do."""
+    seen: set[str] = set()
+    for name in names:
+        if not _NAME.fullmatch(name):
+            raise InvalidArgument(
+                f"invalid {noun} name {name[:80]!r}: use up to {MAX_STACK_NAME_LENGTH} letters, "
+                "digits, dots, hyphens and underscores, and no patterns"
+            )
+        if name.lower() in seen:
+            is_built_in = noun == "role" and any(r.Name == name.lower() for r in BUILT_IN_ROLES)
+            problem = "is built in: choose another name" if is_built_in else "appears twice"
+            raise InvalidArgument(f"the {noun} {name} {problem}")
+        seen.add(name.lower())
+
+
+def _check_scope(scope: AccessScope) -> None:
+    for name in (*scope.Networks, *scope.Secrets, *scope.Configs, *scope.Volumes):
+        if not name or ALL in name or not name.isprintable():
+            raise InvalidArgument(f"{name[:80]!r} is not the exact name of an object")
+
+
+def _check_role(role: AccessRole) -> None:
+    if not role.Rules or not all(rule.Verbs and rule.Kinds for rule in role.Rules):
+        raise InvalidArgument("it needs rules, each with verbs and kinds")
+    for rule in role.Rules:
+        for verb in rule.Verbs:
+            check_choice("verb", verb, (*VERBS, ALL))
+        for kind in rule.Kinds:
+            check_choice("kind", kind, (*KINDS, ALL))
+
+
+def _check_subject(subject: str, prefixes: list[str]) -> None:
+    prefix, colon, name = subject.partition(":")
+    if len(subject) > _MAX_SUBJECT_LENGTH or not subject.isprintable() or (colon and not name):
+        raise InvalidArgument(f"a name has 1 to {_MAX_SUBJECT_LENGTH} printable characters")
+    if ALL in (subject, name):
+        raise InvalidArgument("a name is not a pattern: grant the role to a group")
+    if colon and prefix + colon not in prefixes:
+        check_choice("prefix", prefix + colon, prefixes)

@@ -1,0 +1,161 @@
+"""Show, apply and remove the access policy, and change single grants."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from api.access.grants import GrantIndex
+from api.access.identity import ANONYMOUS_USER, Identity
+from api.access.rights import Rights
+from api.errors import Conflict, NotFound
+from api.types.access import AccessPolicy, Grant
+from api.types.access_status import AccessChange
+from manager.access.core.changes import list_changes
+from manager.access.core.delegation import may_manage, with_grant, without_grant
+from manager.access.core.findings import describe_unprotected_nodes
+from manager.access.core.state import get_access_policy
+from manager.access.core.validate import check_size, validate_policy
+from manager.access.propagation import wait_for_nodes
+from manager.cluster.env import ClusterEnv
+from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.overview.core.finding import join_names
+
+_MAX_WARNINGS: Final = 50
+
+
+class NoAccessPolicy(NotFound):
+    """Access control is off."""
+
+    def __init__(self) -> None:
+        super().__init__("the swarm has no access policy: set one with `skep access apply FILE`")
+
+
+class Requester(Struct, frozen=True):
+    """The user who changes the policy.
+
+    identity:  None for local root, whom no policy can lock out, and if the user accepts that risk.
+    rights:    None for an administrator.
+    """
+
+    identity: Identity | None = None
+    rights: Rights | None = None
+
+
+def inspect_policy(env: ClusterEnv) -> AccessPolicy:
+    """Return the policy. Errors: NoAccessPolicy."""
+    return _require_policy(env.store.view())
+
+
+def list_grants(env: ClusterEnv, rights: Rights | None) -> list[Grant]:
+    """Return the grants in the scopes that the user manages. Errors: NoAccessPolicy."""
+    return [g for g in inspect_policy(env).Grants if may_manage(rights, "list", g.Scope)]
+
+
+async def apply_policy(
+    env: ClusterEnv, policy: AccessPolicy, requester: Requester, *, is_dry_run: bool = False
+) -> AccessChange:
+    """Replace the policy. Errors: InvalidArgument; Conflict if it locks the requester out."""
+    await asyncio.to_thread(validate_policy, policy)
+    _check_lockout(policy, requester)
+    view = await env.store.read_current()
+    warnings = await asyncio.to_thread(_list_warnings, view, policy)
+    if is_dry_run:
+        changes = await asyncio.to_thread(list_changes, get_access_policy(view), policy)
+        return AccessChange(Changes=changes, Warnings=warnings)
+    return await _change_policy(env, lambda _: policy, warnings)
+
+
+async def remove_policy(env: ClusterEnv) -> AccessChange:
+    """Turn access control off. Users and credentials remain. Errors: NoAccessPolicy."""
+
+    def change(tx: Transaction) -> None:
+        _require_policy(tx)
+        tx.access_settings.update(
+            replace(tx.access_settings.require(ACCESS_SETTINGS_ID), policy=None)
+        )
+
+    await env.store.update(change)
+    return AccessChange(Changes=["- access control"], Warnings=await wait_for_nodes(env))
+
+
+async def add_grant(env: ClusterEnv, grant: Grant, requester: Requester) -> AccessChange:
+    """Add a grant. Errors: NoAccessPolicy, InvalidArgument, PermissionDenied."""
+
+    def edit(tx: Transaction) -> AccessPolicy:
+        policy = with_grant(_require_policy(tx), grant, requester.rights)
+        check_size(policy)
+        return policy
+
+    view = await env.store.read_current()
+    return await _change_policy(env, edit, _list_subject_warnings(view, [grant]))
+
+
+async def remove_grant(env: ClusterEnv, grant: Grant, requester: Requester) -> AccessChange:
+    """Remove a grant. Errors: NotFound, PermissionDenied; Conflict for a lockout."""
+
+    def edit(tx: Transaction) -> AccessPolicy:
+        policy = without_grant(_require_policy(tx), grant, requester.rights)
+        if requester.rights is None:
+            _check_lockout(policy, requester)
+        return policy
+
+    return await _change_policy(env, edit, [])
+
+
+async def _change_policy(
+    env: ClusterEnv, edit: Callable[[Transaction], AccessPolicy], warnings: list[str]
+) -> AccessChange:
+    def change(tx: Transaction) -> tuple[AccessPolicy | None, AccessPolicy]:
+        settings, policy = tx.access_settings.get(ACCESS_SETTINGS_ID), edit(tx)
+        if settings is None:
+            tx.access_settings.create(AccessSettings(id=ACCESS_SETTINGS_ID, policy=policy))
+        elif settings.policy != policy:
+            tx.access_settings.update(replace(settings, policy=policy))
+        return (None if settings is None else settings.policy), policy
+
+    changes = await asyncio.to_thread(list_changes, *await env.store.update(change))
+    return AccessChange(Changes=changes, Warnings=[*warnings, *await wait_for_nodes(env)])
+
+
+def _require_policy(state: View | Transaction) -> AccessPolicy:
+    if (policy := get_access_policy(state)) is None:
+        raise NoAccessPolicy
+    return policy
+
+
+def _check_lockout(policy: AccessPolicy, requester: Requester) -> None:
+    identity = requester.identity
+    if identity and not GrantIndex(policy).get_rights(identity.user, identity.groups).is_admin:
+        raise Conflict(
+            f"you ({identity.user}) would no longer be an administrator: keep a grant of admin in "
+            "the scope '*' for yourself, or use --force. Root on a manager always is one"
+        )
+
+
+def _list_warnings(view: View, policy: AccessPolicy) -> list[str]:
+    warnings = [
+        *filter(None, [describe_unprotected_nodes(view)]),
+        *_list_subject_warnings(view, policy.Grants),
+    ]
+    if (others := len(warnings) - _MAX_WARNINGS) > 0:
+        warnings[_MAX_WARNINGS:] = [f"there are {others} more warnings"]
+    return warnings
+
+
+def _list_subject_warnings(view: View, grants: list[Grant]) -> list[str]:
+    users = {grant.User for grant in grants if grant.User and ":" not in grant.User}
+    existing = {stored.user.Name for stored in view.users.scan()}
+    warnings = []
+    if ANONYMOUS_USER in users:
+        warnings.append("anonymous is everybody who reaches a TCP port that needs no certificate")
+    if missing := users - existing - {ANONYMOUS_USER}:
+        names = join_names(list(missing))
+        warnings.append(f"grants name users who do not exist yet: {names}; see `skep user create`")
+    return warnings
